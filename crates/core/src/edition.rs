@@ -62,8 +62,11 @@ impl Upgrade {
         &self.note
     }
 
-    /// The container of this code, made by the one that ran before.
-    pub(crate) fn container<C: Container>(&self, before: &C) -> Result<Arc<C>, String> {
+    /// The container of this code, made once by the one that ran before.
+    ///
+    /// # Errors
+    /// Why the code does not load.
+    pub fn container<C: Container>(&self, before: &C) -> Result<Arc<C>, String> {
         if let Some(Ok(made)) = self.made.get().cloned().map(Arc::downcast::<C>) {
             return Ok(made);
         }

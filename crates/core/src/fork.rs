@@ -227,7 +227,6 @@ impl<C: Container> Fork<C> {
             stamps.elapsed = stamps.elapsed.max(later).min(ELAPSED_MAX);
         }
         assert!(!self.damaged, "a damaged fork is thrown away");
-        let container = self.store.container().clone();
         let sweep = self.store.sessions.sweep(stamps.elapsed, self.retention.session, self.retention.chosen_id);
         if let Some(sweep) = &sweep {
             // At once, so that what comes is judged on the table as it will be; a second time it changes nothing.
@@ -249,19 +248,24 @@ impl<C: Container> Fork<C> {
             return Ok(None);
         }
 
-        let header = Header {
+        let batch = Batch { header: self.header(counter, stamps, seed, compare), records: Arc::new(records) };
+        self.store.advance(&batch, |_, _, _, _| {})?;
+        Ok(Some(batch))
+    }
+
+    /// What the next batch says of itself.
+    pub(crate) fn header(&self, counter: u64, stamps: Stamps, seed: u64, compare: bool) -> Header {
+        let store = &self.store;
+        Header {
             id: BatchId { term: self.term, incarnation: self.incarnation, counter },
-            prev: self.store.head,
-            base: self.store.index,
-            version: container.version(),
-            code: self.store.code,
+            prev: store.head,
+            base: store.index,
+            version: store.container.version(),
+            code: store.code,
             stamps,
             seed,
             compare,
-        };
-        let batch = Batch { header, records: Arc::new(records) };
-        self.store.advance(&batch, |_, _, _, _| {})?;
-        Ok(Some(batch))
+        }
     }
 
     /// Runs calls on the provisional state, or the first of them.

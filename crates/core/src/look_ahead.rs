@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use crate::batch::{Batch, Header, Record};
+use crate::batch::{Batch, Record};
 use crate::container::Container;
 use crate::context::Stamps;
 use crate::failure::Failure;
 use crate::fork::Fork;
-use crate::ids::BatchId;
 use crate::panics;
 use crate::store::Halt;
 use crate::wake::Wake;
@@ -47,19 +46,9 @@ impl<C: Container> Fork<C> {
     /// # Errors
     /// When the fork contradicts itself.
     pub fn tick(&mut self, counter: u64, stamps: Stamps, seed: u64) -> Result<Batch<C>, Halt> {
-        let store = &self.store;
-        let header = Header {
-            id: BatchId { term: self.term, incarnation: self.incarnation, counter },
-            prev: store.head,
-            base: store.index,
-            version: store.container.version(),
-            code: store.code,
-            stamps,
-            seed,
-            compare: false,
-        };
+        let header = self.header(counter, stamps, seed, false);
         // What was forgotten before is forgotten again.
-        let sweep = Record::Sweep { sessions_before: store.sessions.swept_before(), ids_before: Duration::ZERO };
+        let sweep = Record::Sweep { sessions_before: self.store.sessions.swept_before(), ids_before: Duration::ZERO };
         let batch = Batch { header, records: vec![sweep].into() };
         self.store.advance(&batch, |_, _, _, _| {})?;
         Ok(batch)

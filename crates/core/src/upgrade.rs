@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::batch::{Batch, Header, Record};
+use crate::batch::{Batch, Record};
 use crate::codec::{CodecError, Reader, Writer};
 use crate::container::{Container, holds};
 use crate::context::Stamps;
@@ -13,7 +13,7 @@ use crate::digest::Digest;
 use crate::edition::{self, Edition, Editions, Upgrade};
 use crate::failure::Failure;
 use crate::fork::Fork;
-use crate::ids::{BatchId, Index};
+use crate::ids::Index;
 use crate::roster::Roster;
 use crate::store::{Changes, Halt, Store};
 
@@ -120,19 +120,9 @@ impl<C: Container> Fork<C> {
     /// # Errors
     /// Why the code does not load, or does not take up the state.
     pub fn upgrade(&mut self, counter: u64, stamps: Stamps, seed: u64, upgrade: Upgrade) -> Result<Batch<C>, Failure> {
-        let store = &self.store;
-        let header = Header {
-            id: BatchId { term: self.term, incarnation: self.incarnation, counter },
-            prev: store.head,
-            base: store.index,
-            version: store.container.version(),
-            code: store.code,
-            stamps,
-            seed,
-            compare: false,
-        };
+        let header = self.header(counter, stamps, seed, false);
         let batch = Batch { header, records: Arc::new(vec![Record::Roster(Roster::of_upgrade(upgrade))]) };
-        let mut next = store.clone();
+        let mut next = self.store.clone();
         let upgrade = batch.upgrade().expect("it was put in");
         next.go_on_by(&batch, upgrade, None, true).map_err(|halt| match halt {
             Halt::Reducer { failure, .. } => failure,

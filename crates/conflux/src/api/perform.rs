@@ -132,7 +132,6 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
     let CallRequest { node, method, timeout, request_id, first_try } = request;
     let refuse = |reason: String| PerformHandle::refused(PerformError::NeverProposed { reason });
     let chosen = match request_id {
-        None => None,
         Some(id) if id.len() > REQUEST_ID_BYTES_MAX => {
             let bytes = id.len();
             return refuse(format!("the request id has {bytes} bytes, at most {REQUEST_ID_BYTES_MAX} are allowed"));
@@ -141,18 +140,15 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
         Some(id) if !matches!(RequestId::parse(&id), RequestId::Chosen(_)) => {
             return refuse(format!("the request id {id:?} has the form of the ids that conflux gives itself"));
         }
-        Some(id) => match fingerprint(&node, &method) {
-            Ok(call) => Some(Box::new(ChosenId { id, call })),
-            Err(error) => return refuse(format!("the method cannot be written: {error}")),
-        },
+        id => id,
     };
     // A program with two versions may know calls that its cluster does not: an earlier program that leads would misread them.
-    if chosen.is_none()
-        && node.core.other.is_some()
-        && let Err(error) = fingerprint(&node, &method)
-    {
-        return refuse(error.to_string());
-    }
+    let has_fingerprint = chosen.is_some() || node.core.other.is_some();
+    let call = match has_fingerprint.then(|| fingerprint(&node, &method)).transpose() {
+        Ok(call) => call,
+        Err(error) => return refuse(format!("the call cannot be sent: {error}")),
+    };
+    let chosen = chosen.zip(call).map(|(id, call)| Box::new(ChosenId { id, call }));
     // A deadline must be over before the session that carries the call can expire.
     let longest = node.core.options.retention.session / 4;
     let deadline = Instant::now() + timeout.unwrap_or(node.core.options.deadline).min(longest);

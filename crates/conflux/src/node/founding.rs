@@ -45,9 +45,6 @@ impl Core {
             }
             self.look_for_unreachable();
             let cluster = self.cluster();
-            if cluster != 0 {
-                self.show_shape_of(self.source());
-            }
             if cluster == 0 {
                 self.broadcast(kind::HELLO, self.hello());
                 self.look_at_other_edition().await;
@@ -59,6 +56,7 @@ impl Core {
                     () = tokio::time::sleep(pause) => {}
                 }
             } else {
+                self.show_shape_of(self.source());
                 if self.engine.leading().is_some() {
                     self.broadcast(kind::HELLO, self.hello());
                 } else {

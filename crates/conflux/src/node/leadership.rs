@@ -1,0 +1,260 @@
+//! What a leadership has, and how its batches reach the engine.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+#[cfg(feature = "bugs")]
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{Batch, CallNumber, Container, FirstTries, Fork, Record, Request, SessionId, SessionKey, Stamps};
+use futures_util::stream::FuturesOrdered;
+use tokio::time::Instant;
+
+use crate::calls::call_queue::{AnyCalls, CallQueue};
+use crate::calls::trace;
+use crate::message::{Expect, Message, Predicted};
+use crate::node::core::Core;
+use crate::node::instance::Instance;
+use crate::node::waking::Waking;
+use crate::raft::{Proposal, Proposed};
+use crate::replica::local::{Local, Made};
+use crate::stop::Stop;
+use crate::wire::kind;
+
+/// The most calls in one batch: what waits beyond that goes into the next one.
+const BATCH_CALLS_MAX: usize = 1024;
+/// The fewest, however slow the container is.
+const BATCH_CALLS_MIN: usize = 16;
+/// Only where commits are as quick as this, and for no longer.
+pub(super) const QUICK_COMMIT: Duration = Duration::from_millis(1);
+
+type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
+
+pub(super) struct Leadership<'a, C: Container> {
+    pub(super) core: &'a Core,
+    pub(super) local: &'a Local<C>,
+    pub(super) calls: &'a CallQueue<C>,
+    pub(super) fork: Fork<C>,
+    /// How often this replica's state had been replaced when it was forked.
+    pub(super) resets: u64,
+    pub(super) since: Instant,
+    pub(super) in_flight: FuturesOrdered<Ticket>,
+    /// After how many more actions states are compared, and not before then.
+    pub(super) compare_due: (u64, Instant),
+    /// The calls of the batch being made whose origins want to hear of them before the commit.
+    pub(super) wanted: Vec<(SessionId, CallNumber)>,
+    /// When the calls of the batch being made were tried first, where their callers said so.
+    pub(super) first_tries: FirstTries,
+    /// How many calls this container decides in a fraction of a heartbeat: a batch holds up a thread, and heartbeats
+    /// must not wait for it. A leadership begins with few: the one before may have ended by a batch that was too large.
+    pub(super) batch_calls_max: usize,
+    /// Calls of this node were left aside because their session could not be opened yet.
+    pub(super) parked: bool,
+    /// How many calls each batch in flight has, and when it was made.
+    pub(super) flights: VecDeque<(usize, Instant)>,
+    /// How long commits take, the last ones mostly.
+    pub(super) commit_time: Duration,
+    pub(super) waking: &'a mut Waking,
+    /// In which the calls are that the state asks for. No node keeps them: the next leader asks the state again.
+    pub(super) own_session: Option<SessionId>,
+}
+
+impl<'a, C: Container> Leadership<'a, C> {
+    /// Forks the state. The first comparison is after so many actions.
+    pub(super) fn new(instance: &'a Instance<C>, term: u64, compare_after: u64, waking: &'a mut Waking) -> Self {
+        let Instance { core, local, calls } = instance;
+        let (store, resets) = {
+            let store = local.store();
+            (store.clone(), local.resets())
+        };
+        Leadership {
+            core,
+            local,
+            calls,
+            fork: Fork::new(store, term, core.me().incarnation, core.options.retention),
+            resets,
+            since: Instant::now(),
+            in_flight: FuturesOrdered::new(),
+            compare_due: (compare_after, Instant::now()),
+            wanted: Vec::new(),
+            first_tries: FirstTries::new(),
+            batch_calls_max: BATCH_CALLS_MIN,
+            parked: false,
+            flights: VecDeque::new(),
+            // Until it is known, nothing waits for it.
+            commit_time: QUICK_COMMIT,
+            waking,
+            own_session: None,
+        }
+    }
+
+    pub(super) fn stamps(&self) -> conflux_core::Stamps {
+        self.fork.stamps(self.core.options.wall_clock.now_ms(), self.since.elapsed())
+    }
+
+    pub(super) async fn propose_at(&mut self, requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
+        let core = self.core;
+        let compare = (self.compare_due.0 == 0 || core.comparison.is_wanted()) && Instant::now() >= self.compare_due.1;
+        let (counter, seed) = core.next_batch();
+        let asked = asked(&requests);
+        let (calls, begun) = (requests.len(), Instant::now());
+        let container = self.fork.store().container().clone();
+        let batch = core.deciding.run_of(&container, || {
+            let batch = self.fork.batch_of_tries(counter, stamps, seed, requests, &self.first_tries, compare);
+            if !self.fork.is_damaged() {
+                self.fork.look_ahead();
+            }
+            batch
+        })?;
+        let took = begun.elapsed();
+        self.pace(calls, took);
+        self.call_back(&asked);
+        let Some(batch) = batch else { return Ok(()) };
+        if compare {
+            core.comparison.begin();
+            self.compare_due = (core.options.digest_every, Instant::now() + core.comparison.pause());
+        } else {
+            self.compare_due.0 = self.compare_due.0.saturating_sub(batch.actions());
+        }
+        self.tell(&batch);
+        #[cfg(feature = "bugs")]
+        if bugs::is(Bug::RejectionBeforeItsBatch) {
+            self.tell_early(&batch);
+        }
+        let meters = core.meters.clone();
+        meters.batch_calls.record(calls as u64);
+        meters.decide_time.record_time(took);
+        let decided = trace::Decided::of(&core.me().name, self.fork.term(), &batch, self.fork.store());
+        self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
+    }
+
+    /// Hands a batch of so many calls to the engine. `over` is told what becomes of it.
+    pub(super) async fn hand_in(
+        &mut self,
+        batch: Batch<C>,
+        calls: usize,
+        over: impl FnOnce(Proposed) + Send + 'static,
+    ) -> Result<(), Stop> {
+        let (core, meters) = (self.core, self.core.meters.clone());
+        let bytes = Bytes::from(batch.encode()?);
+        if let Some(state) = self.fork.made() {
+            self.local.expect(Made { batch: batch.header.id, state, resets: self.resets });
+        }
+        let proposal = Proposal::made_here(bytes, Arc::new(batch));
+        let made = Instant::now();
+        let (queued, proposed) = core.engine.propose(self.fork.term(), proposal);
+        let queued = queued.await;
+        meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);
+        self.flights.push_back((calls, made));
+        self.in_flight.push_back(Box::pin(async move {
+            let proposed = if queued { proposed.await } else { Proposed::Refused };
+            if proposed == Proposed::Applied {
+                meters.commit_time.record_time(made.elapsed());
+            }
+            over(proposed);
+            proposed
+        }));
+        Ok(())
+    }
+
+    /// Fits the size of batches to the time they take.
+    fn pace(&mut self, calls: usize, took: Duration) {
+        let bound = self.core.options.timing.heartbeat / 4;
+        if took > bound {
+            let fits = calls as u128 * bound.as_nanos() / took.as_nanos();
+            self.batch_calls_max = usize::try_from(fits).unwrap_or(BATCH_CALLS_MAX).max(BATCH_CALLS_MIN);
+        } else if calls >= self.batch_calls_max {
+            self.batch_calls_max = (self.batch_calls_max * 2).min(BATCH_CALLS_MAX);
+        }
+    }
+
+    /// A container may stop before the end of a batch: the origins of the calls behind send them again.
+    fn call_back(&self, asked: &[(SessionKey, CallNumber)]) {
+        if self.fork.is_damaged() {
+            // All of them will, at the next fork.
+            return;
+        }
+        for (key, last) in asked {
+            let Some(next) = self.fork.next(*key).filter(|next| next <= last) else { continue };
+            let Some(id) = self.fork.store().sessions().get(*key).map(conflux_core::Session::id) else { continue };
+            self.expect(id, next);
+        }
+    }
+
+    /// Tells an origin which call of its session is to come next.
+    pub(super) fn expect(&self, session: &SessionId, next: CallNumber) {
+        if session.node == self.core.me().name {
+            self.calls.rewind(Some(session), Some(next));
+        } else {
+            let expect = Expect { session: session.clone(), next };
+            self.core.post(&session.node, kind::EXPECT, expect.encode());
+        }
+    }
+
+    /// Tells those who asked what was decided, before it is committed.
+    fn tell(&mut self, batch: &Batch<C>) {
+        if self.wanted.is_empty() {
+            return;
+        }
+        let mut wanted = std::mem::take(&mut self.wanted);
+        for record in batch.records.iter() {
+            let Record::Call { session, number, verdict, .. } = record else { continue };
+            let sessions = self.fork.store().sessions();
+            let Some(id) = sessions.get(*session).map(conflux_core::Session::id) else { continue };
+            let Some(at) = wanted.iter().position(|(session, wanted)| wanted == number && session == id) else {
+                continue;
+            };
+            wanted.swap_remove(at);
+            if id.node == self.core.me().name {
+                self.calls.predict(id, *number, verdict);
+            } else if let Ok(verdict) = verdict.to_bytes() {
+                let predicted = Predicted { session: id.clone(), number: *number, verdict };
+                self.core.post(&id.node, kind::PREDICTED, predicted.encode());
+            }
+        }
+        // Some may wait for a later batch; many that nothing came of do not matter any more.
+        wanted.truncate(BATCH_CALLS_MAX);
+        self.wanted = wanted;
+    }
+}
+
+#[cfg(feature = "bugs")]
+impl<C: Container> Leadership<'_, C> {
+    /// Tells this node's own callers of a batch what was rejected, and what came to nothing.
+    fn tell_early(&self, batch: &Batch<C>) {
+        use conflux_core::{Outcome, Verdict};
+        let mut index = batch.header.base;
+        for record in batch.records.iter() {
+            let Record::Call { session, number, verdict, .. } = record else { continue };
+            let outcome = match verdict {
+                Verdict::Nothing => Outcome::Nothing { index },
+                Verdict::Rejected(rejection) => Outcome::Rejected { index, rejection: rejection.clone() },
+                Verdict::Action(_) => {
+                    index = index.next();
+                    continue;
+                }
+                _ => continue,
+            };
+            if let Some(session) = self.fork.store().sessions().get(*session) {
+                self.calls.tell_early(session.id(), *number, outcome);
+            }
+        }
+    }
+}
+
+/// The last call of each run of calls of one session.
+fn asked<C: Container>(requests: &[Request<C>]) -> Vec<(SessionKey, CallNumber)> {
+    let mut runs: Vec<(SessionKey, CallNumber)> = Vec::new();
+    for request in requests {
+        let (Request::Call { session, number, .. } | Request::Void { session, number, .. }) = request else { continue };
+        match runs.last_mut() {
+            Some((last, latest)) if last == session => *latest = *number,
+            _ => runs.push((*session, *number)),
+        }
+    }
+    runs
+}

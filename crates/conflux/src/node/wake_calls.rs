@@ -1,0 +1,110 @@
+//! The calls that the state asks for by itself.
+
+use std::time::Duration;
+
+use conflux_core::{Container, Found, Outcome, Payload, Request, SessionId, Stamps, Wake};
+use tokio::time::Instant;
+
+use crate::node::leadership::Leadership;
+use crate::node::waking::same;
+use crate::stop::Stop;
+
+impl<C: Container> Leadership<'_, C> {
+    /// Makes a batch of requests and hands it to the engine. What the state asked for by then comes first: a lock that expired is not
+    /// renewed.
+    pub(super) async fn propose(&mut self, requests: Vec<Request<C>>) -> Result<(), Stop> {
+        if self.fork.is_damaged() {
+            // By what came before, as these were gathered.
+            return Ok(());
+        }
+        let stamps = self.stamps();
+        while let Some(wake) = self.due(stamps.elapsed).cloned() {
+            self.wake_up(wake, stamps).await?;
+            if self.fork.is_damaged() {
+                // The calls come again at the next fork.
+                return Ok(());
+            }
+        }
+        self.propose_at(requests, stamps).await
+    }
+
+    /// What the state wants done by now, if that may be tried.
+    pub(super) fn due(&mut self, elapsed: Duration) -> Option<&Wake<C::Method>> {
+        let now = Instant::now();
+        if !self.waking.may(now) {
+            return None;
+        }
+        match self.fork.next_wake() {
+            Ok(wake) => wake.filter(|wake| wake.at <= elapsed),
+            Err(failure) => {
+                self.waking.stood_still(now, &self.core.me().name, &failure.to_string());
+                self.core.waking_notice.say(Some(failure.to_string()));
+                None
+            }
+        }
+    }
+
+    pub(super) fn awaits_a_time(&self) -> bool {
+        matches!(self.fork.next_wake(), Ok(Some(_)))
+    }
+
+    /// For how long nothing is to be done where nobody calls.
+    pub(super) fn sleeps(&self, tick: Duration) -> Duration {
+        match self.fork.next_wake() {
+            Ok(Some(wake)) => {
+                let until = wake.at.saturating_sub(self.stamps().elapsed).max(self.waking.waits(Instant::now()));
+                until.clamp(Duration::from_millis(1), tick)
+            }
+            _ => tick,
+        }
+    }
+
+    /// Performs what the state asks for, in a batch of its own.
+    async fn wake_up(&mut self, wake: Wake<C::Method>, stamps: Stamps) -> Result<(), Stop> {
+        let me = self.core.me().clone();
+        let key = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
+        let key = match key {
+            Some(key) => Some(key),
+            None => {
+                // Those of callers begin with a count of starts, which never comes so far.
+                let number = self.core.next_batch().1 | 1 << 63;
+                let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
+                self.own_session = Some(id.clone());
+                self.propose_at(vec![Request::Open { id: id.clone(), as_of: stamps.elapsed }], stamps).await?;
+                self.fork.store().sessions().key(&id)
+            }
+        };
+        let Some((session, number)) = key.and_then(|key| Some((key, self.fork.next(key)?))) else { return Ok(()) };
+        let method = wake.method.clone();
+        let call = Request::Call { session, number, floor: number, chosen: None, audit: None, method };
+        self.propose_at(vec![call], stamps).await?;
+        let (now, is_damaged) = (Instant::now(), self.fork.is_damaged());
+        match self.fork.next_wake() {
+            Ok(next) if !is_damaged && next.is_none_or(|next| !same::<C>(next, &wake)) => {
+                self.waking.went_on(now);
+                self.core.waking_notice.say(None);
+            }
+            // The call did what it was for, and the next time is none.
+            Err(_) if !is_damaged => {}
+            _ => {
+                let id = self.own_session.as_ref().expect("it was just used");
+                let why = match self.fork.find(id, number) {
+                    Found::Decided(Outcome::Failed { failure, .. }) => format!("it failed: {failure}"),
+                    Found::Decided(Outcome::Rejected { rejection, .. }) => format!("it was rejected: {rejection}"),
+                    _ => "the state asks for the same again".into(),
+                };
+                let call = wake.method.to_json().unwrap_or_default();
+                let why = format!("the call {call} that `wake` asks for came to nothing: {why}");
+                self.waking.stood_still(now, &me.name, &why);
+                self.core.waking_notice.say(Some(why));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn tick(&mut self) -> Result<(), Stop> {
+        let (counter, seed) = self.core.next_batch();
+        let batch = self.fork.tick(counter, self.stamps(), seed)?;
+        self.hand_in(batch, 0, drop).await
+    }
+}
