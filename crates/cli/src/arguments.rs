@@ -13,7 +13,7 @@ use crate::remote::RemoteCommand;
 #[cfg(feature = "sim")]
 use crate::sim::{OWN_SIM_HELP, SIM_HELP, SimOptions};
 use crate::timing::Timing;
-use crate::upgrade::{UPGRADE_EXAMPLES, UpgradeOptions};
+use crate::upgrade::{OWN_UPGRADE_HELP, UPGRADE_EXAMPLES, UpgradeFlags, UpgradeOptions};
 use crate::values::{index, node_name, nodes, seed};
 
 /// The command line of the `conflux` program.
@@ -214,6 +214,9 @@ pub(crate) enum OwnCommand {
         #[command(flatten)]
         options: ReplayOptions,
     },
+    /// Have a cluster go on with the new version without a member that is gone
+    #[command(after_help = OWN_UPGRADE_HELP)]
+    Upgrade(UpgradeFlags),
     /// Ask running nodes
     #[command(flatten)]
     Remote(RemoteCommand),

@@ -188,6 +188,7 @@ pub fn main<C: Container>(container: C) -> ExitCode {
             replayed(factory, replay::read(&options.file)?, options, &format!("{name} check"))
         }
         OwnCommand::Check { options } => check::run(&factory, &options.files),
+        OwnCommand::Upgrade(how) => upgrade::run_own(&name, &how),
         OwnCommand::Remote(command) => remote::run(&name, command),
         #[cfg(feature = "sim")]
         OwnCommand::Sim { options } => sim::run(factory, options, None, |_| false, &format!("{name} sim")),

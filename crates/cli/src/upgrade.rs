@@ -26,20 +26,35 @@ No perform fails for it: calls wait while the new script takes up the state. Wit
 the top-level keys that are new in `initialState`. Subscribers get a reset. Nodes keep the script with their data, and run it
 whatever file they are started with: put the new file on each machine, too.";
 
+pub(crate) const OWN_UPGRADE_HELP: &str = "\
+Restart the nodes with the new program, one after the other: the cluster upgrades by itself once all voters have it. This is for
+a cluster that does not, as one of them is gone.
+
+Examples, of a program `counter`:
+  counter upgrade --without c
+  counter upgrade --list           which versions the cluster ran, since when, and why";
+
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeOptions {
     /// The new script: a JavaScript file. Without one, what the leader was started with
     #[arg(value_name = "APP.js", conflicts_with_all = ["list", "back"])]
     app: Option<PathBuf>,
+    /// Go back to the script from before
+    #[arg(long, conflicts_with = "list")]
+    back: bool,
+    #[command(flatten)]
+    flags: UpgradeFlags,
+}
+
+/// How a cluster goes on with something else, whatever that is.
+#[derive(Debug, Args)]
+pub(crate) struct UpgradeFlags {
     /// Only show what would change
     #[arg(long, conflicts_with = "list")]
     dry_run: bool,
-    /// Show the scripts that the cluster ran
-    #[arg(long, conflicts_with = "back")]
-    list: bool,
-    /// Go back to the script from before
+    /// Show what the cluster ran
     #[arg(long)]
-    back: bool,
+    list: bool,
     /// Why, for those who look at the list
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     note: String,
@@ -53,17 +68,22 @@ pub(crate) struct UpgradeOptions {
 /// Runs the command to its end. `name` is the program's.
 pub(crate) fn run(name: &str, options: &UpgradeOptions) -> Result<Exit, Refusal> {
     let factory = options.app.as_deref().map(loaded).transpose()?;
-    finish(name, ask(options, factory.as_ref()))
+    finish(name, ask(&options.flags, factory.as_ref(), options.back))
+}
+
+/// The same for a program with its own container: there is no script to name.
+pub(crate) fn run_own(name: &str, flags: &UpgradeFlags) -> Result<Exit, Refusal> {
+    finish(name, ask(flags, None, false))
 }
 
 fn loaded(app: &Path) -> Result<ScriptFactory, Refusal> {
     ScriptFactory::load(app, false)?.with_editions()
 }
 
-fn ask(options: &UpgradeOptions, factory: Option<&ScriptFactory>) -> Result<Exit, End> {
-    let client = options.at.client()?;
+fn ask(flags: &UpgradeFlags, factory: Option<&ScriptFactory>, is_back: bool) -> Result<Exit, End> {
+    let client = flags.at.client()?;
     let (editions, can_upgrade) = client.editions()?;
-    if options.list {
+    if flags.list {
         return print_answer(&listed(&editions));
     }
     let present = editions.last().ok_or_else(|| Refusal::new("the node tells of no edition"))?;
@@ -80,27 +100,27 @@ fn ask(options: &UpgradeOptions, factory: Option<&ScriptFactory>) -> Result<Exit
     let edition = factory.and_then(ScriptFactory::edition);
     let upgrade = Upgrade {
         edition: edition.map(|edition| serde_json::from_slice::<Value>(&edition).expect("an edition is JSON")),
-        back: options.back,
+        back: is_back,
         tested_on: Some(present.code.clone()),
         by: who(),
-        note: options.note.clone(),
-        without: options.without.clone(),
+        note: flags.note.clone(),
+        without: flags.without.clone(),
     };
     let what = match factory {
         Some(factory) => factory.name(),
-        None if options.back => "the script from before".into(),
+        None if is_back => "the script from before".into(),
         None => "what the leader was started with".into(),
     };
-    if options.dry_run {
+    if flags.dry_run {
         return dry_run(&client, &upgrade, &what);
     }
     for warning in client.try_upgrade(&upgrade).iter().flat_map(warnings) {
         tell!("{warning}");
     }
     let now = client.upgrade(&upgrade)?;
-    let back = match factory.is_some_and(ScriptFactory::migrates) {
-        true => "",
-        false => "; `conflux upgrade --back` takes that back",
+    let back = match factory.map_or(is_back, |factory| !factory.migrates()) {
+        true => "; `conflux upgrade --back` takes that back",
+        false => "",
     };
     tell!("{what}: the cluster runs it since index {}{back}", now.index);
     Ok(Exit::Good)

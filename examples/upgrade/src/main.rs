@@ -5,7 +5,6 @@
 //! ```
 
 use std::error::Error;
-use std::time::Duration;
 
 use bookings::{Booking, Method};
 use conflux::channel::tcp::{TcpChannel, TcpOptions};
@@ -72,8 +71,9 @@ async fn main() -> Ended<()> {
 
     // With the last restart the cluster goes on with the new version by itself.
     let (node, _) = &upgraded[0];
+    let mut states = node.watch_state();
     while node.container().version() < 2 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        states.next().await.ok_or("the node is open")?;
     }
     println!("the cluster runs version 2");
     node.perform(Method::Cancel { room: 1, hour: 9 }).await?;

@@ -91,7 +91,7 @@ impl Core {
             let missing: Vec<&str> = missing.iter().map(|name| &**name).collect();
             let (runs, now) = match follows {
                 true => ("those", ", or now by `conflux upgrade APP.js` with the new file"),
-                false => ("the version", ""),
+                false => ("the version", "; `conflux upgrade --without ID` does not wait for one that is gone"),
             };
             return Some(format!(
                 "this node was started with {what}, and runs {runs} of the cluster; the cluster upgrades by itself once all voters were \

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use conflux::{After, Container, Context, MemoryChannel, MemoryDisk, Never, Node, PerformError, Role, Status};
+use conflux::{
+    After, Container, Context, MemoryChannel, MemoryDisk, Never, NewEdition, Node, PerformError, Role, Status,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::common::close;
@@ -90,6 +92,19 @@ async fn start<C: Container>(program: C, channel: &MemoryChannel, name: &str, di
     builder.default_deadline(Duration::from_secs(30)).open().await.expect("it opens")
 }
 
+async fn start_each<C: Container>(
+    program: impl Fn() -> C,
+    channel: &MemoryChannel,
+    names: &[&str],
+    disks: &[MemoryDisk],
+) -> Vec<Node<C>> {
+    let mut nodes = Vec::new();
+    for (name, disk) in names.iter().zip(disks) {
+        nodes.push(start(program(), channel, name, disk).await);
+    }
+    nodes
+}
+
 async fn says<C: Container>(node: &Node<C>, what: &str) {
     let mut watch = node.watch_status();
     let found = watch.find(|status| status.notice.as_ref().is_some_and(|notice| notice.contains(what)).then_some(()));
@@ -111,9 +126,10 @@ async fn votes<C: Container>(node: &Node<C>) {
 
 /// Waits until a node runs a version of the container.
 async fn runs<C: Container>(node: &Node<C>, version: u32) {
+    let mut states = node.watch_state();
     let reached = async {
         while node.container().version() != version {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            states.next().await.expect("it is open");
         }
     };
     let reached = tokio::time::timeout(Duration::from_secs(60), reached).await;
@@ -134,10 +150,7 @@ async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_th
     for keeps in [true, false] {
         let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
         let disk = |at: usize| if keeps { disks[at].clone() } else { MemoryDisk::new() };
-        let mut old = Vec::new();
-        for (at, name) in NAMES.iter().enumerate() {
-            old.push(start(v1::Words, &channel, name, &disk(at)).await);
-        }
+        let mut old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
         old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
         for node in &old {
             // Of the old version: what comes after the upgrade cannot read it.
@@ -182,20 +195,40 @@ async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_th
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_cluster_upgrades_without_a_member_that_is_gone() {
+    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let mut old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
+    old.pop().expect("there are three").close().await;
+    old.pop().expect("there are two").close().await;
+    let b = start(both(), &channel, "b", &disks[1]).await;
+    let upgrade = || NewEdition::started_with().without(["c".into()]);
+    let refused = b.upgrade(upgrade()).await.expect_err("the other one has the old program").to_string();
+    assert!(refused.contains("a was started with") || refused.contains("a: no answer"), "{refused}");
+    old.pop().expect("there is one").close().await;
+    let a = start(both(), &channel, "a", &disks[0]).await;
+    says(&b, "missing: c").await;
+    says(&b, "conflux upgrade --without ID").await;
+
+    let refused = b.upgrade(NewEdition::started_with()).await.expect_err("c may come back").to_string();
+    assert!(refused.contains("--without c"), "{refused}");
+    assert_eq!(b.upgrade(upgrade()).await.expect("it is not waited for").version, 2);
+    a.perform(Act::Drop("foo".into())).await.expect("the new version serves");
+    // It was not gone after all.
+    let c = start(both(), &channel, "c", &disks[2]).await;
+    runs(&c, 2).await;
+    assert_eq!(**c.linearizable_state().await.expect("it serves"), counts(&[]));
+}
+
 /// Nobody is left that could send a state that both know.
 #[tokio::test(start_paused = true)]
 async fn all_restarted_at_once_they_go_on_with_a_log_that_has_no_snapshot() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let mut old = Vec::new();
-    for (name, disk) in NAMES.iter().zip(&disks) {
-        old.push(start(v1::Words, &channel, name, disk).await);
-    }
+    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     close(old).await;
-    let mut nodes = Vec::new();
-    for (name, disk) in NAMES.iter().zip(&disks) {
-        nodes.push(start(both(), &channel, name, disk).await);
-    }
+    let nodes = start_each(both, &channel, &NAMES, &disks).await;
     nodes[0].perform(add("foo")).await.expect("they serve");
     for node in &nodes {
         runs(node, 2).await;
@@ -207,25 +240,16 @@ async fn all_restarted_at_once_they_go_on_with_a_log_that_has_no_snapshot() {
 #[tokio::test(start_paused = true)]
 async fn who_was_down_during_the_upgrade_goes_on_with_the_state_of_the_others() {
     let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
-    let mut old = Vec::new();
-    for (name, disk) in ["a", "b", "c", "d"].iter().zip(&disks) {
-        old.push(start(v1::Words, &channel, name, disk).await);
-    }
+    let old = start_each(|| v1::Words, &channel, &["a", "b", "c", "d"], &disks).await;
     old[3].perform(v1::Act::Add("foo".into())).await.expect("it is a member");
     old[3].compact().await.expect("it is written");
     close(old).await;
-    let mut nodes = Vec::new();
-    for (name, disk) in NAMES.iter().zip(&disks) {
-        nodes.push(start(both(), &channel, name, disk).await);
-    }
+    let nodes = start_each(both, &channel, &NAMES, &disks).await;
     for node in &nodes {
         runs(node, 2).await;
     }
     close(nodes).await;
-    let mut nodes = Vec::new();
-    for (name, disk) in NAMES.iter().zip(&disks) {
-        nodes.push(start(Words, &channel, name, disk).await);
-    }
+    let nodes = start_each(|| Words, &channel, &NAMES, &disks).await;
     nodes[0].perform(add("foo")).await.expect("they serve");
     for node in &nodes {
         node.compact().await.expect("it is written");
@@ -248,16 +272,10 @@ async fn nodes_that_convert_the_state_each_in_another_way_go_on_with_one() {
         After::new(v1::Words, Words, convert).expect("it reads all of the earlier one")
     };
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let mut old = Vec::new();
-    for (name, disk) in NAMES.iter().zip(&disks) {
-        old.push(start(v1::Words, &channel, name, disk).await);
-    }
+    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     close(old).await;
-    let mut nodes = Vec::new();
-    for (name, disk) in NAMES.iter().zip(&disks) {
-        nodes.push(start(odd(), &channel, name, disk).await);
-    }
+    let nodes = start_each(odd, &channel, &NAMES, &disks).await;
     for node in &nodes {
         runs(node, 2).await;
         let mut watch = node.watch_status();
