@@ -27,6 +27,9 @@ pub struct Bounds {
     pub snapshots: u8,
     /// How many crashes there may be. The node starts again at once.
     pub crashes: u8,
+    /// How many operators ask for an upgrade, each to an edition of their own that was tested on the first one. Their requests stay
+    /// on their way for ever.
+    pub upgrades: u8,
 }
 
 impl Bounds {
@@ -44,6 +47,7 @@ impl Bounds {
         sweeps: 0,
         snapshots: 0,
         crashes: 0,
+        upgrades: 0,
     };
 
     /// A leader change among larger batches, one of which may be refused.
@@ -64,6 +68,12 @@ impl Bounds {
         crashes: 1,
         ..Bounds::PIPELINE
     };
+
+    /// Two operators upgrade while the leader changes, and the engine refuses a batch.
+    pub const UPGRADES: Bounds = Bounds { calls: [1, 0], terms: 2, losses: 0, upgrades: 2, ..Bounds::PIPELINE };
+
+    /// An upgrade reaches nodes by snapshots, and outlives a crash.
+    pub const EDITIONS: Bounds = Bounds { calls: [1, 0], upgrades: 1, ..Bounds::SNAPSHOTS };
 
     /// Sessions are opened and expire, and leaders change.
     pub const SESSIONS: Bounds = Bounds {

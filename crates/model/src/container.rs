@@ -13,11 +13,24 @@ pub struct Call {
     pub nth: u8,
 }
 
+/// The origin of upgrades. A `migrate` leaves its mark in the state as an action does.
+const OPERATOR: u8 = 3;
+
 impl Call {
+    /// Stands for the upgrade to an edition, from 1.
+    pub(crate) fn upgrade(edition: u8) -> Call {
+        Call { origin: OPERATOR, nth: edition }
+    }
+
+    /// The edition that it upgrades to, if it is an upgrade.
+    pub(crate) fn edition(self) -> Option<u8> {
+        (self.origin == OPERATOR).then_some(self.nth)
+    }
+
     /// Runs its method. Of an origin's calls every other one always makes an action. The ones between refuse a state of
-    /// odd length: what becomes of them, and of all behind them, depends on the state they see.
-    pub(crate) fn judge(self, state: History) -> Verdict {
-        let refuses_odd = (self.origin + self.nth).is_multiple_of(2);
+    /// odd length: what becomes of them, and of all behind them, depends on the state they see. Odd editions swap the two kinds.
+    pub(crate) fn judge(self, state: History, edition: u8) -> Verdict {
+        let refuses_odd = self.origin != OPERATOR && (self.origin + self.nth + edition).is_multiple_of(2);
         if refuses_odd && state.len() % 2 == 1 { Verdict::Rejected } else { Verdict::Action }
     }
 }
@@ -64,6 +77,11 @@ impl History {
     /// The calls, in order.
     pub(crate) fn calls(self) -> impl Iterator<Item = Call> {
         (1..=self.len()).filter_map(move |place| self.call(place))
+    }
+
+    /// The edition whose `migrate` ran last; 0 where none did.
+    pub(crate) fn edition(self) -> u8 {
+        self.calls().filter_map(Call::edition).last().unwrap_or(0)
     }
 
     /// Whether the one goes on where the other ends, or they are the same.

@@ -1,5 +1,5 @@
 //! A model of what conflux adds to Raft: the chain of batches, the sequencer with several of them in flight, sessions,
-//! snapshots and changes of leader. [Stateright](https://docs.rs/stateright) tries everything that can happen within small
+//! snapshots, upgrades and changes of leader. [Stateright](https://docs.rs/stateright) tries everything that can happen within small
 //! [`Bounds`], and looks at every state that comes of it: the promises have to hold in each.
 //!
 //! ```sh
@@ -22,7 +22,7 @@
 //! inherited or cut off. Messages of origins are never lost for good, and may be late, doubled, and out of order.
 //!
 //! # What is left out
-//! Who is a member of the cluster, request ids that users choose, failing methods, versions, digests, deadlines as times
+//! Who is a member of the cluster, request ids that users choose, failing methods, deploys, digests, deadlines as times
 //! (a call can be given up at any moment), clocks (a session can expire at any moment), reads and subscriptions. And
 //! whatever needs more than the bounds.
 //!

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use conflux_model::{Bounds, Model, Mutant};
 use stateright::{Checker, Expectation, Model as _};
 
-const USAGE: &str = "usage: conflux-model pipeline|batches|leaders|snapshots|sessions [--mutant NAME] [--depth N] [--minutes N] \
+const USAGE: &str = "usage: conflux-model pipeline|batches|leaders|snapshots|sessions|upgrades|editions [--mutant NAME] [--depth N] [--minutes N] \
      [--threads N] [--calls-of-a N] [--calls-of-b N] [--terms N] [--in-flight N] [--batch N] [--refusals N] [--losses N] [--give-ups N] [--sweeps N] \
-     [--snapshots N] [--crashes N]";
+     [--snapshots N] [--crashes N] [--upgrades N]";
 
 struct Plan {
     model: Model,
@@ -30,6 +30,8 @@ fn plan(arguments: &[String]) -> Option<Plan> {
         "leaders" => Bounds::LEADERS,
         "snapshots" => Bounds::SNAPSHOTS,
         "sessions" => Bounds::SESSIONS,
+        "upgrades" => Bounds::UPGRADES,
+        "editions" => Bounds::EDITIONS,
         _ => return None,
     };
     let mut plan = Plan { model: Model::new(bounds), depth: 0, minutes: 60, threads: 2 };
@@ -55,6 +57,7 @@ fn plan(arguments: &[String]) -> Option<Plan> {
             "--give-ups" => bounds.give_ups = number,
             "--sweeps" => bounds.sweeps = number,
             "--snapshots" => bounds.snapshots = number,
+            "--upgrades" => bounds.upgrades = number,
             "--crashes" => bounds.crashes = number,
             _ => return None,
         }

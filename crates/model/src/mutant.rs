@@ -32,11 +32,17 @@ pub enum Mutant {
     OpeningNotDated,
     /// A node lets its sessions expire by its own clock.
     ExpiredLocally,
+    /// An upgrade does not name the edition that it was tested on.
+    UpgradeUnconditional,
+    /// A leader goes on behind an upgrade with the edition that it forked with.
+    ForkKeepsEdition,
+    /// A snapshot holds no edition: a node runs the one that it was started with.
+    EditionForgotten,
 }
 
 impl Mutant {
     /// All but `None`.
-    pub const ALL: [Mutant; 13] = [
+    pub const ALL: [Mutant; 16] = [
         Mutant::ChainUnchecked,
         Mutant::RefusedIdReused,
         Mutant::ForkedEarly,
@@ -50,5 +56,8 @@ impl Mutant {
         Mutant::GapsTaken,
         Mutant::OpeningNotDated,
         Mutant::ExpiredLocally,
+        Mutant::UpgradeUnconditional,
+        Mutant::ForkKeepsEdition,
+        Mutant::EditionForgotten,
     ];
 }

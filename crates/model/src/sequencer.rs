@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::batch::{Batch, Record, Verdict};
+use crate::container::Call;
 use crate::model::Model;
 use crate::mutant::Mutant;
 use crate::store::{BatchId, Made, SessionId};
@@ -18,6 +19,8 @@ pub enum Request {
     Calls { session: SessionId, first: u64, count: u8, void: bool },
     /// All sessions expire.
     Sweep,
+    /// The history goes on with this edition.
+    Upgrade(u8),
 }
 
 impl World {
@@ -69,6 +72,9 @@ impl World {
         if self.spent.sweeps < model.bounds.sweeps && !fork.ledger.sessions.is_empty() {
             requests.push(Request::Sweep);
         }
+        if fork.edition == 0 || model.mutant == Mutant::UpgradeUnconditional {
+            requests.extend((1..=model.bounds.upgrades).map(Request::Upgrade));
+        }
         requests
     }
 
@@ -86,6 +92,12 @@ impl World {
             Request::Open(session) => {
                 records.push(Record::Open { session });
                 judged.push(None);
+            }
+            Request::Upgrade(edition) => {
+                records.push(Record::Upgrade);
+                judged.push(Some((Call::upgrade(edition), fork.state)));
+                // The next fork begins behind it.
+                leading.draining = model.mutant != Mutant::ForkKeepsEdition;
             }
             Request::Sweep => {
                 self.spent.sweeps += 1;
@@ -105,7 +117,7 @@ impl World {
                         records.push(Record::Void { session, number, floor: floor.min(number) });
                         continue;
                     }
-                    let verdict = call.judge(state);
+                    let verdict = call.judge(state, fork.edition);
                     if verdict == Verdict::Action {
                         state = state.then(call);
                     }
@@ -114,11 +126,14 @@ impl World {
                 }
             }
         }
-        let base = fork.ledger.place;
+        let (base, edition) = (fork.ledger.place, fork.edition);
         let batch = Batch { id, prev: fork.ledger.head, base, elapsed, records };
         let made = Arc::new(Made::new(batch, judged));
         // A fork goes by the same rules as a store, so what it makes cannot contradict it.
         Arc::make_mut(&mut fork).apply(&made, model.mutant).expect("a fork agrees with itself");
+        if model.mutant == Mutant::ForkKeepsEdition {
+            Arc::make_mut(&mut fork).edition = edition;
+        }
         leading.fork = Some(fork);
         leading.in_flight.push(Ticket { made: made.clone(), stage: Stage::Queued });
         if model.mutant == Mutant::RejectionToldEarly {

@@ -30,7 +30,7 @@ pub struct SessionId {
 pub struct Made {
     /// What is in the log.
     pub batch: Batch<BatchId, SessionId>,
-    /// For each record of a call: which, and the state that its method saw.
+    /// For each record of a call or an upgrade: which, and the state that its method saw.
     pub judged: Vec<Option<(Call, History)>>,
     /// Of all that. A state holds a batch several times, and is hashed whenever it is reached.
     hash: u64,
@@ -64,6 +64,8 @@ pub struct Decision {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Store {
     pub state: History,
+    /// The edition whose methods it runs.
+    pub edition: u8,
     pub ledger: Ledger<BatchId, SessionId>,
     /// All calls that were decided, in order.
     pub decided: Vec<Decision>,
@@ -99,6 +101,12 @@ impl Store {
             }
             self.decided.push(Decision { call, verdict, seen });
         }
+        if let (Applied::Applied, &[Some((call, seen))]) = (applied, &made.judged[..])
+            && let Some(edition) = call.edition()
+        {
+            (self.state, self.edition) = (self.state.then(call), edition);
+            self.decided.push(Decision { call, verdict: Some(Verdict::Action), seen });
+        }
         Ok((applied, outcomes))
     }
 
@@ -124,6 +132,7 @@ impl Store {
         match mutant {
             Mutant::SessionsForgotten => saved.ledger.sessions.clear(),
             Mutant::HeadForgotten => saved.ledger.head = ROOT,
+            Mutant::EditionForgotten => saved.edition = 0,
             _ => {}
         }
         saved
@@ -145,6 +154,6 @@ impl Store {
 impl Default for Store {
     /// The initial state.
     fn default() -> Self {
-        Store { state: History::EMPTY, ledger: Ledger::new(ROOT), decided: Vec::new() }
+        Store { state: History::EMPTY, edition: 0, ledger: Ledger::new(ROOT), decided: Vec::new() }
     }
 }

@@ -146,7 +146,9 @@ fn walk(model: &Model, mut chance: u64) -> Vec<Event> {
 #[test]
 fn whatever_the_model_does_is_allowed() {
     let mut sum = Seen::default();
-    for bounds in [Bounds::PIPELINE, Bounds::BATCHES, Bounds::LEADERS, Bounds::SNAPSHOTS, Bounds::SESSIONS] {
+    for bounds in
+        [Bounds::PIPELINE, Bounds::BATCHES, Bounds::LEADERS, Bounds::SNAPSHOTS, Bounds::SESSIONS, Bounds::UPGRADES]
+    {
         // More than can be tried exhaustively.
         let model = Model::new(Bounds { terms: bounds.terms + 1, give_ups: 1, calls: [2, 2], ..bounds });
         for seed in 1..=400 {
@@ -210,4 +212,7 @@ caught! {
     gaps_taken: GapsTaken breaks EXACTLY_ONCE in 11 and TheTableAgrees, Bounds::PIPELINE;
     opening_not_dated: OpeningNotDated breaks EXACTLY_ONCE in 19 and ExpiredStaysExpired, Bounds::SESSIONS;
     expired_locally: ExpiredLocally breaks EXACTLY_ONCE in 23, Bounds::SESSIONS;
+    upgrade_unconditional: UpgradeUnconditional breaks TESTED_UPGRADES in 10, Bounds::UPGRADES;
+    fork_keeps_edition: ForkKeepsEdition breaks EXACT_VALIDATION in 10, Bounds::UPGRADES;
+    edition_forgotten: EditionForgotten breaks EXACT_VALIDATION in 16, Bounds::EDITIONS;
 }

@@ -42,3 +42,13 @@ fn promises_hold_with_snapshots_and_crashes() {
 fn promises_hold_while_sessions_expire() {
     holds(Bounds::SESSIONS, 650_540);
 }
+
+#[test]
+fn promises_hold_while_two_operators_upgrade() {
+    holds(Bounds::UPGRADES, 57_521);
+}
+
+#[test]
+fn promises_hold_while_snapshots_carry_an_upgrade() {
+    holds(Bounds::EDITIONS, 141_871);
+}

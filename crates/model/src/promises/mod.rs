@@ -9,6 +9,7 @@ mod nothing_contradicts;
 mod one_history;
 mod provisional;
 mod reached;
+mod tested_upgrades;
 
 use stateright::Property;
 
@@ -21,6 +22,7 @@ pub(crate) const DURABLE: &str = "3: durable";
 pub(crate) const EXACTLY_ONCE: &str = "4: exactly once, in order";
 pub(crate) const HONEST_REJECTIONS: &str = "5: honest rejections";
 pub(crate) const PROVISIONAL: &str = "8: provisional state is what it says";
+pub(crate) const TESTED_UPGRADES: &str = "an upgrade meets the edition that it was tested on";
 pub(crate) const NOTHING_CONTRADICTS: &str = "no batch contradicts the table";
 
 /// All that holds in every state, and all that some state within these bounds must be.
@@ -32,6 +34,7 @@ pub(crate) fn all(bounds: &Bounds) -> Vec<Property<Model>> {
         Property::always(EXACTLY_ONCE, exactly_once::holds),
         Property::always(HONEST_REJECTIONS, honest_rejections::holds),
         Property::always(PROVISIONAL, provisional::holds),
+        Property::always(TESTED_UPGRADES, tested_upgrades::holds),
         Property::always(NOTHING_CONTRADICTS, nothing_contradicts::holds),
     ];
     all.extend(reached::within(bounds));

@@ -5,13 +5,13 @@ use stateright::Property;
 use crate::bounds::Bounds;
 use crate::model::Model;
 use crate::store::ROOT;
-use crate::world::{Answer, World};
+use crate::world::{Answer, World, by_the_rules};
 
 type Reached = fn(&Model, &World) -> bool;
 
 pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
     let several = bounds.in_flight > 1;
-    let all: [(&str, bool, Reached); 12] = [
+    let all: [(&str, bool, Reached); 14] = [
         ("reached: a success is told", true, |_, world| told(world, |answer| matches!(answer, Answer::Done { .. }))),
         ("reached: a rejection is told", true, |_, world| {
             told(world, |answer| matches!(answer, Answer::Rejected { .. }))
@@ -35,6 +35,16 @@ pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
         }),
         ("reached: a session is renewed and goes on", bounds.sweeps > 0, |_, world| {
             world.lines.iter().any(|line| line.session > 1 && line.opened)
+        }),
+        ("reached: a call is decided behind an upgrade", bounds.upgrades > 0, |_, world| {
+            world.nodes.iter().flat_map(|node| &node.store.decided).any(|decision| decision.seen.edition() > 0)
+        }),
+        ("reached: one upgrade is logged, and another takes effect", bounds.upgrades > 1, |_, world| {
+            let runs = by_the_rules(&world.committed).edition;
+            let logged = world.nodes.iter().flat_map(|node| World::batches(&node.log));
+            let mut editions =
+                logged.flat_map(|made| made.judged.iter().flatten()).filter_map(|(call, _)| call.edition());
+            runs > 0 && editions.any(|edition| edition != runs)
         }),
         ("reached: a snapshot is installed", bounds.snapshots > 0, |_, world| world.spent.installs > 0),
         ("reached: a node starts from its snapshot", bounds.snapshots > 0 && bounds.crashes > 0, |_, world| {
