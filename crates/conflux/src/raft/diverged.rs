@@ -66,6 +66,9 @@ impl Engine {
         let meta = log::meta_of(&snapshot.head)?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData { bytes: snapshot.bytes, finished: None } };
         let vote = self.raft.server_metrics().borrow().vote.clone();
+        if self.leading() != Some(vote.leader_id.term) {
+            return Err(NotLeading("this node does not lead".into()));
+        }
         let mut link = self.peers.clone().new_client(to.clone(), &EmptyNode {}).await;
         link.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(ANSWER_WAIT)).await?;
         Ok(())
@@ -74,7 +77,8 @@ impl Engine {
     /// Whether the log holds what a snapshot ends with, now or in a moment. Otherwise this member is late, too, and the
     /// engine takes the snapshot as from any leader.
     pub(super) async fn is_in_log(&self, last: Option<LogId>) -> bool {
-        let Some(last) = last else { return false };
+        // An empty log waits for this very snapshot.
+        let Some(last) = last.filter(|_| self.log.extent().last.is_some()) else { return false };
         let mut metrics = self.raft.data_metrics();
         let seen = metrics.find(|metrics| (metrics.last_log >= Some(last)).then_some(()));
         // Late or not, what the log holds now is what counts.

@@ -3,13 +3,15 @@
 use tokio::task::JoinHandle;
 
 use super::rpc::Piece;
-use super::types::{SnapshotMeta, SnapshotResponse};
+use super::types::{EngineVote, SnapshotMeta, SnapshotResponse};
 use crate::base::watch;
 use crate::disk::Draft;
 use crate::member::Member;
 
 pub(super) struct Receiving {
     pub(super) from: Member,
+    /// The outcome is an answer to this vote. The refusal of an earlier one names the later vote, as a success for that does.
+    pub(super) vote: EngineVote,
     pub(super) meta: SnapshotMeta,
     pub(super) total: u64,
     pub(super) received: u64,
@@ -29,7 +31,7 @@ pub(super) enum Stage {
 
 impl Receiving {
     pub(super) fn is_of(&self, sender: &Member, piece: &Piece) -> bool {
-        self.from == *sender && (&self.meta, self.total) == (&piece.meta, piece.total)
+        self.from == *sender && (&self.vote, &self.meta, self.total) == (&piece.vote, &piece.meta, piece.total)
     }
 }
 
@@ -39,4 +41,23 @@ pub(super) enum Next {
     Write(Option<Box<dyn Draft>>, Option<Receiving>),
     /// All were written, and the outcome is waited for.
     Wait(Outcome),
+}
+
+#[cfg(test)]
+mod tests {
+    use conflux_core::Incarnation;
+
+    use super::*;
+
+    #[test]
+    fn the_same_snapshot_in_another_term_begins_again() {
+        let from = Member { name: "a".into(), incarnation: Incarnation(1) };
+        let piece = |term| {
+            let vote = EngineVote::new_committed(term, from.clone());
+            Piece { vote, meta: SnapshotMeta::default(), offset: 0, total: 1, bytes: vec![0].into() }
+        };
+        let Piece { vote, meta, total, .. } = piece(7);
+        let receiving = Receiving { from: from.clone(), vote, meta, total, received: total, stage: Stage::Writing };
+        assert!(receiving.is_of(&from, &piece(7)) && !receiving.is_of(&from, &piece(8)));
+    }
 }

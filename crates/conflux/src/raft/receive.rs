@@ -90,7 +90,7 @@ impl Engine {
         }
         if piece.offset == 0 {
             let (from, meta, total) = (sender.clone(), piece.meta.clone(), piece.total);
-            let fresh = Receiving { from, meta, total, received: 0, stage: Stage::Writing };
+            let fresh = Receiving { from, vote: piece.vote.clone(), meta, total, received: 0, stage: Stage::Writing };
             return Ok(Next::Write(None, receiving.replace(fresh)));
         }
         let follows = |current: &Receiving| {
