@@ -12,7 +12,7 @@ use crate::store::Halt;
 use crate::wake::Wake;
 
 /// How far ahead a state may ask to be woken: what is later was meant for another clock.
-const WAKE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+const WAKE_MAX: Duration = Duration::from_secs(20 * 366 * 24 * 3600);
 
 impl<C: Container> Fork<C> {
     /// Asks the provisional state when it wants to be woken next. Runs the container's code.

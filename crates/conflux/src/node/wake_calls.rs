@@ -6,8 +6,11 @@ use conflux_core::{Container, Found, Outcome, Payload, Request, SessionId, Stamp
 use tokio::time::Instant;
 
 use crate::node::leadership::Leadership;
-use crate::node::waking::same;
+use crate::node::waking::{TOO_MANY, key};
 use crate::stop::Stop;
+
+/// Other calls wait so long at most for calls that are due.
+const HOLD_MAX: Duration = Duration::from_millis(250);
 
 impl<C: Container> Leadership<'_, C> {
     /// Makes a batch of requests and hands it to the engine. What the state asked for by then comes first: a lock that expired is not
@@ -17,8 +20,15 @@ impl<C: Container> Leadership<'_, C> {
             // By what came before, as these were gathered.
             return Ok(());
         }
-        let stamps = self.stamps();
+        let (stamps, mut begun) = (self.stamps(), None);
         while let Some(wake) = self.due(stamps.elapsed).cloned() {
+            let now = Instant::now();
+            if now - *begun.get_or_insert(now) > HOLD_MAX {
+                self.waking.exhaust(now);
+                self.core.waking_notice.say(Some(TOO_MANY.into()));
+                break;
+            }
+            self.waking.spend(now);
             self.wake_up(wake, stamps).await?;
             if self.fork.is_damaged() {
                 // The calls come again at the next fork.
@@ -28,20 +38,22 @@ impl<C: Container> Leadership<'_, C> {
         self.propose_at(requests, stamps).await
     }
 
-    /// What the state wants done by now, if that may be tried.
-    pub(super) fn due(&mut self, elapsed: Duration) -> Option<&Wake<C::Method>> {
-        let now = Instant::now();
-        if !self.waking.may(now) {
-            return None;
+    /// What the state wants done by now, if that may be tried. Otherwise the status says why not.
+    pub(super) fn due(&self, elapsed: Duration) -> Option<&Wake<C::Method>> {
+        let notice = match self.fork.next_wake() {
+            Ok(Some(wake)) if wake.at <= elapsed => match self.waking.waits(key(wake), Instant::now()) {
+                Some((_, why)) => Some(why.to_owned()),
+                None => return Some(wake),
+            },
+            Ok(_) => None,
+            Err(failure) => Some(failure.to_string()),
+        };
+        if self.core.waking_notice.say(notice.clone())
+            && let Some(notice) = notice
+        {
+            tracing::warn!(target: "conflux::wake", node = &*self.core.me().name, "{notice}");
         }
-        match self.fork.next_wake() {
-            Ok(wake) => wake.filter(|wake| wake.at <= elapsed),
-            Err(failure) => {
-                self.waking.stood_still(now, &self.core.me().name, &failure.to_string());
-                self.core.waking_notice.say(Some(failure.to_string()));
-                None
-            }
-        }
+        None
     }
 
     pub(super) fn awaits_a_time(&self) -> bool {
@@ -52,7 +64,8 @@ impl<C: Container> Leadership<'_, C> {
     pub(super) fn sleeps(&self, tick: Duration) -> Duration {
         match self.fork.next_wake() {
             Ok(Some(wake)) => {
-                let until = wake.at.saturating_sub(self.stamps().elapsed).max(self.waking.waits(Instant::now()));
+                let pause = self.waking.waits(key(wake), Instant::now()).map_or(Duration::ZERO, |(pause, _)| pause);
+                let until = wake.at.saturating_sub(self.stamps().elapsed).max(pause);
                 until.clamp(Duration::from_millis(1), tick)
             }
             _ => tick,
@@ -62,8 +75,8 @@ impl<C: Container> Leadership<'_, C> {
     /// Performs what the state asks for, in a batch of its own.
     async fn wake_up(&mut self, wake: Wake<C::Method>, stamps: Stamps) -> Result<(), Stop> {
         let me = self.core.me().clone();
-        let key = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
-        let key = match key {
+        let open = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
+        let open = match open {
             Some(key) => Some(key),
             None => {
                 // Those of callers begin with a count of starts, which never comes so far.
@@ -74,15 +87,14 @@ impl<C: Container> Leadership<'_, C> {
                 self.fork.store().sessions().key(&id)
             }
         };
-        let Some((session, number)) = key.and_then(|key| Some((key, self.fork.next(key)?))) else { return Ok(()) };
+        let Some((session, number)) = open.and_then(|key| Some((key, self.fork.next(key)?))) else { return Ok(()) };
         let method = wake.method.clone();
         let call = Request::Call { session, number, floor: number, chosen: None, audit: None, method };
         self.propose_at(vec![call], stamps).await?;
         let (now, is_damaged) = (Instant::now(), self.fork.is_damaged());
         match self.fork.next_wake() {
-            Ok(next) if !is_damaged && next.is_none_or(|next| !same::<C>(next, &wake)) => {
-                self.waking.went_on(now);
-                self.core.waking_notice.say(None);
+            Ok(next) if !is_damaged && next.is_none_or(|next| key(next) != key(&wake)) => {
+                self.waking.went_on(key(&wake))
             }
             // The call did what it was for, and the next time is none.
             Err(_) if !is_damaged => {}
@@ -94,9 +106,9 @@ impl<C: Container> Leadership<'_, C> {
                     _ => "the state asks for the same again".into(),
                 };
                 let call = wake.method.to_json().unwrap_or_default();
-                let why = format!("the call {call} that `wake` asks for came to nothing: {why}");
-                self.waking.stood_still(now, &me.name, &why);
-                self.core.waking_notice.say(Some(why));
+                let why =
+                    format!("the call {call} that `wake` asks for came to nothing, and is tried again later: {why}");
+                self.waking.stood_still(key(&wake), now, why);
             }
         }
         Ok(())
