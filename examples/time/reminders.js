@@ -1,24 +1,27 @@
 // Reminders: once, or every day at an hour (UTC). Times in the state are those of `elapsed`, which no wall clock changes.
-const DAY = 24 * 60 * 60 * 1000
+const HOUR = 60 * 60 * 1000
+const DAY = 24 * HOUR
+
+// When the wall clock next shows an hour. Asked anew each day, as `elapsed` stands still while the cluster is down.
+const next = ({ time, elapsed }, hour, skip = 0) => elapsed + skip + DAY - ((time + skip - hour * HOUR) % DAY)
 
 export const initialState = { waiting: [], given: [] }
 
 export const methods = {
   remind: ({ elapsed }, text, ms) => ({ type: 'SET', text, at: elapsed + ms }),
-  daily({ time, elapsed }, text, hour) {
-    const today = new Date(time).setUTCHours(hour, 0, 0, 0)
-    return { type: 'SET', text, at: elapsed + (today > time ? today : today + DAY) - time, daily: true }
+  daily: (context, text, hour) => ({ type: 'SET', text, hour, at: next(context, hour) }),
+  give(context, text) {
+    const one = context.state.waiting.find((one) => one.text === text)
+    if (one?.hour === undefined) return one && { type: 'GIVEN', text }
+    // It skips an hour: a wall clock that is a little late must not give it twice.
+    return { type: 'GIVEN', text, hour: one.hour, at: next(context, one.hour, HOUR) }
   },
-  give: ({ state }, text) => (state.waiting.some((one) => one.text === text) ? { type: 'GIVEN', text } : null),
 }
 
-export function reduce(state, { type, text, at, daily }) {
-  if (type === 'SET') state.waiting.push({ text, at, daily: daily === true })
-  if (type !== 'GIVEN') return
-  const place = state.waiting.findIndex((one) => one.text === text)
-  const [one] = state.waiting.splice(place, 1)
-  if (one.daily) state.waiting.push({ ...one, at: one.at + DAY })
-  state.given.push(text)
+export function reduce(state, { type, ...reminder }) {
+  state.waiting = state.waiting.filter((one) => one.text !== reminder.text)
+  if ('at' in reminder) state.waiting.push(reminder)
+  if (type === 'GIVEN') state.given.push(reminder.text)
 }
 
 // The earliest one: the cluster performs `give` when its time has come.

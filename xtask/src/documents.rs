@@ -21,7 +21,7 @@ const SHOWN: [(&str, &str); 5] = [
     ("README.md", "examples/words.lines"),
     ("README.md", "examples/words.expected"),
     ("docs/javascript.md", "examples/conflux-2016.js"),
-    ("docs/javascript.md", "examples/time/reminders.js"),
+    ("docs/javascript.md", "examples/time/lock.js"),
 ];
 
 /// Where the examples in Rust of all pages are made tests.

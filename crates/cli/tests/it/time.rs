@@ -20,7 +20,23 @@ fn reminders_are_given_in_time() {
     let waiting = state["waiting"].as_array().expect("it is a list");
     assert_eq!(waiting.len(), 2, "{state}");
     assert!(
-        waiting.iter().any(|one| one["daily"] == true && one["at"].as_u64() <= Some(24 * 3600 * 1000 + 60_000)),
+        waiting.iter().any(|one| one["hour"] == 9 && one["at"].as_u64() <= Some(24 * 3600 * 1000 + 60_000)),
         "{state}"
     );
+}
+
+#[test]
+fn a_lock_passes_on_when_its_lease_ends() {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/time/lock.js");
+    let node = Node::start(script.to_str().expect("it is text"), &[]);
+    for (owner, ms) in [("\"ann\"", "3600000"), ("\"bob\"", "50"), ("\"cy\"", "3600000")] {
+        node.ask(&["perform", "acquire", owner, ms, "--timeout", "10s"]).ended_with(0);
+    }
+    node.ask(&["perform", "release", "\"cy\""]).ended_with(3);
+    let released = node.ask(&["perform", "release", "\"ann\""]).ended_with(0);
+    assert_eq!(released.answers()[0]["action"]["holder"]["owner"], "bob");
+    within(|| {
+        let state = node.ask(&["state"]).answers().remove(0);
+        if state["index"] == 5 && state["state"]["holder"]["owner"] == "cy" { Ok(()) } else { Err(state) }
+    });
 }
