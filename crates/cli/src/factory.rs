@@ -19,8 +19,16 @@ pub(crate) trait Factory: Send + Sync + 'static {
     fn name(&self) -> String;
 
     /// Refuses a file that has to bring its script along, and does not.
-    fn check_code(&self, _file: &Path, _carries_code: bool) -> Result<(), Refusal> {
-        Ok(())
+    fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
+        if carries_code || !self.is_of_the_data() {
+            return Ok(());
+        }
+        Err(Refusal::new(format!("{}: it holds no script, so name the one it is of, behind the file", file.display())))
+    }
+
+    /// Whether it stands for the script that data bring along.
+    fn is_of_the_data(&self) -> bool {
+        false
     }
 
     /// What the containers found wrong with themselves since it was last asked, each thing once.
@@ -129,11 +137,6 @@ impl ScriptFactory {
         self.first.edition()
     }
 
-    /// Whether it converts the state, which the script from before may not be able to go on with.
-    pub(crate) fn migrates(&self) -> bool {
-        self.first.migrates()
-    }
-
     /// The files that it was made of.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let directory = Path::new(&self.name).parent().unwrap_or(Path::new(""));
@@ -161,11 +164,8 @@ impl Factory for ScriptFactory {
         self.name.clone()
     }
 
-    fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
-        if carries_code || self.name != OF_THE_DATA_NAME {
-            return Ok(());
-        }
-        Err(Refusal::new(format!("{}: it holds no script, so name the one it is of, behind the file", file.display())))
+    fn is_of_the_data(&self) -> bool {
+        self.name == OF_THE_DATA_NAME
     }
 
     fn findings(&self) -> Vec<String> {

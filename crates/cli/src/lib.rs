@@ -135,7 +135,12 @@ pub fn program() -> ExitCode {
         ProgramCommand::Recover { app, arguments } => {
             recover::recover(&ScriptFactory::load(&app, false)?.for_nodes()?, &arguments)
         }
-        ProgramCommand::Restore { options, app } => recover::restore(&ScriptFactory::named(app.as_deref())?, &options),
+        ProgramCommand::Restore { options, app } => {
+            if options.changed && app.is_none() {
+                return Err(Refusal::new("--changed needs the new script: conflux restore FILE APP.js --changed"));
+            }
+            recover::restore(&ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
+        }
         ProgramCommand::Replay { options, app } => {
             let incident = replay::read(&options.file)?;
             let carries_code =

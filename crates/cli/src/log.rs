@@ -18,7 +18,8 @@ const CONSOLE: &str = "conflux_script::console";
 const CHECK: &str = "conflux_script::check";
 
 /// Notices of a node that are in its status, too.
-const NOTICES: [&str; 3] = ["conflux::founding", "conflux::quorum", "conflux::unreachable"];
+const NOTICES: [&str; 5] =
+    ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
 
 /// Somebody tells the status as it changes.
 static STATUS_IS_TOLD: AtomicBool = AtomicBool::new(false);

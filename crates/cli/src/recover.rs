@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 
-use conflux::{Backup, Changed, FileDisk, Recovered, Recovery};
+use conflux::{Backup, Changed, FileDisk, Halt, Recovered, Recovery};
 use conflux_core::{Digest, Index, Payload};
 
 use crate::arguments::{Place, RecoverArguments, RestoreOptions};
@@ -165,7 +165,16 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     let bytes = std::fs::read(file).map_err(of_file)?;
     let backup = Backup::decode(&bytes).map_err(|error| Refusal::of_bytes(file, &bytes, &error))?;
     factory.check_code(file, backup.carries_code())?;
-    let recovery = Recovery::new(factory.make()?, id).changed(*changed);
+    let container = factory.make()?;
+    // The backup's own script would run in the place of the named one.
+    if backup.carries_code()
+        && !(*changed || factory.is_of_the_data())
+        && backup.origins().is_ok_and(|made| Halt::maker(&container, made.version, made.code).is_err())
+    {
+        let (name, file) = (factory.name(), file.display());
+        return Err(Refusal::new(format!("{name} is not the code that made {file}: to go on with it, say --changed")));
+    }
+    let recovery = Recovery::new(container, id).changed(*changed);
     let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;
     say!(
         "{id:?} holds what cluster {:x} was at index {}, as cluster {:x}, generation {}",

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use conflux_core::Index;
-use conflux_http::client::{Client, Upgrade};
+use conflux_http::client::Upgrade;
 use conflux_http::{EditionReport, TrialReport};
 use serde_json::Value;
 
@@ -22,9 +23,9 @@ Examples:
   conflux upgrade --list                      what the cluster ran, since when, and why
   conflux upgrade --back                      the script from before; once more, and the later one is back
 
-No perform fails for it: calls wait while the new script takes up the state. Without `migrate(state, version)`, the state gets
-the top-level keys that are new in `initialState`. Subscribers get a reset. Nodes keep the script with their data, and run it
-whatever file they are started with: put the new file on each machine, too.";
+No perform fails for it: calls wait while the new script takes up the state. After `migrate(state, version)`, if there is one,
+the state gets the top-level keys that are new in `initialState`. Subscribers get a reset. Nodes keep the script with their
+data, and run it whatever file they are started with: put the new file on each machine, too.";
 
 pub(crate) const OWN_UPGRADE_HELP: &str = "\
 Restart the nodes with the new program, one after the other: the cluster upgrades by itself once all voters have it. This is for
@@ -42,6 +43,9 @@ pub(crate) struct UpgradeOptions {
     /// Go back to the script from before
     #[arg(long, conflicts_with = "list")]
     back: bool,
+    /// Refuse unless the cluster still runs this code, as --dry-run and --list show it
+    #[arg(long, value_name = "CODE", conflicts_with = "list", value_parser = NonEmptyStringValueParser::new())]
+    tested_on: Option<String>,
     #[command(flatten)]
     flags: UpgradeFlags,
 }
@@ -68,34 +72,37 @@ pub(crate) struct UpgradeFlags {
 /// Runs the command to its end. `name` is the program's.
 pub(crate) fn run(name: &str, options: &UpgradeOptions) -> Result<Exit, Refusal> {
     let factory = options.app.as_deref().map(loaded).transpose()?;
-    finish(name, ask(&options.flags, factory.as_ref(), options.back))
+    finish(name, ask(&options.flags, factory.as_ref(), options.back, options.tested_on.as_deref()))
 }
 
 /// The same for a program with its own container: there is no script to name.
 pub(crate) fn run_own(name: &str, flags: &UpgradeFlags) -> Result<Exit, Refusal> {
-    finish(name, ask(flags, None, false))
+    finish(name, ask(flags, None, false, None))
 }
 
 fn loaded(app: &Path) -> Result<ScriptFactory, Refusal> {
     ScriptFactory::load(app, false)?.with_editions()
 }
 
-fn ask(flags: &UpgradeFlags, factory: Option<&ScriptFactory>, is_back: bool) -> Result<Exit, End> {
+fn ask(
+    flags: &UpgradeFlags,
+    factory: Option<&ScriptFactory>,
+    is_back: bool,
+    tested_on: Option<&str>,
+) -> Result<Exit, End> {
     let client = flags.at.client()?;
     let (editions, can_upgrade) = client.editions()?;
     if flags.list {
         return print_answer(&listed(&editions));
     }
     let present = editions.last().ok_or_else(|| Refusal::new("the node tells of no edition"))?;
-    if let Some(factory) = factory
-        && can_upgrade
-        && factory.code().to_string() == present.code
-    {
-        return print_answer(&format!(
-            "{}: the cluster runs it already, since index {}",
-            factory.name(),
-            present.index
-        ));
+    let is_repeated = factory.is_some_and(|factory| factory.code().to_string() == present.code);
+    if let Some(code) = tested_on.filter(|code| !is_repeated && !present.code.starts_with(code)) {
+        let (runs, since) = (short(&present.code), present.index);
+        tell!(
+            "not upgraded: it was tested on {code}, and the cluster runs {runs} since index {since}. Try --dry-run again"
+        );
+        return Ok(Exit::BadLines);
     }
     let edition = factory.and_then(ScriptFactory::edition);
     let upgrade = Upgrade {
@@ -111,26 +118,35 @@ fn ask(flags: &UpgradeFlags, factory: Option<&ScriptFactory>, is_back: bool) -> 
         None if is_back => "the script from before".into(),
         None => "what the leader was started with".into(),
     };
+    // On a copy first: a `migrate` that fails or never ends makes no call wait.
+    tell!("trying {what} on a copy of the state ...");
+    let trial = client.try_upgrade(&upgrade)?;
     if flags.dry_run {
-        return dry_run(&client, &upgrade, &what);
+        print_line(&shown(&trial, &what))?;
+        if factory.is_some() {
+            print_line(&format!(
+                "To upgrade only from what was tested here, add --tested-on {}",
+                short(&present.code)
+            ))?;
+        }
+        // As `recover --dry-run`: what would lose data is no success.
+        return Ok(if warnings(&trial).is_empty() { Exit::Good } else { Exit::BadLines });
     }
-    for warning in client.try_upgrade(&upgrade).iter().flat_map(warnings) {
+    for warning in warnings(&trial) {
         tell!("{warning}");
     }
     let now = client.upgrade(&upgrade)?;
-    let back = match factory.map_or(is_back, |factory| !factory.migrates()) {
-        true => "; `conflux upgrade --back` takes that back",
-        false => "",
-    };
+    if now.index == present.index {
+        return print_answer(&format!("{what}: the cluster runs it already, since index {}", now.index));
+    }
+    let has_way_back = !now.converted && (can_upgrade || factory.is_some());
+    let back = if has_way_back { "; `conflux upgrade --back` takes that back" } else { "" };
     tell!("{what}: the cluster runs it since index {}{back}", now.index);
     Ok(Exit::Good)
 }
 
-fn dry_run(client: &Client, upgrade: &Upgrade, what: &str) -> Result<Exit, End> {
-    let trial = client.try_upgrade(upgrade)?;
-    print_line(&shown(&trial, what))?;
-    // As `recover --dry-run`: what would lose data is no success.
-    Ok(if trial.ignored.is_empty() && trial.broken.is_none() { Exit::Good } else { Exit::BadLines })
+fn short(code: &str) -> String {
+    code.chars().take(12).collect()
 }
 
 /// Who asks, for the list.
@@ -151,6 +167,9 @@ fn shown(trial: &TrialReport, what: &str) -> String {
     }
     if trial.differences.is_empty() {
         lines.push("  the state stays as it is".into());
+    }
+    if trial.broken.is_none() {
+        lines.push("  no invariant is broken".into());
     }
     lines.extend(warnings(trial).into_iter().map(|warning| format!("  {warning}")));
     lines.join("\n")
@@ -177,9 +196,9 @@ fn ago(time_ms: u64) -> String {
 
 fn listed(editions: &[EditionReport]) -> String {
     let mut table = vec![["since index", "time", "version", "code", "by", "note"].map(str::to_owned).to_vec()];
-    for EditionReport { code, version, index, time_ms, by, note } in editions {
+    for EditionReport { code, version, index, time_ms, by, note, .. } in editions {
         let time = if *index == Index(0) { "the beginning".into() } else { ago(*time_ms) };
-        let code = code.chars().take(12).collect();
+        let code = short(code);
         table.push(vec![
             index.to_string(),
             time,

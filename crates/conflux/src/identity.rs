@@ -24,22 +24,28 @@ pub(crate) struct Identity {
     pub(crate) cluster: u64,
     /// What it ran when it came to belong to it: until there is a batch in its log, nothing else says so.
     pub(crate) source: Option<Source>,
+    /// The history of that cluster carries its script: any member's state brings it.
+    pub(crate) is_carried: bool,
 }
 
 const VERSION: u8 = 2;
+/// The same bytes, in a cluster whose history carries its script. The last release can be no part of that.
+const CARRIED: u8 = 3;
 /// Without the source.
 const VERSION_1: u8 = 1;
 
 impl Identity {
     /// A node that nobody knows yet.
     pub(crate) fn new(incarnation: Incarnation) -> Identity {
-        Identity { incarnation, starts: 0, pledge: None, freed: None, cluster: 0, source: None }
+        Identity { incarnation, starts: 0, pledge: None, freed: None, cluster: 0, source: None, is_carried: false }
     }
 
     /// The one that takes over another's data: it belongs to the cluster that the log is of, and owes nothing that the
     /// other promised. A founding of which nothing is in the log is not its own.
     pub(crate) fn successor(&self, incarnation: Incarnation, log_is_empty: bool) -> Identity {
-        Identity { cluster: if log_is_empty { 0 } else { self.cluster }, ..Identity::new(incarnation) }
+        let Identity { cluster, source, is_carried, .. } = *self;
+        let new = Identity::new(incarnation);
+        if log_is_empty { new } else { Identity { cluster, source, is_carried, ..new } }
     }
 
     /// The one that begins a cluster of its own with data that are there.
@@ -50,7 +56,7 @@ impl Identity {
     /// Refuses a node of another source than the one that it joined its cluster with: what it would write, as soon as it
     /// leads, would stop all others.
     pub(crate) fn check_source<C: Container>(&self, container: &C) -> Result<(), Halt> {
-        match self.source.filter(|_| self.cluster != 0) {
+        match self.source.filter(|_| self.cluster != 0 && !(self.is_carried && follows(container))) {
             Some(joined) => Halt::maker(container, joined.version, joined.code).map(drop),
             None => Ok(()),
         }
@@ -63,7 +69,7 @@ impl Identity {
 
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(64);
-        bytes.put_u8(VERSION);
+        bytes.put_u8(if self.is_carried { CARRIED } else { VERSION });
         bytes.put_u64(self.incarnation.0);
         bytes.put_u64(self.starts);
         bytes.put_u64(self.cluster);
@@ -83,7 +89,7 @@ impl Identity {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Identity, CodecError> {
         let mut reader = Reader::new(bytes);
         let version = reader.u8("a version")?;
-        if !matches!(version, VERSION | VERSION_1) {
+        if !matches!(version, CARRIED | VERSION | VERSION_1) {
             return Err(CodecError::invalid("the version of an identity", version));
         }
         let incarnation = Incarnation(reader.u64("an incarnation")?);
@@ -96,8 +102,13 @@ impl Identity {
         let has_source = version != VERSION_1 && reader.flag("a source")?;
         let source = has_source.then(|| Source::read(&mut reader)).transpose()?;
         reader.end()?;
-        Ok(Identity { incarnation, starts, pledge, freed, cluster, source })
+        Ok(Identity { incarnation, starts, pledge, freed, cluster, source, is_carried: version == CARRIED })
     }
+}
+
+/// Whether a container runs whichever script its history carries. A Rust program has the versions that it has.
+pub(crate) fn follows<C: Container>(container: &C) -> bool {
+    container.edition().is_some() && container.other_version().is_none()
 }
 
 pub(crate) struct Keeper {
@@ -170,7 +181,15 @@ mod tests {
         let source = Source { version: 1, code: Digest(2) };
         let propose = Propose { founders: BTreeSet::from(founders), nonce: 9, source };
         let (incarnation, cluster) = (Incarnation(1), propose.id());
-        Identity { incarnation, starts: 2, cluster, pledge: Some(propose), freed: None, source: Some(source) }
+        Identity {
+            incarnation,
+            starts: 2,
+            cluster,
+            pledge: Some(propose),
+            freed: None,
+            source: Some(source),
+            is_carried: false,
+        }
     }
 
     #[test]
@@ -196,7 +215,10 @@ mod tests {
         let nothing_in_it = identity().successor(Incarnation(5), true);
         assert_eq!(nothing_in_it, Identity::new(Incarnation(5)));
         let member = identity().successor(Incarnation(5), false);
-        assert_eq!(member, Identity { cluster: identity().cluster, ..Identity::new(Incarnation(5)) });
+        assert_eq!(
+            member,
+            Identity { cluster: identity().cluster, source: identity().source, ..Identity::new(Incarnation(5)) }
+        );
     }
 
     proptest! {

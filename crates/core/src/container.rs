@@ -179,7 +179,7 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("migrate", || self.migrate(before.version(), state))
     }
 
-    /// Whether [`migrate`](Self::migrate) may change what is in a state, and not only add what is missing.
+    /// Whether it may have a [`migrate`](Self::migrate) of its own, so that another version means another shape of the state.
     fn migrates(&self) -> bool {
         true
     }
@@ -212,7 +212,8 @@ pub trait Container: Send + Sync + 'static {
     /// leader performs that method, before all calls that come later. Depends on the state alone.
     ///
     /// The action has to change the state so that it asks for something else. Where it does not, or the method fails, it is tried
-    /// again after a second, and then less and less often.
+    /// again after a second, and then less and less often. A state gets 1,000 such calls in a row, and 100 a second in the long run;
+    /// beyond that, other calls go first.
     fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
         let _ = state;
         None

@@ -16,7 +16,7 @@ pub const EDITION_BYTES_MAX: usize = ACTION_BYTES_MAX;
 pub const NOTE_BYTES_MAX: usize = 1024;
 
 /// The most editions that a history tells of. The first are forgotten first.
-const EDITIONS_MAX: usize = 64;
+const EDITIONS_MAX: usize = 1024;
 
 /// The edition of a container whose program is its code.
 pub(crate) fn of_version(version: u32) -> Arc<[u8]> {
@@ -124,22 +124,24 @@ pub struct Edition {
     pub by: Arc<str>,
     /// Why, if they said so.
     pub note: Arc<str>,
+    /// Whether the upgrade to it did more than add to the state, or ran `migrate` for another version. Earlier editions cannot return then.
+    pub has_converted: bool,
 }
 
 /// What a history remembers of its editions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Editions {
     /// Since the first upgrade: all of them, the present one last.
-    pub(crate) ran: Vec<Edition>,
+    pub(crate) ran: Arc<Vec<Edition>>,
     /// The code of the one before the present one.
     pub(crate) former: Option<Arc<[u8]>>,
 }
 
 impl Editions {
     pub(crate) fn add(&mut self, edition: Edition, former: Option<Arc<[u8]>>) {
-        self.ran.push(edition);
-        let forgotten = self.ran.len().saturating_sub(EDITIONS_MAX);
-        self.ran.drain(..forgotten);
+        let ran = Arc::make_mut(&mut self.ran);
+        ran.push(edition);
+        ran.drain(..ran.len().saturating_sub(EDITIONS_MAX));
         self.former = former;
     }
 
@@ -149,7 +151,7 @@ impl Editions {
             bytes.put_bytes(former);
         }
         bytes.put_varint(self.ran.len() as u64);
-        for Edition { code, version, index, time_ms, by, note } in &self.ran {
+        for Edition { code, version, index, time_ms, by, note, .. } in self.ran.iter() {
             bytes.put_digest(*code);
             bytes.put_u32(*version);
             bytes.put_u64(index.0);
@@ -157,6 +159,7 @@ impl Editions {
             bytes.put_bytes(by.as_bytes());
             bytes.put_bytes(note.as_bytes());
         }
+        bytes.extend(self.ran.iter().map(|edition| u8::from(edition.has_converted)));
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Editions, CodecError> {
@@ -173,9 +176,17 @@ impl Editions {
                 time_ms: reader.u64("an edition's time")?,
                 by: reader.text("who upgraded", NOTE_BYTES_MAX)?.into(),
                 note: reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.into(),
+                has_converted: true,
             })
         };
-        Ok(Editions { former: former.map(Arc::from), ran: (0..count).map(edition).collect::<Result<_, CodecError>>()? })
+        let mut ran: Vec<Edition> = (0..count).map(edition).collect::<Result<_, CodecError>>()?;
+        // A table may end here. Then any upgrade may have converted the state.
+        if reader.left() > 0 {
+            for edition in &mut ran {
+                edition.has_converted = reader.flag("whether an upgrade converted the state")?;
+            }
+        }
+        Ok(Editions { former: former.map(Arc::from), ran: ran.into() })
     }
 }
 
@@ -195,7 +206,15 @@ mod tests {
         let mut editions = Editions::default();
         for index in 0..EDITIONS_MAX as u64 + 2 {
             let (by, note) = ("ops".into(), "".into());
-            let edition = Edition { code: Digest(7), version: 1, index: Index(index), time_ms: index, by, note };
+            let edition = Edition {
+                code: Digest(7),
+                version: 1,
+                index: Index(index),
+                time_ms: index,
+                by,
+                note,
+                has_converted: index == 7,
+            };
             editions.add(edition, (index > 0).then(|| [3].into()));
         }
         assert_eq!((editions.ran.len(), editions.ran[0].index), (EDITIONS_MAX, Index(2)));

@@ -29,16 +29,24 @@ impl<C: Container> Batch<C> {
 }
 
 impl<C: Container> Store<C> {
-    /// The editions that this history ran, the present one last. At most 64; the first are forgotten first.
+    /// The editions that this history ran, the present one last. At most 1,024; the first are forgotten first.
     #[must_use]
     pub fn editions(&self) -> Vec<Edition> {
-        if self.editions.ran.is_empty() { vec![self.first_edition()] } else { self.editions.ran.clone() }
+        if self.editions.ran.is_empty() { vec![self.first_edition()] } else { self.editions.ran.to_vec() }
     }
 
     /// The present edition, where it is the one that the history began with.
     fn first_edition(&self) -> Edition {
         let (by, note) = (Arc::from(""), Arc::from(""));
-        Edition { code: self.code, version: self.container.version(), index: Index(0), time_ms: 0, by, note }
+        Edition {
+            code: self.code,
+            version: self.container.version(),
+            index: Index(0),
+            time_ms: 0,
+            by,
+            note,
+            has_converted: false,
+        }
     }
 
     /// The code of the edition before the present one.
@@ -60,6 +68,52 @@ impl<C: Container> Store<C> {
         (self.code == self.container.code()).then(|| self.container.edition()).flatten()
     }
 
+    /// The beginning of a history that is known by a version and a digest.
+    ///
+    /// # Errors
+    /// When the program of `container` has no such code.
+    pub fn beginning(container: Arc<C>, version: u32, code: Digest) -> Result<Store<C>, Halt> {
+        let container = Halt::maker(&*container, version, code)?.map_or(container, Arc::new);
+        Ok(Store { code, ..Store::new(container) })
+    }
+
+    /// Whether an edition is the present one or an older one. It would get the state without its `migrate`.
+    #[must_use]
+    pub fn goes_back_to(&self, next: &C) -> bool {
+        self.returns_to(next).is_some()
+    }
+
+    /// The upgrades since an edition ran last, if it is the present one or an older one.
+    fn returns_to(&self, next: &C) -> Option<Vec<Edition>> {
+        let mut ran = self.editions();
+        let is = |container: &C, edition: &Edition| Halt::check_code(container, edition.version, edition.code).is_ok();
+        let first = |container| ran.iter().position(|edition| is(container, edition));
+        let is_older = first(next)? <= first(&self.container)?;
+        let last = ran.iter().rposition(|edition| is(next, edition))?;
+        is_older.then(|| ran.split_off(last + 1))
+    }
+
+    /// The state with which another edition would go on. An older edition gets the state as it is: its `migrate` is for the states
+    /// before it. For `is_trial`, see [`Container::take_over`].
+    ///
+    /// # Errors
+    /// When its `migrate` fails, or when it is an older edition and the state was converted since.
+    pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
+        let Some(since) = self.returns_to(next) else {
+            let mut state = C::State::clone(&self.state);
+            next.take_over(&self.container, &mut state, is_trial)?;
+            return Ok(Arc::new(state));
+        };
+        let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) else {
+            return Ok(self.state.clone());
+        };
+        let message = format!(
+            "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
+             that code a `migrate` that converts the state back, and upgrade to it"
+        );
+        Err(Failure { message, at: None })
+    }
+
     /// Goes on with another edition. `made` is the state that it led to, where that is known.
     pub(crate) fn go_on_by(
         &mut self,
@@ -77,16 +131,14 @@ impl<C: Container> Store<C> {
             })?;
         let state = match made {
             Some(made) => made,
-            None => {
-                let mut state = C::State::clone(&self.state);
-                container.take_over(&self.container, &mut state, is_trial).map_err(failed)?;
-                Arc::new(state)
-            }
+            None => self.taken_up_by(&container, is_trial).map_err(failed)?,
         };
         self.advance(batch, |_, _, _, _| {})?;
         if self.editions.ran.is_empty() {
-            self.editions.ran.push(self.first_edition());
+            self.editions.add(self.first_edition(), None);
         }
+        // Even if `migrate` changed nothing: a list that it converts may have been empty.
+        let has_new_shape = container.migrates() && container.version() != self.container.version();
         let edition = Edition {
             code: container.code(),
             version: container.version(),
@@ -94,6 +146,7 @@ impl<C: Container> Store<C> {
             time_ms: self.stamps.time_ms,
             by: upgrade.by().clone(),
             note: upgrade.note().clone(),
+            has_converted: !self.goes_back_to(&container) && (has_new_shape || !container.extends(&self.state, &state)),
         };
         self.editions.add(edition, self.container.edition());
         self.code = container.code();
@@ -132,7 +185,7 @@ impl<C: Container> Fork<C> {
         Ok(batch)
     }
 
-    /// The same, if it can be taken back: no method goes, and the state loses nothing.
+    /// The same, if no method goes, and the state loses nothing.
     ///
     /// # Errors
     /// As [`upgrade`](Self::upgrade), or what would be lost.
@@ -149,7 +202,7 @@ impl<C: Container> Fork<C> {
         let methods = now.methods();
         let gone: Vec<String> = before.container.methods().into_iter().filter(|name| !methods.contains(name)).collect();
         let lost = match gone.is_empty() {
-            false => format!("they have no {}", gone.join(", ")),
+            false => format!("these methods would go: {}", gone.join(", ")),
             true if !now.extends(&before.state, &self.store.state) => "`migrate` changes what is in the state".into(),
             true => match holds(&*now, &self.store.state) {
                 Ok(()) => return Ok(batch),

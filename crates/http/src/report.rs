@@ -123,12 +123,22 @@ pub struct EditionReport {
     pub by: String,
     /// Why, if they said so.
     pub note: String,
+    /// Whether the upgrade to it converted the state. Earlier editions cannot return then.
+    pub converted: bool,
 }
 
 impl From<Edition> for EditionReport {
     fn from(edition: Edition) -> EditionReport {
-        let Edition { code, version, index, time_ms, by, note, .. } = edition;
-        EditionReport { code: code.to_string(), version, index, time_ms, by: by.to_string(), note: note.to_string() }
+        let Edition { code, version, index, time_ms, by, note, has_converted: converted, .. } = edition;
+        EditionReport {
+            code: code.to_string(),
+            version,
+            index,
+            time_ms,
+            by: by.to_string(),
+            note: note.to_string(),
+            converted,
+        }
     }
 }
 
@@ -139,7 +149,7 @@ pub struct TrialReport {
     pub code: String,
     /// What it says its version is.
     pub version: u32,
-    /// How long it took to load, and to take up the state, in milliseconds: calls would wait for about that.
+    /// About how long calls would wait at most, in milliseconds.
     pub took_ms: f64,
     /// The methods that would come.
     pub new_methods: Vec<String>,

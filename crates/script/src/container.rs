@@ -102,7 +102,7 @@ impl ScriptContainer {
         Ok(ScriptContainer { edition: self.edition.clone(), ..again })
     }
 
-    /// Without a `migrate`, the state gets the top-level keys that are new in the initial state: methods count on them. `before` is the
+    /// After `migrate`, if there is one, the state gets the top-level keys that are new in the initial state: methods count on them. `before` is the
     /// script that ran, where it is known; a key that it had, too, was deleted since.
     fn migrate_within(
         &self,
@@ -113,7 +113,7 @@ impl ScriptContainer {
     ) -> Result<(), Failure> {
         state.change(|state| {
             if self.engine.script.has_migrator {
-                return self.engine.migrate(state, from_version, is_limited);
+                self.engine.migrate(state, from_version, is_limited)?;
             }
             state.complete(self.initial.tree(), before.map(|before| before.initial.tree()));
             Ok(())
@@ -247,12 +247,12 @@ impl Container for ScriptContainer {
         self.migrate_within(before.version(), Some(before), state, is_trial)
     }
 
-    fn extends(&self, earlier: &ScriptState, state: &ScriptState) -> bool {
-        state.tree().extends(earlier.tree())
-    }
-
     fn migrates(&self) -> bool {
         self.engine.script.has_migrator
+    }
+
+    fn extends(&self, earlier: &ScriptState, state: &ScriptState) -> bool {
+        state.tree().extends(earlier.tree())
     }
 
     fn edition(&self) -> Option<Arc<[u8]>> {

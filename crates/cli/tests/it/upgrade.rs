@@ -15,7 +15,7 @@ export const version = 2
 export const initialState = { words: [], count: 0 }
 export const methods = { append: (_, word) => ({ type: 'APPENDED', word }), tell: () => null }
 export const reduce = (state, action) => { if (action.type === 'APPENDED') { state.words.push(action.word); state.count += 1 } }
-export const migrate = (state, version) => ({ words: state.words, count: state.words.length, from: version })
+export const migrate = (state, version) => ({ words: state.words.toSorted(), count: state.words.length, from: version })
 export const invariant = (state) => state.count === state.words.length
 ";
 
@@ -29,13 +29,14 @@ fn a_cluster_goes_on_with_another_script() {
     }
     node.ask(&["upgrade", &after, "--dry-run"]).ended_with(1).prints(&[
         "nothing has changed yet. Calls would wait for about",
+        "no invariant is broken",
         "new methods: tell",
         "methods that go: clear",
         "state.count: nothing | 2",
         "none of the 2 recent actions of type APPEND changes anything any more: was it renamed?",
     ]);
     node.ask(&["upgrade", &after, "--note", "counts"]).ended_with(0).says(&["warning: none of the 2", "since index 3"]);
-    let state = json!({"index": 3, "state": {"words": ["foo", "bar"], "count": 2, "from": 1}});
+    let state = json!({"index": 3, "state": {"words": ["bar", "foo"], "count": 2, "from": 1}});
     assert_eq!(node.ask(&["state"]).answers(), [state]);
     let done = node.ask(&["perform", "append", "\"last\""]).ended_with(0);
     assert_eq!(done.answers()[0]["action"]["type"], "APPENDED");
@@ -44,8 +45,8 @@ fn a_cluster_goes_on_with_another_script() {
     node.ask(&["upgrade", "--list"]).ended_with(0).prints(&["the beginning", "counts"]);
 
     // What runs changed the state, and nothing changes it back.
-    node.ask(&["upgrade", "--back"]).ended_with(1).says(&["has none that changes it back"]);
-    node.ask(&["upgrade", &before]).ended_with(1).says(&["has none that changes it back"]);
+    node.ask(&["upgrade", "--back"]).ended_with(1).says(&["the upgrade at index 3 converted the state"]);
+    node.ask(&["upgrade", &before]).ended_with(1).says(&["cannot go back"]);
     let back = "export const version = 3, migrate = (state) => ({ words: state.words })";
     let undone = place.write("undone.js", format!("{BEFORE}\n{back}"));
     node.ask(&["upgrade", &undone]).ended_with(0);
@@ -94,9 +95,61 @@ fn data_bring_their_script_along() {
     node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no method \"clear\""]);
     drop(node);
 
+    let named = place.path("named");
+    let restore = ["restore", &file, "--id", "a", "--data", &named];
+    conflux(&[&restore[..], &["--changed"]].concat(), "").refused_with(&["--changed needs the new script"]);
+    conflux(&[&restore[..], &[&app]].concat(), "").refused_with(&["say --changed"]);
+    conflux(&[&restore[..], &[&place.write("before.js", BEFORE)]].concat(), "").ended_with(0);
+    Node::start(&app, &["--data", &named]).ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
+
     let restored = place.path("restored");
     conflux(&["restore", &file, "--id", "a", "--data", &restored], "").ended_with(0).prints(&["at index 1"]);
     let node = Node::start(&app, &["--data", &restored]);
     node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
     conflux(&["replay", &incident, "--state"], "").ended_with(0).prints(&["foo"]);
+}
+
+#[test]
+fn the_second_of_two_operators_is_refused() {
+    let place = Place::new("operators");
+    let [first, second, third] = [1, 2, 3].map(|n| place.write(&format!("v{n}.js"), format!("{BEFORE}\n// {n}")));
+    let node = Node::start(&first, &[]);
+    node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
+    let tried = node.ask(&["upgrade", &third, "--dry-run"]).ended_with(0).stdout;
+    let code = tried.split_once("--tested-on ").expect("it names the code").1.trim();
+    node.ask(&["upgrade", &second, "--tested-on", code]).ended_with(0).says(&["--back` takes that back"]);
+    node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(1).says(&["it was tested on"]);
+    node.ask(&["upgrade", "--back"]).ended_with(0);
+    node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(0);
+}
+
+/// On the present state, the last action has no effect by either script.
+#[test]
+fn actions_are_tried_on_the_state_before_them() {
+    let place = Place::new("tried");
+    let script = |name: &str| {
+        let text = "export const initialState = false, methods = { on: () => ({ type: 'NAME' }) }
+                    export const reduce = (state, action) => action.type === 'NAME' || state";
+        place.write(&format!("{name}.js"), text.replace("NAME", name))
+    };
+    let node = Node::start(&script("ON"), &[]);
+    node.ask(&["perform", "on", "--timeout", "10s"]).ended_with(0);
+    node.ask(&["upgrade", &script("LIT"), "--dry-run"]).ended_with(1).prints(&["of type ON changes anything"]);
+}
+
+#[test]
+fn a_deploy_with_an_endless_migrate_is_refused() {
+    let place = Place::new("endless");
+    let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
+    let node = Node::start(&app, &["--data", &data]);
+    node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
+    node.ask(&["snapshot"]).ended_with(0);
+    drop(node);
+    place.write("app.js", format!("{BEFORE}\nexport function migrate() {{ for (;;) {{}} }}"));
+    let node = Node::start(&app, &["--data", &data]);
+    within(|| {
+        node.ask(&["perform", "clear", "--timeout", "8s"]).ended_with(0);
+        let status = node.ask(&["status"]).stdout;
+        if status.contains("does not upgrade by itself: migrate") { Ok(()) } else { Err(status) }
+    });
 }

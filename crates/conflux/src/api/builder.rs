@@ -17,7 +17,7 @@ use crate::message::FOUNDERS_MAX;
 use crate::node::core::Options;
 use crate::node::instance::Instance;
 use crate::node::meeting::Founders;
-use crate::raft::{Compaction, DiskImage, Unfit, knows_what_runs};
+use crate::raft::{Compaction, DiskImage, Unfit};
 use crate::stop::Stop;
 
 /// The shortest life of a session: calls must be over before theirs can expire.
@@ -225,11 +225,11 @@ impl<C: Container> NodeBuilder<C> {
         let (contents, journal) = disk.open(&self.id)?;
         let identity = contents.identity.as_deref().map(Identity::decode).transpose();
         let container = Arc::new(self.container);
-        let knows_better = knows_what_runs(&*container, &contents);
+        let has_snapshot = contents.snapshot.is_some();
         let held = DiskImage::read(container.clone(), contents, Code::Same);
         journal.close();
         let identity = identity.map_err(|error| Stop::Contents("the identity".into(), error.to_string()))?;
-        if let Some(identity) = identity.filter(|_| !knows_better) {
+        if let Some(identity) = identity.filter(|_| !has_snapshot) {
             identity.check_source(&*container).map_err(Stop::from)?;
         }
         match held {

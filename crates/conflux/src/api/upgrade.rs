@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use conflux_core::container::holds;
 use conflux_core::difference::{Difference, paths_that_differ};
+use conflux_core::edition::EDITION_BYTES_MAX;
 use conflux_core::{Container, Digest, Edition, NodeName, Payload};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
 use crate::base::process;
 use crate::message::Source;
+use crate::node::reads::ReadError;
 use crate::node::upgrades::UpgradeError;
 use crate::node::upgrading::UpgradeWanted;
 
@@ -84,7 +86,7 @@ pub struct UpgradeTrial {
     pub code: Digest,
     /// What it says its version is.
     pub version: u32,
-    /// How long it took to load, and to take up the state that this node holds. Calls would wait for about that.
+    /// About how long calls would wait at most: while the leader converts the state, and then while their own node does.
     pub took: Duration,
     /// The methods that would come.
     pub new_methods: Vec<String>,
@@ -118,36 +120,26 @@ impl<C: Container> Node<C> {
     /// When the code does not load or does not take up the state, or the program of a member cannot follow: then nothing has
     /// changed. Or when no leader did it in time.
     pub async fn upgrade(&self, edition: NewEdition) -> Result<Edition, UpgradeError> {
+        self.catch_up().await?;
         let running = self.core().published.running();
-        let (code, is_back) = (self.code_of(&edition)?, matches!(edition.what, What::Former));
+        if let (What::Former, [.., before, left, present]) = (&edition.what, &running.editions[..])
+            && edition.tested_on == Some(left.code)
+            && (before.version, before.code) == (present.version, present.code)
+        {
+            // The answer to the first asking was lost.
+            return Ok(present.clone());
+        }
+        let code = self.code_of(&edition)?;
         let NewEdition { tested_on, by, note, without, .. } = edition;
         let (container, bytes) = (self.container(), code.clone());
-        let is_named = !matches!(edition.what, What::StartedWith);
-        let editions = running.editions.clone();
         let loaded = process::off_task(move || {
             let new = C::of_edition(&container, &bytes)?;
-            let ran = editions.iter().rposition(|ran| (ran.version, ran.code) == (new.version(), new.code()));
-            if let Some(ran) = ran.filter(|_| !is_named) {
-                let since = editions[ran].index;
-                return Err(match ran + 1 == editions.len() {
-                    true => format!("the cluster runs what this node was started with already, since index {since}"),
-                    false => {
-                        "the cluster ran before what this node was started with: name the file to go on with".into()
-                    }
-                });
-            }
             let (before, after) = (container.methods(), new.methods());
             if !before.is_empty() && !after.iter().any(|method| before.contains(method)) {
                 return Err(format!(
                     "it has none of the cluster's methods ({}): is it for another application?",
                     before.join(", ")
                 ));
-            }
-            let is_back = is_back || ran.is_some_and(|ran| ran + 1 < editions.len());
-            if is_back && container.migrates() && !new.migrates() {
-                return Err("the code that runs may have changed the state by its `migrate`, and the code from before has none that changes \
-                            it back: write one, and upgrade to that"
-                    .to_owned());
             }
             Ok(Source { version: new.version(), code: new.code() })
         });
@@ -159,18 +151,35 @@ impl<C: Container> Node<C> {
     /// Says what an upgrade would change. Nothing does: it is tried on what this node holds.
     ///
     /// # Errors
-    /// When the code does not load, or does not take up the state.
+    /// When the code does not load, or does not take up the state. Or when no leader answers in time.
     pub async fn try_upgrade(&self, edition: NewEdition) -> Result<UpgradeTrial, UpgradeError> {
+        self.catch_up().await?;
         let (code, node) = (self.code_of(&edition)?, self.clone());
         let tried = process::off_task(move || node.tried(&code)).await;
         tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)
     }
 
+    /// A late node would take an earlier edition for the present one.
+    async fn catch_up(&self) -> Result<(), UpgradeError> {
+        let patience = self.core().options.deadline;
+        self.core().read_barrier(patience).await.map_err(|error| match error {
+            ReadError::Deadline(..) => UpgradeError::Deadline(patience, self.core().waiting_for()),
+            ReadError::Closed => UpgradeError::Closed,
+        })
+    }
+
     fn code_of(&self, edition: &NewEdition) -> Result<Arc<[u8]>, UpgradeError> {
         let (code, none) = match &edition.what {
+            What::Code(code) if code.len() > EDITION_BYTES_MAX => {
+                let why = format!("the code has {} bytes, and at most {EDITION_BYTES_MAX} are allowed", code.len());
+                return Err(UpgradeError::Refused(why));
+            }
             What::Code(code) => return Ok(code.clone()),
             What::Former => {
                 (self.core().published.running().former.clone(), "there is no edition before the present one")
+            }
+            What::StartedWith if self.core().has_earlier_files() => {
+                (None, "the cluster ran before what this node was started with: name the file to go on with")
             }
             What::StartedWith => {
                 (self.core().own_edition.clone(), "this node's program is its own code: start the new program")
@@ -180,12 +189,15 @@ impl<C: Container> Node<C> {
     }
 
     fn tried(&self, code: &[u8]) -> Result<UpgradeTrial, String> {
-        let (running, state) = (self.container(), self.state());
+        let store = self.local().store().clone();
+        let (running, state) = (store.container(), store.state());
         let begun = Instant::now();
-        let new = C::of_edition(&running, code)?;
-        let mut taken_up = C::State::clone(&state);
-        new.take_over(&running, &mut taken_up, true).map_err(|failure| failure.to_string())?;
-        let took = begun.elapsed();
+        let new = C::of_edition(running, code)?;
+        let loading = begun.elapsed();
+        let taken_up = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
+        let converting = begun.elapsed().saturating_sub(loading);
+        // The leader loads the code ahead, and converts the state. Then the others do both, and their callers wait for that, too.
+        let took = if self.members().len() > 1 { loading + 2 * converting } else { converting };
         let (before, after) = (running.methods(), new.methods());
         let without = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
@@ -197,8 +209,8 @@ impl<C: Container> Node<C> {
             took,
             new_methods: without(&after, &before),
             gone_methods: without(&before, &after),
-            differences: paths_that_differ(&json(&state), &json(&taken_up)),
-            ignored: self.local().ignored_by(&running, &new),
+            differences: paths_that_differ(&json(state), &json(&taken_up)),
+            ignored: self.local().ignored_by(&store, &new),
             broken: holds(&new, &taken_up).err(),
         })
     }

@@ -184,6 +184,22 @@ impl<C: Container> CallQueue<C> {
         }
     }
 
+    /// The cluster runs another version than the one that calls were checked by as they began. None of them has left yet.
+    pub(crate) fn check_unsent(&self, running: &C) {
+        let Window { pending, answers, .. } = &mut self.lock().window;
+        for call in pending.iter_mut().filter(|call| !call.left) {
+            match (call.method.as_ref().map(|method| running.fingerprint(method)), &mut call.chosen) {
+                (Some(Ok(fingerprint)), Some(chosen)) => chosen.call = fingerprint,
+                (Some(Err(error)), _) => {
+                    let reason = format!("the call cannot be sent: {error}");
+                    call.tell(answers, Err(PerformError::NeverProposed { reason }));
+                    call.method = None;
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// The key of this session, if the store has it open.
     pub(crate) fn key(&self, store: &Store<C>) -> Option<SessionKey> {
         store.sessions().key(&self.lock().window.session)

@@ -35,15 +35,19 @@ const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// How long a member is known to have a state that was read into another shape. It says so twice a second.
 const RESHAPED_TIME: Duration = Duration::from_secs(5);
 
+const LACKS_CODE: &str = "this node lacks the code that its log begins with, and waits for the leader's state. If all nodes wait, \
+                          start them with the code that founded the cluster";
+
 impl Core {
     pub(crate) async fn compare(self: Arc<Self>) {
         let mut diverged = self.engine.watch_diverged();
         loop {
-            // It has not the code that its log begins with.
-            if *diverged.borrow_and_update()
-                && let Err(stop) = self.await_state().await
-            {
-                return self.halt_and_record(&stop);
+            if *diverged.borrow_and_update() {
+                self.comparison.notice.say(Some(LACKS_CODE.into()));
+                if let Err(stop) = self.await_state().await {
+                    return self.halt_and_record(&stop);
+                }
+                self.comparison.notice.say(None);
             }
             tokio::select! {
                 biased;
@@ -91,7 +95,7 @@ impl Core {
     /// Whether this replica's state was read into another shape, or converted by an upgrade, and agreed with that of most voters never
     /// since.
     fn is_reshaped(&self) -> bool {
-        let upgraded = self.published.running().editions.last().map_or(Index(0), |edition| edition.index);
+        let upgraded = self.published.running().since();
         if self.comparison.lock().agreed.is_some_and(|agreed| agreed >= upgraded) {
             return false;
         }
@@ -265,11 +269,12 @@ impl Core {
                 Some(leader) if leader == *self.me() => {
                     self.offer_leadership().await;
                 }
-                Some(leader) => {
+                // To a member without a log, the leader sends entries or a snapshot unasked.
+                Some(leader) if self.engine.extent().last.is_some() => {
                     let wanted = StateWanted { incarnation: self.me().incarnation };
                     self.post(&leader.name, kind::STATE_WANTED, wanted.encode());
                 }
-                None => {}
+                _ => {}
             }
             let again = self.options.timing.election_timeout_max;
             tokio::select! {

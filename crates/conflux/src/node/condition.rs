@@ -15,7 +15,7 @@ use crate::replica::published::StateInfo;
 
 impl Core {
     /// What stands in the way, in words, and who cannot be reached.
-    fn notice(&self) -> Option<String> {
+    fn obstacle(&self) -> Option<String> {
         let first = self
             .meeting
             .notice
@@ -24,11 +24,15 @@ impl Core {
             .or_else(|| self.quorum.notice.get())
             .or_else(|| self.published.watchdog.notice.get())
             .or_else(|| self.engine.snapshot_notice())
-            .or_else(|| self.clock_notice.get())
-            .or_else(|| self.waking_notice.get())
-            .or_else(|| self.upgrading.notice.get());
+            .or_else(|| self.clock_notice.get());
         let notices: Vec<String> = first.into_iter().chain(self.unreachable.notice.get()).collect();
         (!notices.is_empty()).then(|| notices.join(NOTICES))
+    }
+
+    /// That, and what holds up no call: a deploy under way, and trouble with `wake`.
+    fn notice(&self) -> Option<String> {
+        let notices = [self.obstacle(), self.waking_notice.get(), self.upgrading.notice.get()];
+        notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -78,7 +82,7 @@ impl Core {
 
     /// What a call that is not served waits for, in words.
     pub(crate) fn waiting_for(&self) -> String {
-        if let Some(notice) = self.notice() {
+        if let Some(notice) = self.obstacle() {
             return notice;
         }
         let view = self.engine.view();

@@ -1,140 +1,158 @@
 //! Deploys: nodes are started again with new files, one after the other. Once all voters were, the cluster goes on with them by
-//! itself, if that can be taken back.
+//! itself, if nothing is lost.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use conflux_core::{NodeName, Upgrade};
-use tokio::time::Instant;
+use bytes::Bytes;
+use conflux_core::Edition;
+use tokio::time::{Instant, sleep};
 
-use crate::member::Member;
-use crate::message::Source;
+use crate::message::{Message, Source};
 use crate::node::core::Core;
 use crate::node::members::Asked;
-use crate::node::upgrading::StartedWith;
+use crate::node::upgrades::Cause;
+use crate::node::upgrading::{DeployNews, UpgradeWanted};
+use crate::node::way_back::WayBack;
+use crate::wire::{Arrival, kind};
 
-/// How often a node that was started with other files than the cluster runs looks how the others are.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+/// How often a node looks how far a deploy is. It asks the others only while it is a part of one.
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
-/// For how long all programs have to know editions, under one leader, before a history takes its code in that an earlier release
-/// can be a part of: until then, that release can be started again.
-const TRIAL_TIME: Duration = Duration::from_secs(24 * 3600);
+/// For how long news of a deploy holds, beside the time that its sender may wait for answers.
+const NEWS_TIME: Duration = Duration::from_secs(2);
 
-/// What a node knows of the deploys that it is a part of.
+const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs those of the cluster \
+                             (`conflux upgrade --list`): put them on this machine, too. A restart never goes back; \
+                             `conflux upgrade APP.js` does";
+
+const OVERTAKEN_FILES: &str = "the cluster was upgraded to other files than this node was started with, and this node runs those \
+                               (`conflux upgrade --list`): put them on this machine, too";
+
+/// What a node knows of the deploy that it is a part of.
 #[derive(Default)]
 struct Seen {
-    /// Files that the cluster does not go on with by itself, and why.
-    refused: Option<(Source, String)>,
-    /// Since when all members know editions.
-    all_follow: Option<Instant>,
-}
-
-impl Seen {
-    /// Whether an earlier release had its time to be started again.
-    fn is_trial_over(&mut self, all_follow: bool, now: Instant) -> bool {
-        if !all_follow {
-            self.all_follow = None;
-            return false;
-        }
-        now.saturating_duration_since(*self.all_follow.get_or_insert(now)) >= TRIAL_TIME
-    }
+    /// Why the cluster does not upgrade by itself. It is not tried again, as each try makes calls wait.
+    refused: Option<String>,
+    way_back: WayBack,
 }
 
 impl Core {
     pub(super) async fn follow_deploys(self: Arc<Self>) {
-        let Some(own) = self.own_edition.clone() else { return std::future::pending().await };
         let mut seen = Seen::default();
         loop {
-            tokio::time::sleep(LOOK_PAUSE).await;
-            let notice = if self.cluster() == 0 { None } else { self.look_at_deploy(&own, &mut seen).await };
+            sleep(LOOK_PAUSE).await;
+            if self.cluster() == 0 {
+                continue;
+            }
+            let notice = self.look_at_deploy(&mut seen).await;
             if self.upgrading.notice.say(notice.clone())
                 && let Some(notice) = notice
             {
-                tracing::info!("{notice}");
+                tracing::info!(target: "conflux::deploys", node = &*self.me().name, "{notice}");
             }
         }
     }
 
-    /// Takes the next step of a deploy, where there is one; what is to be said of it.
-    async fn look_at_deploy(&self, own: &Arc<[u8]>, seen: &mut Seen) -> Option<String> {
+    pub(super) fn hear_deploy(&self, arrival: &Arrival) {
+        if let Ok(news) = DeployNews::decode(&arrival.body) {
+            *self.upgrading.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
+        }
+    }
+
+    fn heard_of_deploy(&self) -> Option<String> {
+        let (news, at) = self.upgrading.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let is_recent = at.elapsed() < NEWS_TIME + self.options.timing.election_timeout_max;
+        (is_recent && news.running == self.source()).then_some(news.text)
+    }
+
+    /// Whether this node was started with an edition that the cluster ran, and runs no more.
+    pub(crate) fn has_earlier_files(&self) -> bool {
+        let is_own =
+            |edition: &Edition| edition.version == self.own_source().version && self.codes.contains(&edition.code);
+        let editions = &self.published.running().editions;
+        editions.iter().any(is_own) && !editions.last().is_some_and(is_own)
+    }
+
+    /// Takes the next step of a deploy, where there is one. Gives what the status says of it.
+    async fn look_at_deploy(&self, seen: &mut Seen) -> Option<String> {
+        if self.own_edition.is_none() || self.source() == self.own_source() {
+            return self.heard_of_deploy();
+        }
+        if self.upgrading.started_after.get().is_none() {
+            self.read_barrier(self.options.deadline).await.ok()?;
+            self.upgrading.started_after.get_or_init(|| self.published.running().since());
+        }
         let running = self.published.running();
-        let StartedWith { source, follows, .. } = self.started_with;
-        // By the digest that this release takes: its own source may have that of an earlier one.
-        let mine = Source { version: source.version, code: self.own_code };
-        if follows && running.carried.is_none() {
-            let all_follow = self.engine.leading().is_some() && self.who_follows().await.values().all(Option::is_some);
-            if seen.is_trial_over(all_follow, Instant::now()) {
-                let note = "all nodes run a release that takes the code into the history";
-                let upgrade = Upgrade::new(own.clone(), "conflux", note);
-                // It is tried again.
-                let _ = self.upgrade_from(running.source, upgrade, false).await;
-            }
+        if self.started_with.follows && running.carried.is_none() {
+            return self.look_at_release(running.source, &mut seen.way_back).await;
+        }
+        if running.source == self.own_source() {
             return None;
         }
-        if running.source == mine {
-            return None;
+        if self.has_earlier_files() || !self.is_fresh() {
+            let own = if self.has_earlier_files() { EARLIER_FILES } else { OVERTAKEN_FILES };
+            return self.heard_of_deploy().or_else(|| Some(own.into()));
         }
-        if running.editions.iter().any(|edition| (edition.version, edition.code) == (mine.version, mine.code)) {
-            return Some(
-                "this node was started with files that the cluster ran before, and runs those of the cluster (`conflux upgrade --list`): \
-                 put them on this machine, too. A restart never goes back; `conflux upgrade APP.js` does"
-                    .into(),
-            );
-        }
-        let what = if follows { "new files" } else { "a new program" };
-        let has_it = |started: StartedWith| started.source == source;
-        let others = self.who_follows().await.into_iter();
-        let missing: BTreeSet<NodeName> =
-            others.filter(|(_, started)| !started.clone().is_some_and(has_it)).map(|(member, _)| member.name).collect();
+        let Some(text) = self.advance_deploy(running.source, seen).await else { return self.heard_of_deploy() };
+        let news = DeployNews { running: running.source, text };
+        self.broadcast(kind::DEPLOY, news.encode());
+        Some(news.text)
+    }
+
+    /// This node was started with new code. Gives what keeps the cluster from it, as far as this node knows.
+    async fn advance_deploy(&self, from: Source, seen: &mut Seen) -> Option<String> {
+        let (what, command) = match self.started_with.follows {
+            true => ("new files", ", or now by `conflux upgrade APP.js`"),
+            false => ("a new program", "; `conflux upgrade --without ID` does not wait for one that is gone"),
+        };
+        let offers = self.offers(&[]).await;
+        let missing = self.missing(&offers).join(", ");
         if !missing.is_empty() {
-            let missing: Vec<&str> = missing.iter().map(|name| &**name).collect();
-            let (runs, now) = match follows {
-                true => ("those", ", or now by `conflux upgrade APP.js` with the new file"),
-                false => ("the version", "; `conflux upgrade --without ID` does not wait for one that is gone"),
-            };
             return Some(format!(
-                "this node was started with {what}, and runs {runs} of the cluster; the cluster upgrades by itself once all voters were \
-                 started with it (missing: {}){now}",
-                missing.join(", ")
+                "a deploy of {what} is under way (missing: {missing}). The cluster upgrades by itself once all voters were started \
+                 with the same{command}"
             ));
         }
         self.engine.leading()?;
-        if let Err(why) = self.can_all_follow(mine, &[]).await {
-            return Some(format!("all voters were started with {what}, and the cluster cannot upgrade yet: {why}"));
+        let all = format!("all voters were started with {what}");
+        if let Err(why) = self.can_all_follow(self.own_source(), &offers) {
+            return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
         }
-        if seen.refused.as_ref().is_none_or(|(refused, _)| *refused != mine) {
-            let upgrade = Upgrade::new(own.clone(), "conflux", &format!("all voters were started with {what}"));
-            // Who writes a program for two versions means it.
-            match self.upgrade_from(running.source, upgrade, follows).await {
-                Asked::Refused(why) if self.published.running().source == running.source => {
-                    seen.refused = Some((mine, why));
-                }
-                _ => return None,
+        if seen.refused.is_none()
+            && let Asked::Refused(why) = self.lead_upgrade(&self.own_upgrade(from, &all)?, Cause::Deploy).await
+            && self.source() == from
+        {
+            seen.refused = Some(why);
+        }
+        seen.refused.as_ref().map(|why| format!("{all}, and the cluster does not upgrade by itself: {why}"))
+    }
+
+    /// The cluster writes the formats of an earlier release. It leaves them by an upgrade to the script that it runs already.
+    async fn look_at_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
+        let open =
+            "the cluster keeps to the formats of the earlier release of conflux, so that release can be started again";
+        let offers = self.offers(&[]).await;
+        let others = offers.iter().filter(|(_, offer)| !offer.as_ref().is_some_and(|offer| offer.follows));
+        let names: Vec<&str> = others.map(|(member, _)| &*member.name).collect();
+        if !names.is_empty() {
+            way_back.one_is_silent(Instant::now());
+            return Some(format!("{open} (down, or not on this release: {})", names.join(", ")));
+        }
+        let left = way_back.all_follow(Instant::now());
+        if left.is_zero() {
+            let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
+            if let Asked::Done = self.lead_upgrade(&wanted, Cause::Command).await {
+                return None;
             }
         }
-        let why = seen.refused.as_ref().map(|(_, why)| &**why).unwrap_or_default();
-        Some(format!("all voters were started with {what}, and the cluster does not upgrade by itself: {why}"))
+        let hours = left.as_secs().div_ceil(3600);
+        Some(format!("{open}. That ends in about {hours} h, or with `conflux upgrade`"))
     }
 
-    /// The other voters, and what each was started with. None where one does not say so: it is down, or knows no editions.
-    async fn who_follows(&self) -> std::collections::BTreeMap<Member, Option<StartedWith>> {
-        let voters = self.engine.view().voters.into_iter().filter(|voter| voter != self.me());
-        self.ask_what_they_run(voters.collect()).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_earlier_release_has_a_day_to_be_started_again() {
-        let (mut seen, begun) = (Seen::default(), Instant::now());
-        let mut is_over =
-            |all_follow, hours: u64| seen.is_trial_over(all_follow, begun + Duration::from_secs(hours * 3600));
-        assert!(!is_over(true, 0) && !is_over(true, 23));
-        assert!(!is_over(false, 24), "it was");
-        assert!(!is_over(true, 25) && !is_over(true, 48) && is_over(true, 49));
+    /// The upgrade to what this node was started with.
+    fn own_upgrade(&self, from: Source, note: &str) -> Option<UpgradeWanted> {
+        let (to, code) = (self.own_source(), Bytes::from_owner(self.own_edition.clone()?));
+        Some(UpgradeWanted { from, to, code, by: "conflux".into(), note: note.into(), without: Vec::new() })
     }
 }

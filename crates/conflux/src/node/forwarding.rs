@@ -46,6 +46,8 @@ impl Core {
             }
             // A node that has not been let in knows nothing of the time: its sessions could not be told from old ones.
             let elsewhere = leader.as_ref().filter(|leader| *leader != self.me() && !voters.is_empty());
+            // Nor does one that waits for its first state.
+            let elsewhere = elsewhere.filter(|_| !(self.engine.is_diverged() && self.published.index().0 == 0));
             // What it would not take is known to have never been proposed.
             let elsewhere = elsewhere.filter(|leader| !self.shapes.is_unlike(&leader.name));
             if let Some(leader) = elsewhere {

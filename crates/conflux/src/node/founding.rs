@@ -220,6 +220,7 @@ impl Core {
             let bound = identity.cluster == id || (identity.cluster == 0 && identity.promised(id).is_some());
             if bound {
                 (identity.cluster, identity.source) = (id, Some(propose.source));
+                identity.is_carried = self.is_carried(propose.source);
                 identity.pledge = Some(propose.clone());
             }
             bound
@@ -289,18 +290,31 @@ impl Core {
         }
     }
 
+    /// Whether a cluster that this node may belong to carries its script. One that knows it by an earlier digest does not.
+    fn is_carried(&self, source: Source) -> bool {
+        self.started_with.follows && (source.code == self.own_code || !self.codes.contains(&source.code))
+    }
+
+    /// A replica without any batch runs what its cluster runs, not what the node was started with: it may come to lead. If the
+    /// program lacks that code, the replica waits for the state of another member.
+    pub(super) fn begin_as(&self, source: Source) {
+        self.engine.diverge(|| !self.replica.begin_as(source));
+        self.show_shape_of(self.published.running().source);
+    }
+
     /// From now on this node belongs to that cluster.
     fn belong(&self, cluster: u64, source: Source) {
         if self.cluster() == 0 {
             let saved = self.save(|identity| {
                 (identity.cluster, identity.source) = (cluster, Some(source));
+                identity.is_carried = self.is_carried(source);
                 identity.pledge = None;
                 identity.freed = None;
             });
             if saved.is_none() {
                 return;
             }
-            self.published.join(source);
+            self.begin_as(source);
             self.cluster.store(cluster, Ordering::Relaxed);
         }
         self.meeting.note(None);
@@ -337,9 +351,12 @@ impl Core {
 
     fn hear(&self, arrival: &Arrival) {
         let Ok(hello) = Hello::decode(&arrival.body) else { return };
-        let runs_other = self.cluster() == 0 && hello.cluster != 0 && self.other == Some(hello.source);
+        // Members reach an upgrade one after the other, and a new node says the later of its two versions.
+        let has_version = self
+            .other
+            .is_some_and(|old| hello.source == self.started_with.source || (hello.source == old && hello.cluster != 0));
         if let Err(refusal) = self.same_source(&arrival.from, hello.source)
-            && !runs_other
+            && !has_version
         {
             let mut heard = self.meeting.lock();
             if !self.started_with.follows

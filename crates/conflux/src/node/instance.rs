@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::{BatchId, Container, Digest, Incarnation, NodeName, Random};
+use conflux_core::{Container, Digest, Incarnation, NodeName, Random};
 use tokio::sync::Notify;
 
 use crate::base::notice::Notice;
@@ -13,7 +13,7 @@ use crate::base::watch;
 use crate::calls::call_queue::CallQueue;
 use crate::channel::Attachment;
 use crate::disk::Opened;
-use crate::identity::Keeper;
+use crate::identity::{Keeper, follows};
 use crate::member::Member;
 use crate::message::Source;
 use crate::node::agreement::Comparison;
@@ -26,7 +26,7 @@ use crate::node::read_queue::Reads;
 use crate::node::shapes::Shapes;
 use crate::node::unreachable::Unreachable;
 use crate::node::upgrading::{StartedWith, Upgrading};
-use crate::raft::{ClusterId, Engine, beginning, knows_what_runs};
+use crate::raft::{ClusterId, Engine, beginning};
 use crate::replica::local::Local;
 use crate::stop::Stop;
 use crate::wire::Wire;
@@ -56,7 +56,7 @@ impl<C: Container> Instance<C> {
     ) -> Result<Instance<C>, Stop> {
         let (contents, journal) = disk;
         let container = Arc::new(container);
-        let knows_better = knows_what_runs(&*container, &contents);
+        let has_snapshot = contents.snapshot.is_some();
         let drawn = random.next_u64();
         let of_name = bugs::is(Bug::IncarnationOfTheName).then(|| Digest::of_bytes(name.as_bytes()).0 as u64);
         let incarnation = Incarnation(of_name.unwrap_or(drawn));
@@ -93,9 +93,6 @@ impl<C: Container> Instance<C> {
         if bugs::is(Bug::DoubleApplyAfterRestart) {
             local.apply_again();
         }
-        if identity.cluster != 0 && local.store().head() == BatchId::ROOT {
-            identity.source.into_iter().for_each(|source| local.published.join(source));
-        }
         // Asked for at every hello: not behind the lock that reducers hold.
         let (source, codes) = {
             let mut codes = container.earlier_codes();
@@ -105,8 +102,6 @@ impl<C: Container> Instance<C> {
             (Source { version: container.version(), code: joined.unwrap_or_else(|| container.code()) }, codes)
         };
         let other = container.other_version().map(|it| Source { version: it.version(), code: it.code() });
-        // A program that is its own code has the versions that it has.
-        let follows = container.edition().is_some() && other.is_none();
         let (stopped, _) = watch::channel(None);
         let core = Arc::new(Core {
             meeting: Meeting::new(founders, Random::new(random.next_u64())),
@@ -124,7 +119,7 @@ impl<C: Container> Instance<C> {
             batches: Mutex::new((0, Random::new(random.next_u64()))),
             deciding: Offload::in_tasks(),
             comparing: Offload::in_tasks(),
-            started_with: StartedWith::new(source, follows, &container.methods()),
+            started_with: StartedWith { source, follows: follows(&*container), methods: container.methods() },
             other,
             own_code: container.code(),
             own_edition: container.edition(),
@@ -147,8 +142,11 @@ impl<C: Container> Instance<C> {
         });
         // A node must still have the source with which it joined: what it writes as leader would stop all others. Its data know better:
         // the cluster may have upgraded since.
-        if !knows_better {
-            core.identity().check_source(&*container)?;
+        if !has_snapshot {
+            identity.check_source(&*container)?;
+            if let Some(joined) = identity.source.filter(|_| identity.cluster != 0) {
+                core.begin_as(joined);
+            }
         }
         core.finish_founding().await?;
         // From here on everything runs in tasks.

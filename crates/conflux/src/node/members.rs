@@ -418,7 +418,7 @@ impl Core {
         self.is_heard(member) && self.wire.reaches(&member.name)
     }
 
-    fn is_heard(&self, member: &Member) -> bool {
+    pub(super) fn is_heard(&self, member: &Member) -> bool {
         let silent = self.engine.progress(member).and_then(|progress: Progress| progress.silent);
         *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
     }
@@ -586,6 +586,7 @@ impl Core {
         let stay = losers.all(|loser| {
             !roster.is_removed(&loser.name, loser.incarnation) && !voters.iter().any(|voter| voter.name == loser.name)
         });
+        let _no_upgrade = self.upgrading.voters.lock().await;
         self.engine.set_voters(view, voters.clone(), stay).await
     }
 }

@@ -81,6 +81,7 @@ impl Core {
             // The rest is between members of one cluster.
             _ if cluster == 0 || arrival.head.cluster != cluster => {}
             kind::EDITION => self.answer_edition(arrival),
+            kind::DEPLOY => self.hear_deploy(&arrival),
             kind::RECEIVING => self.engine.is_receiving(&arrival.from),
             kind::RESUME => self.answer_resume(arrival),
             kind::OLDER => self.hear_older(&arrival),

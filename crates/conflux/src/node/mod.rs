@@ -31,3 +31,4 @@ pub(crate) mod upgrades;
 pub(crate) mod upgrading;
 pub(crate) mod wake_calls;
 pub(crate) mod waking;
+pub(crate) mod way_back;

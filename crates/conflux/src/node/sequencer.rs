@@ -309,9 +309,10 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Makes the batch of an upgrade, and hands it to the engine. Says whether there is one.
     async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
-        let ReadyUpgrade { from, upgrade, is_careful, answer } = ready;
+        let ReadyUpgrade { term, from, upgrade, is_careful, answer } = ready;
         let store = self.fork.store();
-        if (Source { version: store.container().version(), code: store.code() }) != from {
+        let running = Source { version: store.container().version(), code: store.code() };
+        if running != from || term != self.fork.term() || answer.is_closed() {
             // Dropped: whoever asked looks again at what runs.
             return Ok(false);
         }
@@ -319,18 +320,6 @@ impl<C: Container> Leadership<'_, C> {
         let (counter, seed) = core.next_batch();
         let container = self.fork.store().container().clone();
         let begun = Instant::now();
-        if is_careful {
-            let ignored = core.deciding.run_of(&container, || {
-                upgrade.container(&*container).map(|new| self.local.ignored_by(&container, &new))
-            });
-            if let Some((kind, count)) = ignored.ok().and_then(|kinds| kinds.into_iter().next()) {
-                let _ = answer.send(Err(format!(
-                    "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? If that is \
-                     meant, upgrade by `conflux upgrade APP.js`"
-                )));
-                return Ok(false);
-            }
-        }
         let made = core.deciding.run_of(&container, || match is_careful {
             true => self.fork.upgrade_safely(counter, stamps, seed, upgrade),
             false => self.fork.upgrade(counter, stamps, seed, upgrade),

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use futures_util::FutureExt;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::base::{process, watch};
 use crate::node::core::Core;
@@ -122,6 +122,10 @@ impl Core {
         }
         if !self.stopping.load(Ordering::Acquire) && !self.halting.load(Ordering::Acquire) {
             self.hand_on().await;
+            if self.published.unsaved().is_some() {
+                // The next start may have other code. If this fails, that start says which code it needs.
+                let _ = timeout(self.options.deadline, self.engine.snapshot_now()).await;
+            }
         }
         self.stop_listening();
         if self.halting.load(Ordering::Acquire) {

@@ -70,18 +70,17 @@ impl Core {
 
     async fn compact_log(self: Arc<Self>) {
         loop {
-            let running = self.published.running();
-            let is_saved = running.carried.is_none() || self.published.saved() == Some(running.source);
             tokio::select! {
                 biased;
                 () = self.published.applied.notified() => {}
                 () = self.engine.retry_snapshot() => {}
                 // Before the first call, too: the node may be started with other files next.
-                () = tokio::time::sleep(FIRST_PAUSE), if !is_saved => {}
+                () = tokio::time::sleep(FIRST_PAUSE), if self.published.unsaved().is_some() => {}
             }
-            let running = self.published.running();
-            let is_saved = running.carried.is_none() || self.published.saved() == Some(running.source);
-            if !is_saved && self.engine.has_applied() && !self.engine.is_snapshot_postponed() {
+            if let Some(running) = self.published.unsaved()
+                && self.engine.has_applied()
+                && !self.engine.is_snapshot_postponed()
+            {
                 // A node that is started with other files finds the code in the snapshot; and nobody has to know later what was run
                 // before an upgrade.
                 let saved = match running.editions.len() {
@@ -92,10 +91,10 @@ impl Core {
                         }
                         Err(_) => false,
                     },
-                    _ => self.compact_now().await.is_ok(),
+                    _ => self.compact_now().await.is_ok() && self.engine.purge_first().await,
                 };
                 if saved {
-                    self.published.set_saved(running.source);
+                    self.published.set_saved(&running);
                 }
             }
             self.engine.compact().await;

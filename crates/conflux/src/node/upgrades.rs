@@ -3,7 +3,6 @@
 //! The leader asks every member whether its program can follow, and has the sequencer run `migrate` on the provisional state. Only
 //! then is anything proposed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,12 +10,15 @@ use conflux_core::{Edition, NodeName, Upgrade};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::base::process;
 use crate::member::Member;
 use crate::message::{Message, Source};
 use crate::node::core::Core;
 use crate::node::members::{Asked, MemberError};
 use crate::node::reads::ReadError;
-use crate::node::upgrading::{ReadyUpgrade, StartedWith, UpgradeWanted};
+use crate::node::upgrading::{Offer, ReadyUpgrade, UpgradeWanted};
+use crate::raft::View;
+use crate::replica::any::AnyReplica;
 use crate::wire::{Arrival, Head, kind};
 
 /// How long a new edition may take to load and to take up the state, beside the time that messages take.
@@ -46,6 +48,29 @@ impl From<MemberError> for UpgradeError {
             MemberError::Closed => UpgradeError::Closed,
         }
     }
+}
+
+/// The other members, each with its answer. None where it is down, or knows no editions.
+pub(super) type Offers = Vec<(Member, Option<Offer>)>;
+
+/// Why a leader upgrades.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Command,
+    /// All voters were started with the new code.
+    Deploy,
+}
+
+/// Does what can be done for an upgrade while calls go on.
+fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
+    replica.load(&upgrade)?;
+    if is_careful && let Some((kind, count)) = replica.rehearse(&upgrade)?.first() {
+        return Err(format!(
+            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? If that is meant, \
+             upgrade by `conflux upgrade APP.js`"
+        ));
+    }
+    Ok(upgrade)
 }
 
 impl Core {
@@ -78,65 +103,118 @@ impl Core {
             Ok(wanted) => wanted,
             Err(error) => return Asked::Refused(error.to_string()),
         };
+        let asked = self.lead_upgrade(&wanted, Cause::Command).await;
+        if !matches!(asked, Asked::Refused(_)) {
+            return asked;
+        }
+        // A refusal says that nothing has changed. This may be a deposed leader, and another one may have done it.
+        match self.read_barrier(self.options.timing.election_timeout_max * 4).await {
+            Ok(()) if self.has_upgraded(&wanted) => Asked::Done,
+            Ok(()) => asked,
+            Err(error) => Asked::NotLeading(error.to_string()),
+        }
+    }
+
+    fn has_upgraded(&self, wanted: &UpgradeWanted) -> bool {
         let running = self.published.running();
-        if running.source == wanted.to && running.carried.is_some() {
+        running.source == wanted.to && running.carried.is_some()
+    }
+
+    /// Does an upgrade, as the leader. Calls wait only for its last step, which the sequencer takes.
+    pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> Asked {
+        let not_done = || Asked::NotLeading("the leader did not get it committed".into());
+        let Some(term) = self.engine.leading() else { return not_done() };
+        let _alone = self.upgrading.alone.lock().await;
+        if self.has_upgraded(wanted) {
             // The answer to the first asking was lost.
             return Asked::Done;
         }
-        if let Err(why) = self.can_all_follow(wanted.to, &wanted.without).await {
-            return Asked::Refused(why);
-        }
-        let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
-        self.upgrade_from(wanted.from, upgrade, false).await
-    }
-
-    /// Has the sequencer upgrade from what runs, as the leader: all members [can follow](Self::can_all_follow). `is_careful`: only if
-    /// that can be taken back.
-    pub(super) async fn upgrade_from(&self, from: Source, upgrade: Upgrade, is_careful: bool) -> Asked {
-        let _alone = self.upgrading.alone.lock().await;
-        let running = self.published.running().source;
+        let (from, running) = (wanted.from, self.published.running().source);
         if running != from {
             return Asked::Refused(format!(
                 "the cluster runs another edition by now than the one this upgrade was made for ({running} instead of {from}): look \
                  at `conflux upgrade --list`, and try again"
             ));
         }
-        let (answer, answered) = oneshot::channel();
-        self.upgrading.put(ReadyUpgrade { from, upgrade, is_careful, answer });
-        match timeout(TAKE_UP_TIME, answered).await {
-            Ok(Ok(Ok(()))) => Asked::Done,
-            Ok(Ok(Err(why))) => Asked::Refused(why),
-            Ok(Err(_)) | Err(_) => {
-                self.upgrading.take();
-                Asked::NotLeading("the leader did not get it committed".into())
+        // A Rust program with two versions was written to convert the state.
+        let is_careful = cause == Cause::Deploy && self.started_with.follows;
+        let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
+        let replica = self.replica.clone();
+        let upgrade = match process::off_task(move || prepared(&*replica, upgrade, is_careful)).await {
+            Ok(Ok(upgrade)) => upgrade,
+            Ok(Err(why)) => return Asked::Refused(why),
+            Err(_) => return not_done(),
+        };
+        let last_steps = async {
+            let _voters_stay = self.upgrading.voters.lock().await;
+            let offers = self.offers(&wanted.without).await;
+            match (self.can_all_follow(wanted.to, &offers), cause) {
+                (Err(why), Cause::Command) => return Asked::Refused(why),
+                (Err(why), Cause::Deploy) => return Asked::NotLeading(why),
+                (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
+                (Ok(()), _) => {}
             }
-        }
+            let (answer, answered) = oneshot::channel();
+            self.upgrading.put(ReadyUpgrade { term, from, upgrade, is_careful, answer });
+            let mut watcher = self.engine.watch();
+            let deposed = async { while self.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
+            tokio::select! {
+                biased;
+                answer = answered => match answer {
+                    Ok(Ok(())) => Asked::Done,
+                    Ok(Err(why)) => Asked::Refused(why),
+                    Err(_) => not_done(),
+                },
+                () = deposed => not_done(),
+            }
+        };
+        timeout(TAKE_UP_TIME, last_steps).await.unwrap_or_else(|_| not_done())
     }
 
-    /// Asks members what they were started with. None for one that does not say so: it is down, or knows no editions.
-    pub(super) async fn ask_what_they_run(&self, members: BTreeSet<Member>) -> BTreeMap<Member, Option<StartedWith>> {
+    /// Asks the other members what they were started with.
+    pub(super) async fn offers(&self, without: &[NodeName]) -> Offers {
+        let View { voters, learners, .. } = self.engine.view();
+        let members = voters.into_iter().chain(learners);
+        let members = members.filter(|member| member != self.me() && !without.contains(&member.name));
         // All are asked before the first answer is waited for.
         let ask = |member: Member| {
             let answer = self.request(&member.name, kind::EDITION, Bytes::new());
             (member, answer)
         };
-        let asked: Vec<_> = members.into_iter().map(ask).collect();
+        let asked: Vec<_> = members.map(ask).collect();
         let until = Instant::now() + self.options.timing.election_timeout_max;
-        let mut started = BTreeMap::new();
+        let mut started = Vec::new();
         for (member, answer) in asked {
             let answer = timeout_at(until, answer).await;
-            started.insert(member, answer.ok().and_then(Result::ok).and_then(|body| StartedWith::decode(&body).ok()));
+            started.push((member, answer.ok().and_then(Result::ok).and_then(|body| Offer::decode(&body).ok())));
         }
         started
     }
 
+    /// The other voters that were not started with the same code as this node, since the last upgrade.
+    pub(super) fn missing<'a>(&self, offers: &'a Offers) -> Vec<&'a str> {
+        let voters = self.engine.view().voters;
+        let has_it = |offer: &Offer| offer.is_fresh && offer.source == self.own_source();
+        let missing =
+            offers.iter().filter(|(member, offer)| voters.contains(member) && !offer.as_ref().is_some_and(has_it));
+        missing.map(|(member, _)| &*member.name).collect()
+    }
+
+    /// What this node was started with, by the digest that this release takes.
+    pub(super) fn own_source(&self) -> Source {
+        Source { code: self.own_code, ..self.started_with.source }
+    }
+
+    /// Whether this node's start counts as a part of a deploy. Files that were put here before the last upgrade must not replace it.
+    pub(super) fn is_fresh(&self) -> bool {
+        !self.started_with.follows || self.upgrading.started_after.get() == Some(&self.published.running().since())
+    }
+
     /// Whether the programs of all members can go on with another edition: one that cannot would stop.
-    pub(super) async fn can_all_follow(&self, to: Source, without: &[NodeName]) -> Result<(), String> {
+    pub(super) fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
         let view = self.engine.view();
-        let others = view.voters.union(&view.learners);
-        let others = others.filter(|member| *member != self.me() && !without.contains(&member.name));
         let mut silent = Vec::new();
-        for (member, started) in self.ask_what_they_run(others.cloned().collect()).await {
+        for (member, started) in offers {
             match started {
                 Some(started) if started.follows || started.source == to => {}
                 Some(started) if self.started_with.follows => {
@@ -152,14 +230,14 @@ impl Core {
                     ));
                 }
                 // A learner that is away holds nobody up: if it cannot follow, it says so once it is back.
-                None if !view.voters.contains(&member) => {}
-                None => silent.push(member.name),
+                None if !view.voters.contains(member) && !self.is_heard(member) => {}
+                None => silent.push(&*member.name),
             }
         }
         if silent.is_empty() {
             return Ok(());
         }
-        let names = |between| silent.iter().map(|name| &**name).collect::<Vec<_>>().join(between);
+        let names = |between| silent.join(between);
         Err(format!(
             "{}: no answer. A node that is down, or has a release of conflux without upgrades, could not go on. Start it with this \
              release, or upgrade without it (--without {}): then it needs this release when it comes back",
@@ -171,7 +249,9 @@ impl Core {
     /// Another node asks what this one was started with.
     pub(super) fn answer_edition(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
-            reply.send(self.started_with.encode());
+            let (running, follows) = (self.published.running(), self.started_with.follows);
+            let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
+            reply.send(Offer { source: self.own_source(), follows, is_fresh: self.is_fresh(), methods }.encode());
         }
     }
 
@@ -182,17 +262,20 @@ impl Core {
         let answer = self.wire.request(leader, head, Bytes::new());
         let patience = self.options.timing.election_timeout_max;
         let theirs = match timeout(patience, answer).await {
-            Ok(Ok(body)) => StartedWith::decode(&body).map_err(|error| error.to_string())?,
+            Ok(Ok(body)) => Offer::decode(&body).map_err(|error| error.to_string())?,
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err(format!("{leader} runs other code than this node, and does not say which")),
         };
         let mine = &self.started_with;
-        if theirs.follows && mine.methods.iter().any(|method| theirs.methods.contains(method)) {
+        if mine.methods.iter().any(|method| theirs.methods.contains(method)) {
             return Ok(());
         }
+        let why = match theirs.methods.is_empty() {
+            true => "the cluster's data do not hold its script",
+            false => "they have no method in common",
+        };
         Err(format!(
-            "refused: {leader} runs {} of the container, {} was started with {}, and they have no method in common; start both with \
-             the same source",
+            "refused: {leader} runs {} of the container, {} was started with {}, and {why}; start both with the same source",
             theirs.source,
             self.me().name,
             mine.source

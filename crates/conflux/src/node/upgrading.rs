@@ -1,12 +1,13 @@
 //! The upgrade that this leader was asked for, on its way to the sequencer; and the messages of upgrades.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::edition::NOTE_BYTES_MAX;
-use conflux_core::{NodeName, Upgrade};
+use conflux_core::{Index, NodeName, Upgrade};
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
 use crate::base::notice::Notice;
 use crate::message::{Message, Source};
@@ -17,14 +18,36 @@ const NAMES_MAX: usize = 1024;
 /// A longer name of a method is cut off where it is compared.
 const NAME_BYTES_MAX: usize = 256;
 
-/// "This is what I was started with": the answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases that know no
-/// editions do not answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The longest text about a deploy.
+const NEWS_BYTES_MAX: usize = 4096;
+
+/// The container that this node was started with.
 pub(crate) struct StartedWith {
     pub(crate) source: Source,
     /// Whether it runs what the history carries.
     pub(crate) follows: bool,
     pub(crate) methods: Vec<String>,
+}
+
+/// The answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases that know no editions do not answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Offer {
+    /// What the node was started with.
+    pub(crate) source: Source,
+    /// Whether it runs what the history carries.
+    pub(crate) follows: bool,
+    /// Whether its start counts as a part of a deploy.
+    pub(crate) is_fresh: bool,
+    /// The methods of the script that its history carries; none where it carries no script.
+    pub(crate) methods: Vec<String>,
+}
+
+/// How far a deploy is, for the status of nodes that cannot see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DeployNews {
+    /// It holds while the cluster runs this.
+    pub(crate) running: Source,
+    pub(crate) text: String,
 }
 
 /// "Let the cluster go on with this edition": to the leader.
@@ -41,31 +64,41 @@ pub(crate) struct UpgradeWanted {
     pub(crate) without: Vec<NodeName>,
 }
 
-impl StartedWith {
-    pub(crate) fn new(source: Source, follows: bool, methods: &[String]) -> StartedWith {
-        let cut = |name: &String| name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
-        StartedWith { source, follows, methods: methods.iter().take(NAMES_MAX).map(cut).collect() }
+impl Message for DeployNews {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        self.running.write(bytes);
+        bytes.put_bytes(cut(&self.text, NEWS_BYTES_MAX));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        Ok(DeployNews { running: Source::read(reader)?, text: reader.text("news of a deploy", NEWS_BYTES_MAX)?.into() })
     }
 }
 
-impl Message for StartedWith {
+fn cut(text: &str, bytes_max: usize) -> &[u8] {
+    &text.as_bytes()[..text.floor_char_boundary(bytes_max)]
+}
+
+impl Message for Offer {
     fn write(&self, bytes: &mut Vec<u8>) {
         self.source.write(bytes);
         bytes.put_u8(u8::from(self.follows));
-        bytes.put_varint(self.methods.len() as u64);
-        for method in &self.methods {
-            bytes.put_bytes(method.as_bytes());
+        bytes.put_u8(u8::from(self.is_fresh));
+        bytes.put_varint(self.methods.len().min(NAMES_MAX) as u64);
+        for method in self.methods.iter().take(NAMES_MAX) {
+            bytes.put_bytes(cut(method, NAME_BYTES_MAX));
         }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let (source, follows) = (Source::read(reader)?, reader.flag("whether it follows the history")?);
+        let is_fresh = reader.flag("whether its start counts")?;
         let count = reader.count("the methods of a node", 1)?;
         if count > NAMES_MAX {
             return Err(CodecError::invalid("the methods of a node", count));
         }
         let method = |_| reader.text("a method's name", NAME_BYTES_MAX).map(str::to_owned);
-        Ok(StartedWith { source, follows, methods: (0..count).map(method).collect::<Result<_, _>>()? })
+        Ok(Offer { source, follows, is_fresh, methods: (0..count).map(method).collect::<Result<_, _>>()? })
     }
 }
 
@@ -98,9 +131,11 @@ impl Message for UpgradeWanted {
 
 /// An upgrade that may be proposed, if the fork still runs what it was tested on.
 pub(crate) struct ReadyUpgrade {
+    /// The term in which the members were asked.
+    pub(crate) term: u64,
     pub(crate) from: Source,
     pub(crate) upgrade: Upgrade,
-    /// Only if it can be taken back.
+    /// Only if nothing is lost.
     pub(crate) is_careful: bool,
     /// Told once it is applied, or why it is refused. Dropped where the leadership ends before.
     pub(crate) answer: oneshot::Sender<Result<(), String>>,
@@ -109,6 +144,12 @@ pub(crate) struct ReadyUpgrade {
 pub(crate) struct Upgrading {
     /// One at a time: the next one sees what became of this one.
     pub(super) alone: tokio::sync::Mutex<()>,
+    /// Held while voters change, and from asking the members until an upgrade is applied: no voter goes unasked.
+    pub(super) voters: tokio::sync::Mutex<()>,
+    /// The index of the last upgrade before this node's start, once it has caught up.
+    pub(super) started_after: OnceLock<Index>,
+    /// The latest news from another node, and when it came.
+    pub(super) heard: Mutex<Option<(DeployNews, Instant)>>,
     ready: Mutex<Option<ReadyUpgrade>>,
     wake: Arc<Notify>,
     /// What is to be said of a deploy that is under way.
@@ -117,7 +158,15 @@ pub(crate) struct Upgrading {
 
 impl Upgrading {
     pub(crate) fn new(wake: Arc<Notify>) -> Upgrading {
-        Upgrading { alone: tokio::sync::Mutex::default(), ready: Mutex::default(), wake, notice: Notice::default() }
+        Upgrading {
+            alone: tokio::sync::Mutex::default(),
+            voters: tokio::sync::Mutex::default(),
+            started_after: OnceLock::new(),
+            heard: Mutex::default(),
+            ready: Mutex::default(),
+            wake,
+            notice: Notice::default(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<ReadyUpgrade>> {
@@ -145,9 +194,12 @@ mod tests {
     fn messages_are_read_back() {
         let source = Source { version: 2, code: Digest(9) };
         let long = "ä".repeat(NAME_BYTES_MAX);
-        let started = StartedWith::new(source, true, &["add".to_owned(), long]);
-        assert_eq!(started.methods[1].len(), NAME_BYTES_MAX);
-        assert_eq!(StartedWith::decode(&started.encode()), Ok(started));
+        let mut offer = Offer { source, follows: true, is_fresh: false, methods: vec!["add".to_owned(), long] };
+        let bytes = offer.encode();
+        offer.methods[1].truncate(NAME_BYTES_MAX);
+        assert_eq!(Offer::decode(&bytes), Ok(offer));
+        let news = DeployNews { running: source, text: "c is missing".into() };
+        assert_eq!(DeployNews::decode(&news.encode()), Ok(news));
         let (from, to) = (Source { version: 1, ..source }, source);
         let code = Bytes::from_static(b"code");
         let wanted = UpgradeWanted { from, to, code, by: "ops".into(), note: "why".into(), without: vec!["c".into()] };
@@ -155,10 +207,11 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
-            let _ = StartedWith::decode(&bytes);
-            let _ = UpgradeWanted::decode(&bytes);
+            #[test]
+            fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+                let _ = Offer::decode(&bytes);
+    let _ = DeployNews::decode(&bytes);
+                let _ = UpgradeWanted::decode(&bytes);
+            }
         }
-    }
 }

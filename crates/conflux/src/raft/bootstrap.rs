@@ -6,7 +6,7 @@ use std::sync::Arc;
 use conflux_core::{Applied, Batch, Code, Container, Halt, Index, NodeName, Origins, Store};
 use openraft::{EmptyNode, LogIdOptionExt};
 
-use super::log::{entry_id, from_disk, head_of, is_batch, log_id, meta_of};
+use super::log::{entry_id, from_disk, head_of, log_id, meta_of};
 use super::rpc::Message;
 use super::types::{
     CommittedLeaderId, EngineVote, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
@@ -49,13 +49,6 @@ pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) ->
         Some(Ok(Some(other))) => Arc::new(other),
         _ => container,
     }
-}
-
-/// Whether a disk knows better what its cluster runs than the node's identity does, which has what it joined with. A log without any
-/// batch fits every container that runs what its history says.
-pub(crate) fn knows_what_runs<C: Container>(container: &C, contents: &Contents) -> bool {
-    let follows = container.edition().is_some() && container.other_version().is_none();
-    contents.snapshot.is_some() || (follows && !contents.entries.iter().any(is_batch))
 }
 
 /// Data that cannot be taken up.

@@ -29,7 +29,7 @@ mod types;
 mod view;
 mod votes;
 
-pub(crate) use self::bootstrap::{DiskImage, Unfit, begin, beginning, knows_what_runs};
+pub(crate) use self::bootstrap::{DiskImage, Unfit, begin, beginning};
 pub(crate) use self::compaction::Compaction;
 pub(crate) use self::effects::Effects;
 pub(crate) use self::engine::{Engine, NotLeading, Progress, Proposed, Recorded};

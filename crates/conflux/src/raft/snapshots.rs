@@ -97,6 +97,11 @@ impl Engine {
         Ok((self.snapshot_bytes(), self.log.size().0, seen))
     }
 
+    /// Purges the first entry, so that new members get the snapshot and not the log. `false` when the engine has stopped.
+    pub(crate) async fn purge_first(&self) -> bool {
+        self.raft.trigger().purge_log(0).await.is_ok()
+    }
+
     fn snapshot_bytes(&self) -> u64 {
         self.log.journal.snapshot().map_or(0, |kept| kept.bytes.length())
     }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store};
+use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade};
 
 use crate::base::offload::Offload;
-use crate::message::Place;
+use crate::message::{Place, Source};
 
 /// What a node asks of its replica, whatever the container.
 pub(crate) trait AnyReplica: Send + Sync {
@@ -23,6 +23,15 @@ pub(crate) trait AnyReplica: Send + Sync {
 
     /// The first place whose state is still held.
     fn history_begins(&self) -> Index;
+
+    /// Has a replica without any batch run the code of its cluster. `false` when the program lacks that code.
+    fn begin_as(&self, source: Source) -> bool;
+
+    /// Loads the code of an upgrade, so that calls need not wait for that. Takes long.
+    fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
+
+    /// Tries an upgrade on a copy. Gives the kinds of recent actions that would have no effect, and their counts. Takes long.
+    fn rehearse(&self, upgrade: &Upgrade) -> Result<Vec<(String, u64)>, String>;
 
     /// Everything applied, as it is now.
     fn freeze(&self) -> Box<dyn Frozen>;

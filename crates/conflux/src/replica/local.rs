@@ -2,21 +2,22 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::payload::digest_foreign;
+use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
-use conflux_core::{Digest, Payload, PayloadError};
+use conflux_core::{Digest, Payload, PayloadError, Upgrade};
 use tokio::time::Instant;
 
 use crate::base::offload::Offload;
 use crate::base::process;
 use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
-use crate::message::Place;
+use crate::message::{Place, Source};
 use crate::raft::{Effects, Install, Proposal, Replica, Saved, Verdict};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::published::{Published, StateInfo};
@@ -169,14 +170,15 @@ impl<C: Container> Local<C> {
     }
 
     /// The kinds of recent actions that do nothing any more, as far as they are held.
-    pub(crate) fn ignored_by(&self, running: &C, new: &C) -> Vec<(String, u64)> {
+    pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Vec<(String, u64)> {
+        let running = &**store.container();
         let (begins, actions) = self.history(|history| {
             let begins = history.path_to(history.first()).map(|(state, _)| state);
             (begins, history.tail(usize::MAX).collect::<Vec<_>>())
         });
         let Some(begins) = begins else { return Vec::new() };
         let (mut by_running, mut by_new) = (C::State::clone(&begins), C::State::clone(&begins));
-        if new.take_over(running, &mut by_new, true).is_err() {
+        if !store.goes_back_to(new) && new.take_over(running, &mut by_new, true).is_err() {
             return Vec::new();
         }
         let mut effects = Effects::default();
@@ -238,18 +240,21 @@ impl<C: Container> Replica for Local<C> {
 
     fn restore(self: Arc<Self>, input: &mut dyn Read, length: u64) -> Result<Install, Stop> {
         let container = self.store().container().clone();
-        let restored = Store::restore_from(container, input, length, Code::Same)?;
-        Ok(Box::new(move || self.install(restored)))
+        let mut input = BufReader::with_capacity(1, input);
+        let layout = input.fill_buf().map_err(|error| Stop::Contents("the snapshot".into(), error.to_string()))?;
+        let has_code = carries_code(layout);
+        let restored = Store::restore_from(container, &mut input, length, Code::Same)?;
+        Ok(Box::new(move || self.install(restored, has_code)))
     }
 }
 
 impl<C: Container> Local<C> {
     fn try_apply(&self, proposals: &[Proposal]) -> Result<Vec<Verdict>, Stop> {
         // Decoded before the lock is taken: readers wait for reducers only.
-        let batches = proposals
-            .iter()
-            .map(|proposal| Ok((batch::<C>(proposal, Proposal::take_made)?, proposal.bytes.len())))
-            .collect::<Result<Vec<_>, Stop>>()?;
+        let mut batches = Vec::with_capacity(proposals.len());
+        let decoded = proposals.iter().try_for_each(|proposal| {
+            batch::<C>(proposal, Proposal::take_made).map(|batch| batches.push((batch, proposal.bytes.len())))
+        });
         let mut verdicts = Vec::with_capacity(batches.len());
         while verdicts.len() < batches.len() {
             let left = &batches[verdicts.len()..];
@@ -260,7 +265,8 @@ impl<C: Container> Local<C> {
             let next = &left[..until.map_or(left.len(), |until| until + 1)];
             self.published.watchdog.over(|| self.apply_some(next, &mut verdicts))?;
         }
-        Ok(verdicts)
+        // Only now: an upgrade before an unreadable batch names the program that can read it.
+        decoded.map(|()| verdicts)
     }
 
     /// Takes up the state by the next edition, ahead of its batch: that may take long, and readers would wait for the lock.
@@ -401,7 +407,7 @@ impl<C: Container> Local<C> {
         }
     }
 
-    fn install(&self, restored: Store<C>) {
+    fn install(&self, restored: Store<C>, has_code: bool) {
         let index = restored.index();
         self.published.set_reshaped(restored.is_reshaped());
         {
@@ -410,7 +416,9 @@ impl<C: Container> Local<C> {
             history.reset(index, restored.state().clone());
             self.published.publish_roster(restored.roster());
             self.published.publish_running(&restored, true);
-            self.published.set_saved(self.published.running().source);
+            if has_code {
+                self.published.set_saved(&self.published.running());
+            }
             *store = restored;
         }
         let store = self.store();
@@ -449,7 +457,58 @@ impl<C: Container> AnyReplica for Local<C> {
         self.history(History::first)
     }
 
+    fn begin_as(&self, source: Source) -> bool {
+        let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+        if store.head() != BatchId::ROOT || self.published.running().source == source {
+            return true;
+        }
+        let Ok(begun) = Store::beginning(store.container().clone(), source.version, source.code) else {
+            self.published.join(source);
+            return false;
+        };
+        let is_other_version = !Arc::ptr_eq(store.container(), begun.container());
+        *store = begun;
+        self.published.publish_running(&store, true);
+        if is_other_version {
+            self.history.lock().unwrap_or_else(PoisonError::into_inner).reset(store.index(), store.state().clone());
+            self.published.publish(StateInfo::of(&store), true);
+            self.calls.check_unsent(store.container());
+        }
+        true
+    }
+
+    fn load(&self, upgrade: &Upgrade) -> Result<(), String> {
+        upgrade.container(&*self.container()).map(drop)
+    }
+
+    fn rehearse(&self, upgrade: &Upgrade) -> Result<Vec<(String, u64)>, String> {
+        let store = self.store().clone();
+        let new = upgrade.container(&**store.container())?;
+        store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
+        Ok(self.ignored_by(&store, &new))
+    }
+
     fn freeze(&self) -> Box<dyn Frozen> {
         Box::new(self.store().clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conflux_core::{Fork, Incarnation, Retention, Stamps};
+
+    use super::*;
+    use crate::api::node::tests::Idle;
+
+    #[test]
+    fn an_old_program_stops_at_the_version_before_unreadable_actions() {
+        let calls = CallQueue::new("a".into(), Incarnation(1), 1, 1, Arc::default());
+        let local = Local::new(Arc::new(Idle), Arc::new(calls), 0);
+        let mut fork = Fork::new(local.store().clone(), 1, Incarnation(1), Retention::default());
+        let mut newer = fork.tick(1, Stamps::default(), 0).expect("it fits");
+        newer.header.version += 1;
+        let run = [newer.encode().expect("it is written"), vec![0xff]];
+        let stop = local.try_apply(&run.map(|bytes| Proposal::made_here(bytes.into(), Arc::new(())))).err();
+        assert!(stop.as_ref().is_some_and(Stop::is_other_code), "{stop:?}");
     }
 }

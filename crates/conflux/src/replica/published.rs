@@ -45,23 +45,30 @@ pub(crate) struct Running {
     pub(crate) former: Option<Arc<[u8]>>,
     /// All that it ran, the present one last.
     pub(crate) editions: Vec<Edition>,
+    pub(crate) methods: Vec<String>,
 }
 
 impl Running {
+    /// The index of the last upgrade; 0 where there was none.
+    pub(crate) fn since(&self) -> Index {
+        self.editions.last().map_or(Index(0), |edition| edition.index)
+    }
+
     fn of<C: Container>(store: &Store<C>) -> Running {
         Running {
             source: Source { version: store.container().version(), code: store.code() },
             carried: store.carried(),
             former: store.former_edition().cloned(),
             editions: store.editions(),
+            methods: store.container().methods(),
         }
     }
 }
 
 pub(crate) struct Published {
     running: Mutex<Arc<Running>>,
-    /// What ran when the newest snapshot was taken, as far as that matters: see [`Published::saved`].
-    saved: Mutex<Option<Source>>,
+    /// The index of the last upgrade whose code is in a snapshot; 0 for the first code.
+    saved: Mutex<Option<Index>>,
     news: watch::Sender<StateInfo>,
     /// Who is meant to vote.
     roster: watch::Sender<Roster>,
@@ -137,20 +144,22 @@ impl Published {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What the history ran when its state was saved last, or earlier.
-    pub(crate) fn saved(&self) -> Option<Source> {
-        *self.saved.lock().unwrap_or_else(PoisonError::into_inner)
+    /// What the history runs, if it carries that code and no snapshot here holds it yet.
+    pub(crate) fn unsaved(&self) -> Option<Arc<Running>> {
+        let (running, saved) = (self.running(), *self.saved.lock().unwrap_or_else(PoisonError::into_inner));
+        (running.carried.is_some() && saved < Some(running.since())).then_some(running)
     }
 
-    pub(crate) fn set_saved(&self, source: Source) {
-        *self.saved.lock().unwrap_or_else(PoisonError::into_inner) = Some(source);
+    pub(crate) fn set_saved(&self, running: &Running) {
+        *self.saved.lock().unwrap_or_else(PoisonError::into_inner) = Some(running.since());
     }
 
     /// This node belongs to a cluster that runs this. Its state is yet to come.
     pub(crate) fn join(&self, source: Source) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if running.source != source {
-            *running = Arc::new(Running { source, carried: None, former: None, editions: Vec::new() });
+            *running =
+                Arc::new(Running { source, carried: None, former: None, editions: Vec::new(), methods: Vec::new() });
         }
     }
 

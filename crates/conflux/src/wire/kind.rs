@@ -22,6 +22,8 @@ pub(crate) const OLDER: Kind = Kind(24);
 /// "What were you started with?" Releases that know no editions do not answer.
 pub(crate) const EDITION: Kind = Kind(25);
 pub(crate) const UPGRADE: Kind = Kind(26);
+/// How far a deploy is.
+pub(crate) const DEPLOY: Kind = Kind(27);
 pub(crate) const CALLS: Kind = Kind(32);
 pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
@@ -53,6 +55,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         OLDER => "older",
         EDITION => "edition",
         UPGRADE => "upgrade",
+        DEPLOY => "deploy",
         CALLS => "calls",
         EXPECT => "expect",
         LEADING => "leading",

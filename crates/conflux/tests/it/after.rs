@@ -9,7 +9,7 @@ use conflux::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::common::close;
+use crate::common::{close, runs, says};
 
 mod v1 {
     use super::*;
@@ -105,13 +105,6 @@ async fn start_each<C: Container>(
     nodes
 }
 
-async fn says<C: Container>(node: &Node<C>, what: &str) {
-    let mut watch = node.watch_status();
-    let found = watch.find(|status| status.notice.as_ref().is_some_and(|notice| notice.contains(what)).then_some(()));
-    let found = tokio::time::timeout(Duration::from_secs(60), found).await;
-    found.unwrap_or_else(|_| panic!("{}: {what}, {:?}", node.id(), node.status())).expect("it is open");
-}
-
 /// Waits until a node that lost its memory has its seat again: only then may the next one lose its own.
 async fn votes<C: Container>(node: &Node<C>) {
     let mut watch = node.watch_status();
@@ -122,18 +115,6 @@ async fn votes<C: Container>(node: &Node<C>) {
     let found = watch.find(has_seat);
     let found = tokio::time::timeout(Duration::from_secs(60), found).await;
     found.unwrap_or_else(|_| panic!("{:?}", node.status())).expect("it is open");
-}
-
-/// Waits until a node runs a version of the container.
-async fn runs<C: Container>(node: &Node<C>, version: u32) {
-    let mut states = node.watch_state();
-    let reached = async {
-        while node.container().version() != version {
-            states.next().await.expect("it is open");
-        }
-    };
-    let reached = tokio::time::timeout(Duration::from_secs(60), reached).await;
-    reached.unwrap_or_else(|_| panic!("{}: {version}, {:?}", node.id(), node.status()));
 }
 
 fn add(word: &str) -> Act {
@@ -302,4 +283,32 @@ async fn a_new_cluster_never_runs_the_earlier_version() {
     let node = open().await.expect("it opens");
     assert_eq!((node.container().version(), node.editions().len()), (2, 1));
     node.perform(add("foo")).await.expect("it serves");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_call_before_joining_reaches_no_old_leader() {
+    let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
+    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
+    let new = start(both(), &channel, "d", &disks[3]).await;
+    let (dropped, added) = tokio::join!(new.perform(Act::Drop("foo".into())), new.perform(add("foo")));
+    let refused = dropped.expect_err("the cluster cannot read it").to_string();
+    assert!(refused.contains("needs version 2"), "{refused}");
+    assert_eq!(added.expect("both versions have it").index.0, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_without_the_version_of_its_disk_names_it() {
+    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
+    old[2].compact().await.expect("it is written");
+    close(old).await;
+    let nodes = start_each(both, &channel, &["a", "b"], &disks).await;
+    nodes[0].upgrade(NewEdition::started_with().without(["c".into()])).await.expect("two are a majority");
+    let late = Node::builder(Words, "c").founders(NAMES).channel(channel.clone()).disk(disks[2].clone());
+    let refused = late.open().await.map(drop).expect_err("it cannot read its state").to_string();
+    assert!(refused.contains("version 1"), "{refused}");
+    let c = start(Words, &channel, "c", &MemoryDisk::new()).await;
+    assert_eq!(*c.linearizable_state().await.expect("it joins"), counts(&[("foo", 1)]));
 }

@@ -16,6 +16,7 @@ mod notices;
 mod perform;
 mod recover;
 mod scenarios;
+mod script_deploys;
 mod snapshots;
 #[cfg(feature = "tcp")]
 mod tcp;

@@ -1,88 +1,13 @@
 //! The cluster goes on with another edition while it serves.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use conflux::{
-    Container, Context, Digest, Event, MemoryChannel, MemoryDisk, Never, NewEdition, Node, Role, UpgradeError,
-};
+use conflux::{Digest, Event, MemoryChannel, NewEdition, Node, Role, UpgradeError};
 use futures_util::future::join_all;
 
+use crate::common::adding::{Adding, OTHER_APPLICATION, to};
 use crate::common::{close, leading, open_each, serving};
-
-/// Adds each number, times its factor. The factor is its code: 0 does not load.
-#[derive(Clone, Copy)]
-struct Adding(u8);
-
-impl Container for Adding {
-    type State = (u64, Vec<u32>);
-    type Method = u64;
-    type Action = u64;
-    type Rejection = Never;
-
-    fn initial(&self) -> (u64, Vec<u32>) {
-        (0, vec![])
-    }
-
-    fn decide(&self, _: &(u64, Vec<u32>), n: u64, _: &Context<'_>) -> Result<Option<u64>, Never> {
-        Ok(Some(n))
-    }
-
-    fn reduce(&self, state: &mut (u64, Vec<u32>), n: &u64, _: &Context<'_>) {
-        state.0 += n * u64::from(self.0);
-    }
-
-    fn version(&self) -> u32 {
-        self.0.into()
-    }
-
-    fn code(&self) -> Digest {
-        Digest(self.0.into())
-    }
-
-    /// By them, nodes with other files know that they are of one application.
-    fn methods(&self) -> Vec<String> {
-        vec![if self.0 == OTHER_APPLICATION { "sell" } else { "add" }.into()]
-    }
-
-    fn migrate(&self, from_version: u32, state: &mut (u64, Vec<u32>)) {
-        state.1.push(from_version);
-        if self.0 == LOSES {
-            state.0 = 0;
-        }
-    }
-
-    fn extends(&self, earlier: &(u64, Vec<u32>), state: &(u64, Vec<u32>)) -> bool {
-        earlier.0 == state.0
-    }
-
-    fn edition(&self) -> Option<Arc<[u8]>> {
-        Some([self.0].into())
-    }
-
-    fn of_edition(&self, edition: &[u8]) -> Result<Adding, String> {
-        match edition {
-            [factor] if *factor > 0 => Ok(Adding(*factor)),
-            _ => Err("it does not load".into()),
-        }
-    }
-}
-
-/// The edition that begins to count anew.
-const LOSES: u8 = 99;
-
-/// The one that has no method of the others.
-const OTHER_APPLICATION: u8 = 100;
-
-async fn opened_alone(channel: &MemoryChannel, disk: MemoryDisk, factor: u8) -> Node<Adding> {
-    let builder = Node::builder(Adding(factor), "a").cluster_size(1).channel(channel.clone()).disk(disk);
-    builder.open().await.expect("the options are good")
-}
-
-fn to(factor: u8) -> NewEdition {
-    NewEdition::new([factor].into())
-}
 
 async fn opened(channel: &MemoryChannel, names: &[&str], factor: u8) -> Vec<Node<Adding>> {
     open_each(names, |name| Node::builder(Adding(factor), name).cluster_size(3).channel(channel.clone())).await
@@ -158,6 +83,7 @@ async fn what_cannot_be_done_changes_nothing() {
     };
     assert_eq!(refused(to(0)).await, "it does not load");
     assert!(refused(NewEdition::former()).await.contains("no edition before"));
+    assert!(refused(NewEdition::new(vec![2; 12 << 20].into())).await.contains("at most 4194304"));
     // Somebody else was quicker.
     assert!(refused(to(2).tested_on(Digest(7))).await.contains("another edition by now"));
     let down = (leader + 1) % 3;
@@ -190,23 +116,14 @@ async fn a_cluster_upgrades_by_itself_once_all_nodes_were_started_with_new_files
         if nth < 2 {
             // What it was started with does not matter yet.
             assert_eq!(nodes[nth].container().0, 1);
-            let waits = |notice: &str| notice.contains("missing: ") && notice.contains('c');
+            let waits = |notice: &str| notice.contains(["missing: b, c", "missing: c"][nth]);
             nodes[nth].watch_status().find(|status| status.notice.as_deref().is_some_and(waits).then_some(())).await;
         }
     }
     reaches(&nodes[1], 5).await;
     assert_eq!(*nodes[1].state(), (4, vec![1]));
     assert_eq!(&*nodes[1].editions()[1].by, "conflux");
-
-    // The files from before bring nothing back: that takes a command.
-    let last = (leading(&nodes) + 1) % 3;
-    let name = nodes[last].id().clone();
-    nodes[last].close().await;
-    let node = opened(&channel, &[&name], 1).await.remove(0);
-    let is_told = |notice: &str| notice.contains("the cluster ran before");
-    node.watch_status().find(|status| status.notice.as_deref().is_some_and(is_told).then_some(())).await;
-    assert_eq!(node.container().0, 2);
-    close(nodes.iter().chain([&node])).await;
+    close(&nodes).await;
 }
 
 /// Both use the same channel by mistake.
@@ -225,19 +142,56 @@ async fn a_node_of_another_application_is_not_let_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_would_lose_something_waits_for_a_command() {
-    let disk = MemoryDisk::new();
-    let node = opened_alone(&MemoryChannel::new(), disk.clone(), 1).await;
-    node.perform(1).await.expect("it serves");
-    // A node that was never a part of anything longer than a moment keeps its files, too.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    node.close().await;
-    let node = opened_alone(&MemoryChannel::new(), disk, LOSES).await;
-    let is_told = |notice: &str| notice.contains("`migrate` changes what is in the state");
-    node.watch_status().find(|status| status.notice.as_deref().is_some_and(is_told).then_some(())).await;
-    node.perform(1).await.expect("it serves");
-    assert_eq!((node.container().0, node.state().0), (1, 2));
-    node.upgrade(to(LOSES)).await.expect("it is meant");
-    assert_eq!(node.state().0, 0);
-    node.close().await;
+async fn a_repeated_request_migrates_once() {
+    let nodes = opened(&MemoryChannel::new(), &["a", "b", "c"], 1).await;
+    serving(&nodes).await;
+    let asked = || to(2).tested_on(Digest(1));
+    let (one, other) = tokio::join!(nodes[0].upgrade(asked()), nodes[1].upgrade(asked()));
+    assert_eq!(one, other);
+    let leader = leading(&nodes);
+    nodes[leader].close().await;
+    let node = &nodes[(leader + 1) % 3];
+    assert_eq!(node.upgrade(asked()).await, one);
+    let back = || NewEdition::former().tested_on(Digest(2)).without([nodes[leader].id().clone()]);
+    let edition = node.upgrade(back()).await.expect("the state lost nothing");
+    assert_eq!(node.upgrade(back()).await, Ok(edition));
+    assert_eq!((node.container().0, &*node.state()), (1, &(0, vec![1])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_stay_while_members_are_asked() {
+    let channel = MemoryChannel::new();
+    let nodes = opened(&channel, &["a", "b", "c"], 1).await;
+    serving(&nodes).await;
+    let learners = opened(&channel, &["d", "e"], 1).await;
+    serving(&learners).await;
+    // The leader waits for its answer, in vain.
+    learners[1].close().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let leader = &nodes[leading(&nodes)];
+    let seated = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        leader.add_member("d").await.expect("it has caught up");
+        leader.container().0
+    };
+    let (upgraded, runs) = tokio::join!(leader.upgrade(to(2)), seated);
+    assert_eq!((upgraded.map(|edition| edition.version), runs), (Ok(2), 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_subscriber_sees_only_real_states() {
+    let nodes = opened(&MemoryChannel::new(), &["a", "b", "c"], 1).await;
+    serving(&nodes).await;
+    let mut events = nodes[0].subscribe();
+    for _ in 0..10 {
+        nodes[0].perform(1).await.expect("it serves");
+    }
+    // It fetches all ten.
+    events.next().await.expect("it is open");
+    nodes[0].upgrade(to(3)).await.expect("it loads");
+    let mut seen = Vec::new();
+    while let Event::Change(change) = events.next().await.expect("it is open") {
+        seen.push(change.state.0);
+    }
+    assert_eq!(seen, Vec::from_iter(2..=10));
 }

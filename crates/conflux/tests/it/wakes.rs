@@ -5,7 +5,7 @@ use std::time::Duration;
 use conflux::{Container, Context, MemoryChannel, Never, Node, Wake};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{close, leading, open_each, serving};
+use crate::common::{close, leading, open_each, says, serving};
 
 /// Reminders: each is due at a time, and given once.
 struct Reminders;
@@ -57,6 +57,7 @@ impl Container for Reminders {
         match action {
             Action::Set(at, what) => state.waiting.push((*at, what.clone())),
             Action::Given(what) if what == "poison" => panic!("planned"),
+            Action::Given(what) if what == "again" => state.waiting[0].0 += Duration::from_nanos(1),
             Action::Given(what) => {
                 state.waiting.retain(|(_, other)| other != what);
                 state.given.push((context.elapsed(), what.clone()));
@@ -76,7 +77,10 @@ fn remind(after: u64, what: &str) -> Method {
 }
 
 async fn three() -> Vec<Node<Reminders>> {
-    let channel = MemoryChannel::new();
+    three_on(&MemoryChannel::new()).await
+}
+
+async fn three_on(channel: &MemoryChannel) -> Vec<Node<Reminders>> {
     let nodes =
         open_each(&["a", "b", "c"], |name| Node::builder(Reminders, name).cluster_size(3).channel(channel.clone()));
     let nodes = nodes.await;
@@ -155,4 +159,41 @@ async fn one_that_breaks_keeps_no_other_call_waiting() {
     nodes[0].perform(remind(10, "good")).await.expect("it serves");
     assert_eq!(given(&nodes[0], 1).await, ["good"]);
     close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_that_are_due_together_precede_later_calls() {
+    let nodes = three().await;
+    let set = futures_util::future::join_all((100..250).map(|nth| nodes[0].perform(remind(20, &format!("{nth}")))));
+    assert!(set.await.iter().all(Result::is_ok));
+    let leader = &nodes[leading(&nodes)];
+    // The call is there before the leader sees that the time has come.
+    let cancelled = leader.perform(Method::Cancel("249".into())).start();
+    tokio::time::advance(Duration::from_millis(30)).await;
+    assert!(cancelled.await.expect("it serves").action.is_none());
+    assert_eq!(leader.state().given.len(), 150);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_does_not_repeat_its_wake() {
+    let channel = MemoryChannel::new();
+    let nodes = three_on(&channel).await;
+    nodes[0].perform(remind(100, "rent")).await.expect("it serves");
+    let [old, one, other] = [0, 1, 2].map(|nth| &nodes[(leading(&nodes) + nth) % 3]);
+    channel.partition(&[&[old.id()], &[one.id(), other.id()]]);
+    given(one, 1).await;
+    assert_eq!((old.provisional_state().given.len(), old.state().given.len()), (1, 0), "it performed the call, too");
+    channel.heal();
+    old.perform(remind(5_000, "last")).await.expect("it follows");
+    assert_eq!(given(old, 2).await, ["rent", "last"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_is_slowed_and_shown() {
+    let nodes = three().await;
+    nodes[0].perform(remind(0, "again")).await.expect("it serves");
+    says(&nodes[leading(&nodes)], "100 a second").await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let index = nodes[1].perform(Method::Cancel("again".into())).await.expect("calls go first").index.0;
+    assert!((1_250..1_350).contains(&index), "{index}");
 }

@@ -51,6 +51,15 @@ impl Container for Adding {
     fn migrate(&self, from_version: u32, state: &mut Vec<u64>) {
         assert!(self.factor != 13, "planned: no 13");
         state.push(from_version.into());
+        state[0] += u64::from(self.factor == 7);
+    }
+
+    fn migrates(&self) -> bool {
+        self.factor == 9
+    }
+
+    fn extends(&self, earlier: &Vec<u64>, state: &Vec<u64>) -> bool {
+        state.starts_with(earlier)
     }
 
     fn edition(&self) -> Option<Arc<[u8]>> {
@@ -155,4 +164,22 @@ fn a_history_of_an_earlier_release_carries_no_code_until_the_first_upgrade() {
     apply(&mut earlier, &sent(&upgrade(&mut leader, 101, 2).expect("it loads")));
     assert_eq!(earlier.carried().as_deref(), Some(&[2][..]));
     assert_eq!(earlier.save().expect("it is written")[0], 5);
+    assert_eq!(**earlier.state(), [10], "the same script does not migrate");
+}
+
+#[test]
+fn going_back_runs_no_migrate_and_ends_at_a_conversion() {
+    let mut leader = fork(&opened(Adding::of(1)));
+    let steps: [(u8, &[u64]); 4] = [(2, &[0, 1]), (1, &[0, 1]), (2, &[0, 1, 1]), (7, &[1, 1, 1, 2])];
+    for (counter, (factor, state)) in (101..).zip(steps) {
+        upgrade(&mut leader, counter, factor).expect("it loads");
+        assert_eq!(**leader.store().state(), state, "at {counter}");
+    }
+    upgrade(&mut leader, 105, 8).expect("it loads");
+    let refused = upgrade(&mut leader, 106, 2).unwrap_err();
+    assert!(refused.message.contains("the upgrade at index 4 converted the state"), "{refused}");
+    upgrade(&mut leader, 107, 7).expect("nothing was converted since");
+    // Its `migrate` found nothing to convert, and its actions write the new shape.
+    upgrade(&mut leader, 108, 9).expect("it loads");
+    upgrade(&mut leader, 109, 7).expect_err("it has another version, and a `migrate`");
 }

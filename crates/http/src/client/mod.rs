@@ -343,7 +343,7 @@ impl Client {
         body["dry_run"] = dry_run.into();
         // Asked again, it is found done.
         let ask = |address: &Address, turn| self.post(address, "/editions", &body, turn);
-        self.in_turn_until(Need::Leader, ask, READ_TIME, read_good, may_be_asked_again)
+        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again)
     }
 
     /// The members of the cluster.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use conflux::Index;
 use serde_json::{Value, json};
 
-use crate::world::{Method, World, request};
+use crate::scripted::Scripted;
+use crate::world::{Method, Server, World, request};
 
 #[tokio::test]
 async fn a_perform_is_answered_with_its_place_and_action() {
@@ -142,4 +143,11 @@ async fn a_caller_that_hangs_up_has_performed() {
     let event = tokio::time::timeout(Duration::from_secs(10), events.next()).await.expect("it takes effect");
     assert!(event.is_some());
     world.close().await;
+}
+
+#[tokio::test]
+async fn a_late_follower_catches_up_for_a_new_method() {
+    let late = Scripted { is_late: true.into(), ..Scripted::default() };
+    let server = Server::start(late, conflux_http::Options::default()).await;
+    server.perform(json!({"method": "committed"})).await.json(200);
 }

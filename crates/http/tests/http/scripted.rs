@@ -7,7 +7,7 @@ use conflux::{
     Metrics, NewEdition, NodeName, ReadError, Role, Status, Store, TakeError, UpgradeError,
 };
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_core::future::BoxFuture;
@@ -38,6 +38,8 @@ pub(crate) struct Scripted {
     pub(crate) incident: Option<Incident>,
     /// Why an upgrade fails, if so.
     pub(crate) no_upgrade: Option<UpgradeError>,
+    /// Whether it lacks all methods until it has caught up with the leader.
+    pub(crate) is_late: AtomicBool,
     /// How many compute a digest, and the most that did at once.
     pub(crate) computing: Arc<(AtomicUsize, AtomicUsize)>,
 }
@@ -80,7 +82,9 @@ impl Scripted {
         if method == "strict" {
             return Err(CallError::Arguments { name: method.into(), message: "takes 1 argument".into() });
         }
-        outcome(method).ok_or_else(|| CallError::unknown_method(method, self.methods()))
+        outcome(method)
+            .filter(|_| !self.is_late.load(Ordering::SeqCst))
+            .ok_or_else(|| CallError::unknown_method(method, self.methods()))
     }
 }
 
@@ -90,6 +94,9 @@ impl JsonNode for Scripted {
     }
 
     fn methods(&self) -> Vec<String> {
+        if self.is_late.load(Ordering::SeqCst) {
+            return Vec::new();
+        }
         ["committed", "nothing", "rejected", "failed", "strict"].map(str::to_owned).to_vec()
     }
 
@@ -144,6 +151,9 @@ impl JsonNode for Scripted {
     }
 
     fn linearizable_index(&self) -> BoxFuture<'static, Result<Index, ReadError>> {
+        if self.is_late.swap(false, Ordering::SeqCst) {
+            return Box::pin(async { Ok(Index(3)) });
+        }
         let time = Duration::from_secs(10);
         Box::pin(async move { Err(ReadError::Deadline(time, "there was no leader".into())) })
     }
@@ -277,6 +287,10 @@ impl JsonNode for Scripted {
     fn upgrade(&self, _: NewEdition) -> BoxFuture<'static, Result<Edition, UpgradeError>> {
         let upgraded = self.no_upgrade.clone().map_or_else(|| Ok(self.editions().remove(0)), Err);
         Box::pin(async { upgraded })
+    }
+
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        Some([1].into())
     }
 
     fn editions(&self) -> Vec<Edition> {

@@ -145,7 +145,7 @@ fn dropping_a_state_never_waits_and_frees_it() {
 }
 
 #[test]
-fn without_migrate_a_state_gets_the_keys_that_are_new() {
+fn a_state_gets_the_keys_that_are_new() {
     let of = |initial: &str| {
         let text = format!(
             "export const initialState = {initial}\nexport const methods = {{ go: () => 1 }}\nexport const reduce = (s) => s"
@@ -169,6 +169,10 @@ fn without_migrate_a_state_gets_the_keys_that_are_new() {
     let mut state = before.restore(&mut br#"{"n":5}"#.as_slice()).unwrap();
     now.take_over(&before, &mut state, true).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"n":5,"tags":[]}"#);
+    // A script keeps its `migrate` for years, and gains keys meanwhile.
+    let later = of("{ n: 0, dark: false, tags: [], more: 1 }, migrate = (state) => state");
+    later.take_over(&now, &mut state, true).unwrap();
+    assert_eq!(&*state.json().unwrap(), r#"{"n":5,"tags":[],"more":1}"#);
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! The containers and the clusters that the tests share.
 
+pub(crate) mod adding;
 pub(crate) mod containers;
 pub(crate) mod log;
 pub(crate) mod wrapped;
 
 use std::borrow::Borrow;
+use std::time::Duration;
 
 use conflux::{Container, Disk, MemoryChannel, Node, NodeBuilder};
 
@@ -51,4 +53,24 @@ pub(crate) async fn close<C: Container>(nodes: impl IntoIterator<Item: Borrow<No
     for node in nodes {
         node.borrow().close().await;
     }
+}
+
+/// Waits until the status of a node says something.
+pub(crate) async fn says<C: Container>(node: &Node<C>, what: &str) {
+    let mut watch = node.watch_status();
+    let found = watch.find(|status| status.notice.as_ref().is_some_and(|notice| notice.contains(what)).then_some(()));
+    let found = tokio::time::timeout(Duration::from_secs(60), found).await;
+    found.unwrap_or_else(|_| panic!("{}: {what}, {:?}", node.id(), node.status())).expect("it is open");
+}
+
+/// Waits until a node runs a version of the container.
+pub(crate) async fn runs<C: Container>(node: &Node<C>, version: u32) {
+    let mut states = node.watch_state();
+    let reached = async {
+        while node.container().version() != version {
+            states.next().await.expect("it is open");
+        }
+    };
+    let reached = tokio::time::timeout(Duration::from_secs(60), reached).await;
+    reached.unwrap_or_else(|_| panic!("{}: {version}, {:?}", node.id(), node.status()));
 }

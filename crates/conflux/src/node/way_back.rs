@@ -1,0 +1,50 @@
+//! For how long a cluster that an earlier release founded keeps to the formats of that release.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// For how long all members run this release before the cluster leaves the earlier formats.
+const TRIAL_TIME: Duration = Duration::from_secs(24 * 3600);
+
+/// The earlier release does not answer. A shorter silence is a lost message or a restart.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Every node keeps the time, so a new leader does not begin the day again.
+#[derive(Default)]
+pub(super) struct WayBack {
+    all_follow_since: Option<Instant>,
+    silent_since: Option<Instant>,
+}
+
+impl WayBack {
+    /// All members run this release. Gives the time for which the way back stays open.
+    pub(super) fn all_follow(&mut self, now: Instant) -> Duration {
+        self.silent_since = None;
+        TRIAL_TIME.saturating_sub(now - *self.all_follow_since.get_or_insert(now))
+    }
+
+    /// A member is down, or runs the earlier release.
+    pub(super) fn one_is_silent(&mut self, now: Instant) {
+        if now - *self.silent_since.get_or_insert(now) >= SILENCE_MAX {
+            self.all_follow_since = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_silence_begins_the_day_again() {
+        let (mut way, begun, hour) = (WayBack::default(), Instant::now(), TRIAL_TIME / 24);
+        assert_eq!(way.all_follow(begun), TRIAL_TIME);
+        way.one_is_silent(begun + hour);
+        assert_eq!(way.all_follow(begun + 23 * hour), hour);
+        way.one_is_silent(begun + 23 * hour);
+        way.one_is_silent(begun + 23 * hour + SILENCE_MAX);
+        assert_eq!(way.all_follow(begun + 24 * hour), TRIAL_TIME);
+        assert_eq!(way.all_follow(begun + 48 * hour), Duration::ZERO);
+    }
+}

@@ -1,0 +1,98 @@
+//! A container whose history carries its code, as that of a script does.
+
+use std::sync::Arc;
+
+use conflux::{Container, Context, Digest, Never, NewEdition};
+
+/// Adds each number, times its factor. The factor is its code: 0 does not load.
+#[derive(Clone, Copy)]
+pub(crate) struct Adding(pub(crate) u8);
+
+impl Container for Adding {
+    type State = (u64, Vec<u32>);
+    type Method = u64;
+    type Action = u64;
+    type Rejection = Never;
+
+    fn initial(&self) -> (u64, Vec<u32>) {
+        (0, vec![])
+    }
+
+    fn decide(&self, _: &(u64, Vec<u32>), n: u64, _: &Context<'_>) -> Result<Option<u64>, Never> {
+        Ok(Some(n))
+    }
+
+    fn reduce(&self, state: &mut (u64, Vec<u32>), n: &u64, _: &Context<'_>) {
+        state.0 += n * u64::from(self.version());
+    }
+
+    fn version(&self) -> u32 {
+        if self.0 == RELEASED { 1 } else { self.0.into() }
+    }
+
+    fn code(&self) -> Digest {
+        Digest(self.0.into())
+    }
+
+    /// By them, nodes with other files know that they are of one application.
+    fn methods(&self) -> Vec<String> {
+        match self.0 {
+            OTHER_APPLICATION => vec!["sell".into()],
+            FEWER_METHODS => vec!["add".into()],
+            _ => vec!["add".into(), "plus".into()],
+        }
+    }
+
+    fn earlier_codes(&self) -> Vec<Digest> {
+        if self.0 == 1 { vec![Adding(RELEASED).code()] } else { vec![] }
+    }
+
+    fn invariant(&self, _: &(u64, Vec<u32>)) -> Result<(), String> {
+        if self.0 == STRICT { Err("planned".into()) } else { Ok(()) }
+    }
+
+    fn migrate(&self, from_version: u32, state: &mut (u64, Vec<u32>)) {
+        state.1.push(from_version);
+        if self.0 == LOSES {
+            state.0 = 0;
+        }
+    }
+
+    fn migrates(&self) -> bool {
+        self.0 == LOSES
+    }
+
+    fn extends(&self, earlier: &(u64, Vec<u32>), state: &(u64, Vec<u32>)) -> bool {
+        earlier.0 == state.0
+    }
+
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        (self.0 != RELEASED).then(|| [self.0].into())
+    }
+
+    fn of_edition(&self, edition: &[u8]) -> Result<Adding, String> {
+        match edition {
+            [factor] if *factor > 0 && self.0 != RELEASED => Ok(Adding(*factor)),
+            _ => Err("it does not load".into()),
+        }
+    }
+}
+
+/// The edition that begins to count anew.
+pub(crate) const LOSES: u8 = 99;
+
+/// The one that has no method of the others.
+pub(crate) const OTHER_APPLICATION: u8 = 100;
+
+/// The one that has lost a method.
+pub(crate) const FEWER_METHODS: u8 = 101;
+
+/// The one whose invariant no state keeps.
+pub(crate) const STRICT: u8 = 102;
+
+/// Edition 1 on a release of conflux that knows no editions.
+pub(crate) const RELEASED: u8 = 103;
+
+pub(crate) fn to(factor: u8) -> NewEdition {
+    NewEdition::new([factor].into())
+}
