@@ -242,7 +242,7 @@ async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool 
 }
 
 /// Closes a node as its owner would, and opens it again.
-async fn close_for<C: Container>(world: &Arc<World<C>>, node: usize, lasts: Duration) -> bool {
+pub(crate) async fn close_for<C: Container>(world: &Arc<World<C>>, node: usize, lasts: Duration) -> bool {
     if seize(world, node).is_none() {
         return false;
     }

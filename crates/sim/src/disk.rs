@@ -57,7 +57,12 @@ impl<C: Container> Journal for WatchedJournal<C> {
 
     fn draft(&self, head: SnapshotHead) -> Result<Box<dyn Draft>, DiskError> {
         let taken = Taken::of(&head);
-        Ok(Box::new(WatchedDraft { inner: Some(self.inner.draft(head)?), taken, watch: self.watch.clone() }))
+        Ok(Box::new(WatchedDraft {
+            inner: Some(self.inner.draft(head)?),
+            taken,
+            is_begun: false,
+            watch: self.watch.clone(),
+        }))
     }
 
     fn snapshot(&self) -> Option<KeptSnapshot> {
@@ -89,11 +94,15 @@ struct WatchedDraft<C: Container> {
     /// `None` once it is finished.
     inner: Option<Box<dyn Draft>>,
     taken: Taken,
+    is_begun: bool,
     watch: Arc<DiskWatch<C>>,
 }
 
 impl<C: Container> Draft for WatchedDraft<C> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
+        if !std::mem::replace(&mut self.is_begun, true) && conflux::snapshot::carries_code(bytes) {
+            self.watch.writes_code();
+        }
         self.inner.as_mut().expect("it is finished once").write(bytes)
     }
 

@@ -10,6 +10,7 @@ use crate::check::{kept, reopened};
 use crate::lane::Lane;
 use crate::logs::{DiskNumber, Log, Noted, Taken};
 use crate::names::name;
+use crate::program::Program;
 use crate::world::World;
 
 /// Tells the world of one disk.
@@ -91,6 +92,13 @@ impl<C: Container> DiskWatch<C> {
         world.check(checked);
     }
 
+    /// It is handed a snapshot that carries its code.
+    pub(crate) fn writes_code(&self) {
+        let Some(world) = self.world.upgrade().filter(|world| world.founded_by() == Program::Released) else { return };
+        let checked = world.known().history.editions.new_layout(name(self.node));
+        world.check(checked);
+    }
+
     /// A snapshot is not written to its end, or not kept: its writer fails, or dies.
     pub(crate) fn gives_up(&self) {
         let Some(world) = self.world.upgrade() else { return };
@@ -108,6 +116,7 @@ impl<C: Container> DiskWatch<C> {
             Lane::Node(self.node),
             format_args!("keeps a snapshot up to entry {}", taken.last.map_or(0, |id| id.index)),
         );
+        let is_copied = world.node(self.node).is_some_and(|(node, _)| node.status().is_mending);
         let checked = {
             let mut known = world.known();
             known.tally.count("snapshot kept");
@@ -116,7 +125,7 @@ impl<C: Container> DiskWatch<C> {
             let checked = shelf.member.as_ref().map_or(Ok(()), |member| kept(member, &shelf.present, taken, committed));
             // Its own are of what its log has.
             shelf.restored |=
-                taken.last.is_some_and(|last| shelf.present.at(last.index).is_none_or(|at| at.id != last));
+                is_copied || taken.last.is_some_and(|last| shelf.present.at(last.index).is_none_or(|at| at.id != last));
             shelf.present.snapshot = Some(taken.clone());
             shelf.durable.snapshot = Some(taken.clone());
             checked

@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conflux::container::holds;
+use conflux::disk::EntryId;
 use conflux::{
     Applied, Batch, Call, CallNumber, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
     Record, SessionId, SessionKey, Store, Verdict,
 };
 
 use crate::check::{
-    ExactlyOnce, Fates, Judged, comes_to_the_same, judged_on, one_by_one, stays_over, unreadable, what_was_asked,
+    Editions, ExactlyOnce, Fates, Judged, comes_to_the_same, judged_on, one_by_one, stays_over, unreadable,
+    what_was_asked,
 };
-use crate::logs::Line;
+use crate::logs::{Line, Voters};
 use crate::observed::{Marked, Observed, Tagged, Trail, is_woken};
 use crate::record::Fate;
 use crate::subject::Subject;
@@ -36,6 +38,10 @@ pub(crate) struct History<C: Container> {
     /// The calls of which it was told that they are forgotten before anything had become of them.
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
+    pub(crate) editions: Editions,
+    /// The entry of the last upgrade.
+    pub(crate) upgraded_by: Option<EntryId>,
+    voters: Voters,
     /// What each call was asked for as.
     pub(crate) asked: BTreeMap<u64, Digest>,
     /// How many batches were applied, and how many skipped.
@@ -80,6 +86,9 @@ impl<C: Container> History<C> {
             fates: Fates::default(),
             over: BTreeSet::new(),
             once: ExactlyOnce::default(),
+            editions: Editions::default(),
+            upgraded_by: None,
+            voters: Voters::new(),
             asked: BTreeMap::new(),
             applied: 0,
             skipped: 0,
@@ -131,6 +140,9 @@ impl<C: Container> History<C> {
 
     /// Goes through an entry that came to be committed. `order` says of a call which try it is, of which opening.
     pub(crate) fn follow(&mut self, line: &Line, order: impl Fn(u64) -> Option<(u64, usize)>) -> Checked {
+        if let Some(voters) = &line.voters {
+            self.voters.clone_from(voters);
+        }
         let Some(bytes) = &line.batch else { return Ok(()) };
         let batch = Batch::<Observed<C>>::decode(bytes).map_err(|error| unreadable(line.id, &error.to_string()))?;
         let (before, container) = (self.store.state().clone(), self.store.container().clone());
@@ -163,10 +175,7 @@ impl<C: Container> History<C> {
             }
         }
         if changes.is_upgrade() {
-            self.trails.push(self.store.state().trail);
-            self.actions.push(UPGRADE);
-            self.news.push(format!("{} is an upgrade", changes.last()));
-            return Ok(());
+            return self.upgraded(line.id);
         }
         self.container = container;
         self.judge_again(&batch, &before, &sessions)?;
@@ -180,6 +189,18 @@ impl<C: Container> History<C> {
             }
         }
         Ok(())
+    }
+
+    fn upgraded(&mut self, by: EntryId) -> Checked {
+        self.trails.push(self.store.state().trail);
+        self.actions.push(UPGRADE);
+        self.upgraded_by = Some(by);
+        let (index, edition) = (self.index(), self.store.container().program.runs());
+        self.news.push(format!("{index} is an upgrade to edition {edition}"));
+        if self.store.editions().last().is_some_and(|edition| &*edition.by == "conflux") {
+            self.editions.by_itself(edition, self.voters.iter().flatten().map(|(name, _)| &**name))?;
+        }
+        self.editions.committed(index, edition)
     }
 
     fn failed(&mut self, tag: u64, failure: &Failure) -> Checked {

@@ -80,6 +80,7 @@ mod logs;
 mod names;
 mod observed;
 mod opening;
+mod program;
 mod record;
 mod run;
 mod schedule;

@@ -11,6 +11,8 @@ use conflux::{
 };
 use serde_json::Value;
 
+use crate::program::{BROKEN, Program};
+
 /// A history, in short: how many actions led to a state, and which.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trail {
@@ -177,8 +179,7 @@ pub(crate) struct Observed<C: Container> {
     pub(crate) copies_at_once: bool,
     /// What leaders decided.
     pub(crate) decided: Arc<Calls<C>>,
-    /// The number of its edition, where the history carries it. All do the same, and leave another mark.
-    pub(crate) edition: Option<u8>,
+    pub(crate) program: Program,
 }
 
 /// The calls that any leader has decided, by which their methods are run again.
@@ -214,9 +215,12 @@ impl<C: Container> Calls<C> {
 
 impl<C: Container> Observed<C> {
     /// As it is, but for the marks.
-    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, has_editions: bool) -> Observed<C> {
-        let edition = has_editions.then_some(0);
-        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, edition }
+    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
+        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program }
+    }
+
+    fn running(&self, program: Program) -> Observed<C> {
+        Observed { inner: self.inner.clone(), decided: self.decided.clone(), program, ..*self }
     }
 
     fn follow(&self, trail: Trail, batch: &BatchContext, reduction: &Reduction<'_, Tagged<C::Action>>) -> Trail {
@@ -231,7 +235,7 @@ impl<C: Container> Observed<C> {
             reduction.session.number,
             reduction.number.0,
             fnv(reduction.session.node.as_bytes()),
-            self.edition.unwrap_or_default().into(),
+            self.program.runs().into(),
         ];
         let mut bytes = Vec::new();
         // What could not be written would have failed its call.
@@ -269,36 +273,39 @@ impl<C: Container> Container for Observed<C> {
     }
 
     fn version(&self) -> u32 {
-        self.inner.version() + self.version_ahead
+        self.program.version(self.inner.version()) + self.version_ahead
     }
 
     fn code(&self) -> Digest {
-        Digest(self.inner.code().0 ^ u128::from(self.edition.unwrap_or_default()))
-    }
-
-    fn edition(&self) -> Option<Arc<[u8]>> {
-        self.edition.map(|edition| [edition].into())
-    }
-
-    fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
-        match edition {
-            [edition] if self.edition.is_some() => Ok(Observed {
-                inner: self.inner.clone(),
-                decided: self.decided.clone(),
-                edition: Some(*edition),
-                ..*self
-            }),
-            _ => Err("it is no edition".into()),
-        }
-    }
-
-    fn migrate(&self, _: u32, state: &mut Self::State) {
-        let edition = self.edition.unwrap_or_default();
-        state.trail = state.trail.after(u64::from(edition), b"upgrade");
+        Digest(self.inner.code().0 ^ self.program.code())
     }
 
     fn earlier_codes(&self) -> Vec<Digest> {
-        self.inner.earlier_codes()
+        let released = self.program.earlier_code().map(|code| Digest(self.inner.code().0 ^ code));
+        self.inner.earlier_codes().into_iter().chain(released).collect()
+    }
+
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        self.program.edition(self.inner.version())
+    }
+
+    fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
+        let program = self.program.of_edition(self.inner.version(), edition);
+        program.map(|program| self.running(program)).ok_or_else(|| "this program lacks that version".into())
+    }
+
+    fn other_version(&self) -> Option<Self> {
+        self.program.other_version().map(|program| self.running(program))
+    }
+
+    fn migrate(&self, _: u32, state: &mut Self::State) {
+        state.trail = state.trail.after(self.program.runs().into(), b"upgrade");
+        // Half-way, so that what is left of it would be seen.
+        assert_ne!(self.program, Program::Script(BROKEN), "migrate, on purpose");
+    }
+
+    fn extends(&self, _: &Self::State, _: &Self::State) -> bool {
+        true
     }
 
     // One thread runs all nodes: a simulation has no other to let it run on.

@@ -16,6 +16,7 @@ use crate::fault::kept;
 use crate::lane::Lane;
 use crate::names::name;
 use crate::observed::Observed;
+use crate::program::Program;
 use crate::schedule::{SHORT_CHOSEN_ID, SHORT_SESSION};
 use crate::slot::{Death, Life, Medium, NextDeath, SlotDisk, Strikes, is_excused};
 use crate::world::World;
@@ -48,6 +49,11 @@ impl<C: Container> World<C> {
                 Ok(Err(_)) | Err(_) if life.process.is_dead() => {
                     self.say(Lane::Node(node), format_args!("dies as it opens"));
                     self.count("died as it opened");
+                }
+                Ok(Err(error)) if self.known().is_left_behind(node, &error.to_string()) => {
+                    self.say(Lane::Node(node), format_args!("needs the new program: {error}"));
+                    self.count("old program refused");
+                    self.known().bring_up_to_date(node);
                 }
                 Ok(Err(error)) => {
                     self.say(Lane::Node(node), format_args!("does not open: {error}"));
@@ -111,7 +117,9 @@ impl<C: Container> World<C> {
                 _ => process.kill_after(nth),
             }
         }
-        let life = Life { process, death };
+        let program = self.known().slots[node].program;
+        self.known().history.editions.started(name(node), program.runs());
+        let life = Life { process, death, program };
         self.known().slots[node].life = Some(life.clone());
         let builder = self.builder(node, &disk, opening, clock_ms, version_ahead);
         (life, builder, opening)
@@ -129,8 +137,8 @@ impl<C: Container> World<C> {
         // It was made before, for the history.
         let inner = self.subject.make().expect("the container could be made once");
         // One of another release is no part of this.
-        let has_editions = self.has_editions() && version_ahead == 0;
-        let plain = Observed::plain(inner, self.decided.clone(), has_editions);
+        let program = if version_ahead == 0 { self.known().slots[node].program } else { Program::Fixed };
+        let plain = Observed::plain(inner, self.decided.clone(), program);
         // Nodes of both kinds have to come to the same.
         let copies_at_once = opening % 2 == 1;
         let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, ..plain };

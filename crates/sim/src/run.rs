@@ -219,9 +219,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     tokio::spawn(listeners::listen(world.clone(), 0, true, chance(&mut random, 50)));
     let callers = tokio::spawn(callers::call_all(world.clone()));
     tokio::spawn(breaker::break_all(world.clone()));
-    if world.has_editions() {
-        tokio::spawn(upgrades::upgrade_now_and_then(world.clone()));
-    }
+    let operator = tokio::spawn(upgrades::operate(world.clone()));
     tokio::select! {
         biased;
         () = world.alarm.notified() => return Ok(()),
@@ -230,15 +228,22 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     tokio::select! {
         biased;
         () = world.alarm.notified() => Ok(()),
-        recovered = recover(world, callers) => recovered,
+        recovered = recover(world, callers, operator) => recovered,
     }
 }
 
 /// All faults end, all nodes come back: the cluster must serve, and be one.
-async fn recover<C: Container>(world: &Arc<World<C>>, callers: JoinHandle<()>) -> Result<(), Wrong> {
+async fn recover<C: Container>(
+    world: &Arc<World<C>>,
+    callers: JoinHandle<()>,
+    operator: JoinHandle<()>,
+) -> Result<(), Wrong> {
     world.say(Lane::World, format_args!("the faults end"));
     world.known().going = false;
     world.known().weather.clear();
+    if timeout(BACK_WITHIN, operator).await.is_err() {
+        return Err(stuck("a deploy does not take effect", BACK_WITHIN, &how_they_are(world)));
+    }
     let busy = |world: &World<C>| {
         let known = world.known();
         let founders = &known.slots[..world.schedule.settings.nodes];

@@ -75,7 +75,8 @@ fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batc
 /// All that leaders proposed, all that was committed with what the store made of it, and all that callers were told.
 fn events(world: &World<Ledger>) -> Vec<Event> {
     let known = world.known();
-    let container = Observed::plain(Arc::new(Ledger { wakes: true }), world.decided.clone(), world.has_editions());
+    let container =
+        Observed::plain(Arc::new(Ledger { wakes: true }), world.decided.clone(), world.founded_by().of_checker());
     let mut store = Store::new(Arc::new(container));
     let decoded = |bytes| Batch::<Observed<Ledger>>::decode(bytes).expect("it was read before");
     let mut named = BTreeMap::new();

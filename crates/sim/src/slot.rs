@@ -11,6 +11,7 @@ use conflux::{Container, FileDisk, MemoryDisk, Node};
 
 use crate::logs::DiskNumber;
 use crate::observed::Observed;
+use crate::program::Program;
 
 /// The place of one node, which comes and goes.
 pub(crate) struct Slot<C: Container> {
@@ -30,6 +31,8 @@ pub(crate) struct Slot<C: Container> {
     pub(crate) clock_ms: Arc<AtomicI64>,
     /// The version of its container is another one.
     pub(crate) version_ahead: u32,
+    /// The program of its next start.
+    pub(crate) program: Program,
     /// Somebody took its seat, or tried to: it has to be given it again.
     pub(crate) unseated: bool,
     /// The last place that it was seen at.
@@ -47,17 +50,20 @@ pub(crate) enum Excuse {
     Removed,
     /// Its container is of another version.
     Version,
+    /// Its program lacks the edition of the cluster, or that of its disk.
+    Edition,
 }
 
 impl Excuse {
     /// Whether this is the reason that it gives: no other fault may hide behind it.
-    fn explains(self, why: &str) -> bool {
+    pub(crate) fn explains(self, why: &str) -> bool {
         match self {
             // The file is named, or what was read from it.
             Excuse::Disk => why.contains(DIRECTORY),
             Excuse::Damage => why.contains(DIRECTORY) || why.contains("cannot be used"),
             Excuse::Removed => why.contains("was removed from its cluster"),
             Excuse::Version => why.contains("version"),
+            Excuse::Edition => why.contains("version") || why.contains("the same source"),
         }
     }
 }
@@ -71,6 +77,7 @@ pub(crate) fn is_excused(excuses: &BTreeSet<Excuse>, why: &str) -> bool {
 pub(crate) struct Life {
     pub(crate) process: Arc<Process>,
     pub(crate) death: Arc<Death>,
+    pub(crate) program: Program,
 }
 
 /// When a node is to die that is about to be opened.

@@ -7,6 +7,7 @@ use conflux::container::sampled;
 use conflux::panics::caught;
 use conflux::{Container, Failure, Random};
 
+use crate::program::Program;
 use crate::wrong::{Promise, Wrong};
 
 type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
@@ -20,7 +21,7 @@ pub(crate) struct Subject<C: Container> {
     pub(crate) draw: Option<Draw<C>>,
     /// Failures of calls by which a run ends.
     pub(crate) fatal: Option<Fatal>,
-    /// In one run of three the history carries its code, and goes on with other editions now and then.
+    /// In two runs of three, an operator upgrades the cluster now and then.
     pub(crate) has_upgrades: bool,
     /// Nobody waits for it any more.
     pub(crate) stopped: Arc<AtomicBool>,
@@ -44,9 +45,9 @@ impl<C: Container> Subject<C> {
         Subject { make: Arc::new(make), draw: None, fatal: None, has_upgrades: false, stopped: Arc::default() }
     }
 
-    /// Whether the run of a seed has upgrades.
-    pub(crate) fn has_editions(&self, seed: u64) -> bool {
-        self.has_upgrades && seed.is_multiple_of(3)
+    /// The program that founds the cluster in the run of a seed.
+    pub(crate) fn founded_by(&self, seed: u64) -> Program {
+        if self.has_upgrades { Program::of_seed(seed) } else { Program::Fixed }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

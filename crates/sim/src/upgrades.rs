@@ -1,49 +1,236 @@
-//! Upgrades, now and then: the cluster goes on with another edition while everything else happens.
+//! The operator: upgrades by command, and deploys node by node, while everything else happens.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::{Container, NewEdition, UpgradeError};
-use tokio::time::{sleep, timeout};
+use conflux::{Container, NewEdition, Random, UpgradeError};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::breaker::close_for;
 use crate::drawing::{chance, pick};
 use crate::lane::Lane;
+use crate::names::name;
+use crate::program::{BROKEN, EditionNumber, Program};
 use crate::world::World;
 
 /// What the numbers of these are drawn by, beside those of others.
 const DRAWN_AS: u64 = 4_000_000;
 
-/// How long one that asks waits.
+/// How long the operator waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// The task that has nodes ask for upgrades: to new editions, and back.
-pub(crate) async fn upgrade_now_and_then<C: Container>(world: Arc<World<C>>) {
-    let random = &mut world.random(DRAWN_AS);
-    for number in 1..=u8::MAX {
-        sleep(Duration::from_millis(200 + random.below(4_000))).await;
+/// How often the operator looks whether something has happened.
+const LOOK: Duration = Duration::from_millis(50);
+
+struct Operator<C: Container> {
+    world: Arc<World<C>>,
+    random: Random,
+    /// All nodes had a script in their data at one time.
+    is_script_saved: bool,
+}
+
+/// The operator's task. It ends after the faults, once the last deploy has taken effect.
+pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
+    if !world.has_editions() {
+        return;
+    }
+    let mut operator = Operator { random: world.random(DRAWN_AS), world: world.clone(), is_script_saved: false };
+    // Nodes with different programs found no cluster.
+    while world.known().logs.committed.is_empty() {
+        sleep(LOOK).await;
+    }
+    for number in 1..BROKEN {
+        operator.pause(4_000).await;
         if !world.is_going() {
             return;
         }
-        let (nodes, is_back) = (world.open_nodes(), chance(random, 25));
-        if nodes.is_empty() {
-            continue;
+        let deployed = world.known().deployed;
+        match deployed {
+            Program::Rust { first, last, .. } => operator.next_program(first, last).await,
+            Program::Released => operator.next_release(number).await,
+            _ => operator.next_script(number).await,
         }
-        let Some((node, _)) = world.node(pick(random, &nodes)) else { continue };
-        let edition = if is_back { NewEdition::former() } else { NewEdition::new([number].into()) };
-        world.say(Lane::World, format_args!("{} asks for edition {number}", node.id()));
-        // Whoever subscribed at a node that dies hears of it once nobody holds it any more.
-        let Ok(upgraded) = timeout(PATIENCE, node.upgrade(edition)).await else {
-            world.count("upgrade cut off");
-            continue;
+    }
+}
+
+impl<C: Container> Operator<C> {
+    async fn pause(&mut self, ms_max: u64) {
+        sleep(Duration::from_millis(self.random.below(ms_max))).await;
+    }
+
+    async fn next_script(&mut self, number: EditionNumber) {
+        let is_carried = self.world.founded_by() != Program::Released || self.runs().is_some();
+        self.is_script_saved |= is_carried && self.have_all_saved();
+        match self.random.below(10) {
+            0..3 if self.is_script_saved => {
+                let before = self.runs();
+                if self.deploy(Program::Script(number)).await {
+                    self.await_upgrade(before, number).await;
+                }
+            }
+            3..5 => drop(self.ask(NewEdition::former()).await),
+            5 => self.ask_for(BROKEN).await,
+            _ => self.ask_for(number).await,
+        }
+    }
+
+    async fn next_release(&mut self, number: EditionNumber) {
+        if chance(&mut self.random, 30) {
+            // Too early: some nodes still run the last release.
+            self.roll(Program::Script(0), 2).await;
+            self.ask_for(number).await;
+            self.roll(Program::Script(0), usize::MAX).await;
+        } else if self.deploy(Program::Script(0)).await {
+            self.world.count("new release deployed");
+            self.pause(4_000).await;
+            if chance(&mut self.random, 40) {
+                self.roll(Program::Released, usize::MAX).await;
+                self.world.count("back to the last release");
+            }
+        }
+    }
+
+    async fn next_program(&mut self, first: EditionNumber, last: EditionNumber) {
+        if first < last && chance(&mut self.random, 40) {
+            self.roll(Program::rust(last, last), usize::MAX).await;
+            return self.world.count("old version dropped");
+        }
+        let (before, next) = (Program::rust(first, last), Program::rust(last, last + 1));
+        if !self.deploy(next).await {
+            // The restarted nodes may have been all voters: an upgrade may be on its way.
+            self.settle().await;
+            if self.runs() != Some(next.runs()) {
+                return;
+            }
+            self.world.say(Lane::World, format_args!("it is too late to go back to {before:?}"));
+            self.roll(next, usize::MAX).await;
+        }
+        self.await_upgrade((last > 0).then_some(last), next.runs()).await;
+        self.world.count("upgrade of a Rust program");
+        // The next program cannot read what was written before this upgrade.
+        while !self.have_all_saved() || self.world.known().has_disk_aside {
+            sleep(LOOK).await;
+        }
+    }
+
+    /// Waits until all that is in a log now is committed or lost, or an upgrade has left the deployed program behind.
+    async fn settle(&self) {
+        let held = {
+            let known = self.world.known();
+            known.logs.shelves.iter().filter_map(|shelf| shelf.present.last()).max()
         };
-        match upgraded {
-            Ok(edition) => {
+        let is_open = || {
+            let known = self.world.known();
+            known.logs.committed.last().map(|line| line.id) < held && !known.is_outdated(known.deployed)
+        };
+        while is_open() {
+            sleep(LOOK).await;
+        }
+    }
+
+    /// Starts the nodes with a program. `false` where the operator stops half-way, and goes back.
+    async fn deploy(&mut self, program: Program) -> bool {
+        if chance(&mut self.random, 75) {
+            self.roll(program, usize::MAX).await;
+            return true;
+        }
+        let before = self.world.known().deployed;
+        let some = self.random.below(self.world.schedule.settings.nodes as u64) as usize;
+        self.roll(program, some).await;
+        self.pause(5_000).await;
+        self.roll(before, usize::MAX).await;
+        self.world.count("deploy taken back");
+        false
+    }
+
+    /// Restarts up to so many nodes with a program, one after the other.
+    async fn roll(&mut self, program: Program, nodes_max: usize) {
+        let world = self.world.clone();
+        world.say(Lane::World, format_args!("{program:?} is deployed"));
+        world.known().deployed = program;
+        let slots = world.known().slots.len();
+        let first = self.random.below(slots as u64) as usize;
+        for node in (0..slots).map(|nth| (first + nth) % slots).take(nodes_max) {
+            world.known().slots[node].program = program;
+            let is_due = || {
+                let known = world.known();
+                let slot = &known.slots[node];
+                let has_other = slot.life.as_ref().is_some_and(|life| life.program != slot.program);
+                has_other && (slot.node.is_some() || slot.busy)
+            };
+            while is_due() && !close_for(&world, node, LOOK).await {
+                sleep(LOOK).await;
+            }
+            self.pause(1_500).await;
+        }
+    }
+
+    fn runs(&self) -> Option<EditionNumber> {
+        self.world.known().history.editions.last()
+    }
+
+    /// Waits until the cluster has upgraded to what was deployed. Now and then the operator does not wait for nodes that are down.
+    async fn await_upgrade(&mut self, before: Option<EditionNumber>, edition: EditionNumber) {
+        let mut asks_at = chance(&mut self.random, 25).then(|| Instant::now() + Duration::from_secs(1));
+        // An earlier command that comes late ends the deploy.
+        while self.runs() == before {
+            if asks_at.take_if(|at| *at <= Instant::now()).is_some() {
+                self.ask(NewEdition::started_with()).await;
+            }
+            sleep(LOOK).await;
+        }
+        if self.runs() == Some(edition) {
+            self.world.count("upgrade by a deploy");
+        }
+    }
+
+    /// Whether all nodes have a snapshot from behind the last upgrade.
+    fn have_all_saved(&self) -> bool {
+        let known = self.world.known();
+        known.slots.iter().filter(|slot| slot.node.is_some() || slot.busy).all(|slot| {
+            let snapshot = known.logs.shelves[slot.disk.number].durable.snapshot.as_ref();
+            snapshot.is_some_and(|taken| taken.last >= known.history.upgraded_by)
+        })
+    }
+
+    /// Asks for a script, and holds the answer against the history.
+    async fn ask_for(&mut self, number: EditionNumber) {
+        let answer = self.ask(NewEdition::new([number].into())).await;
+        let checked = match answer {
+            Some(Ok(index)) => self.world.known().history.editions.told_done(index, number),
+            Some(Err(why)) => self.world.known().history.editions.told_refused(number, &why),
+            None => Ok(()),
+        };
+        self.world.check(checked);
+    }
+
+    /// Asks any node for an upgrade. The answer, if there is one, is its index or a refusal.
+    async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, String>> {
+        let (world, open) = (&self.world, self.world.open_nodes());
+        let (node, _) = world.node((!open.is_empty()).then(|| pick(&mut self.random, &open))?)?;
+        let down = (0..world.schedule.settings.nodes).filter(|node| !open.contains(node));
+        let edition = edition.note("operator", "");
+        let edition = match chance(&mut self.random, 50) {
+            true => edition.without(down.map(|node| name(node).into())),
+            false => edition,
+        };
+        world.say(Lane::World, format_args!("{} asks for {edition:?}", node.id()));
+        // Subscribers of a node that dies hear of it only once no handle of it is left.
+        match timeout(PATIENCE, node.upgrade(edition)).await {
+            Ok(Ok(edition)) => {
                 world.say(Lane::World, format_args!("the upgrade is at {}", edition.index));
                 world.count("upgrade");
+                Some(Ok(edition.index.0))
             }
-            // A member was down, or it is the code that runs.
-            Err(UpgradeError::Refused(_)) => world.count("upgrade refused"),
-            Err(UpgradeError::Deadline(..) | UpgradeError::Closed) => world.count("upgrade cut off"),
+            Ok(Err(UpgradeError::Refused(why))) => {
+                world.say(Lane::World, format_args!("the upgrade is refused: {why}"));
+                world.count("upgrade refused");
+                Some(Err(why))
+            }
+            Ok(Err(UpgradeError::Deadline(..) | UpgradeError::Closed)) | Err(_) => {
+                world.count("upgrade cut off");
+                None
+            }
         }
     }
 }

@@ -24,9 +24,10 @@ use crate::logs::Line;
 use crate::logs::{DiskNumber, Logs, Noted, Shelf};
 use crate::names::{name, number};
 use crate::observed::{Calls, Observed, Tagged};
+use crate::program::Program;
 use crate::record::{Claim, Heard, Listener, Try};
 use crate::schedule::{Schedule, TAGS_AT_THE_END};
-use crate::slot::{DIRECTORY, Medium, Slot, SlotDisk, is_excused};
+use crate::slot::{DIRECTORY, Excuse, Medium, Slot, SlotDisk, is_excused};
 use crate::subject::Subject;
 use crate::tally::Tally;
 use crate::trace::Trace;
@@ -70,11 +71,15 @@ pub(crate) struct Known<C: Container> {
     pub(crate) waiting: u64,
     /// Somebody changes who the members are, or what they remember.
     pub(crate) members_change: bool,
+    /// A disk was taken out, and will be put in again.
+    pub(crate) has_disk_aside: bool,
     pub(crate) weather: Weather,
     /// The next call is so many bytes longer.
     pub(crate) huge: Option<u32>,
     /// Somebody has the place of those that come and go.
     pub(crate) guest: bool,
+    /// The program that the operator put on machines last.
+    pub(crate) deployed: Program,
     pub(super) openings: u64,
     leaders: BTreeMap<usize, u64>,
     /// The number of the session of each opening.
@@ -82,16 +87,20 @@ pub(crate) struct Known<C: Container> {
 }
 
 impl<C: Container> World<C> {
-    /// Whether the history carries its code, and goes on with other editions now and then.
+    pub(crate) fn founded_by(&self) -> Program {
+        self.subject.founded_by(self.schedule.seed)
+    }
+
+    /// Whether the cluster is upgraded now and then.
     pub(crate) fn has_editions(&self) -> bool {
-        self.subject.has_editions(self.schedule.seed)
+        self.founded_by() != Program::Fixed
     }
 
     pub(crate) fn new(schedule: Schedule, subject: Subject<C>, trace: Arc<Trace>) -> Result<Arc<Self>, String> {
         let channel = MemoryChannel::seeded(schedule.seed);
         let decided = Arc::<Calls<C>>::default();
-        let container =
-            Arc::new(Observed::plain(subject.make()?, decided.clone(), subject.has_editions(schedule.seed)));
+        let program = subject.founded_by(schedule.seed);
+        let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
         let known = Known {
             slots: Vec::new(),
             logs: Logs::default(),
@@ -110,9 +119,11 @@ impl<C: Container> World<C> {
             going: true,
             waiting: 0,
             members_change: false,
+            has_disk_aside: false,
             weather: Weather::new(distance(schedule.seed), channel.clone()),
             huge: None,
             guest: false,
+            deployed: program,
             openings: 0,
             leaders: BTreeMap::new(),
             sessions: BTreeMap::new(),
@@ -135,6 +146,7 @@ impl<C: Container> World<C> {
                 excuses: BTreeSet::new(),
                 clock_ms: Arc::new(AtomicI64::new(ahead as i64)),
                 version_ahead: 0,
+                program,
                 unseated: false,
                 index: 0,
             });
@@ -363,6 +375,7 @@ impl<C: Container> World<C> {
         let checked =
             went_on(name(node), before, index).and_then(|()| shown(name(node), index, trail, &known.history.trails));
         let by_itself = status.stopped.filter(|why| !is_excused(&slot.excuses, why));
+        let by_itself = by_itself.filter(|why| !known.is_left_behind(node, why));
         let leads = status.role == Role::Leader;
         let new_leader = leads && known.leaders.insert(node, status.term) != Some(status.term);
         if new_leader {
@@ -411,6 +424,27 @@ impl<C: Container> Known<C> {
     pub(crate) fn stand(&self) -> Stand {
         let store = self.history.store();
         Stand { index: self.history.index(), trail: store.state().trail, digest: store.digest().ok() }
+    }
+
+    /// Whether the cluster has upgraded to an edition that a program cannot run.
+    pub(crate) fn is_outdated(&self, program: Program) -> bool {
+        self.history.editions.last().is_some_and(|edition| !program.follows_to(edition))
+    }
+
+    /// Whether a node stops, or does not open, because its program is outdated, and says so.
+    pub(crate) fn is_left_behind(&self, node: usize, why: &str) -> bool {
+        let slot = &self.slots[node];
+        let is_outdated = slot.life.as_ref().is_some_and(|life| self.is_outdated(life.program));
+        is_outdated && slot.version_ahead == 0 && Excuse::Edition.explains(why)
+    }
+
+    /// Gives an outdated node the program that its message asks for.
+    pub(crate) fn bring_up_to_date(&mut self, node: usize) {
+        let slot = &mut self.slots[node];
+        slot.program = match (slot.program, self.history.editions.last()) {
+            (Program::Rust { .. }, Some(edition)) => Program::rust(edition - 1, edition),
+            _ => Program::Script(0),
+        };
     }
 
     /// A node tells a vote.

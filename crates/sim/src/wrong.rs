@@ -31,6 +31,7 @@ pub enum Promise {
     Invariant,
     Samples,
     CallsEnd,
+    Upgrades,
 }
 
 impl fmt::Display for Promise {
@@ -60,6 +61,7 @@ impl fmt::Display for Promise {
             Promise::Invariant => "the container's own invariant",
             Promise::Samples => "the rule that the container makes calls up",
             Promise::CallsEnd => "the rule that the container's calls come to an end",
+            Promise::Upgrades => "the rules of upgrades",
         })
     }
 }

@@ -13,6 +13,7 @@ use crate::fault::Fault;
 use crate::lane::Lane;
 use crate::names::name;
 use crate::observed::Observed;
+use crate::program::Program;
 use crate::slot::{Excuse, SlotDisk};
 use crate::world::World;
 
@@ -166,8 +167,12 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
     // Whoever has its seat now, the disk of the one before is put in once more, for a while.
     let life = seize_when_free(&world, fault.node).await;
     excuse(&world, fault.node, Excuse::Removed);
+    if matches!(world.founded_by(), Program::Rust { .. } | Program::Released) {
+        excuse(&world, fault.node, Excuse::Edition);
+    }
     kill(&world, fault.node, &life, Keep::Everything);
     let new = std::mem::replace(&mut world.known().slots[fault.node].disk, old);
+    world.known().has_disk_aside = true;
     let opened = world.open(fault.node).await;
     sleep(fault.lasts).await;
     // What did not open is in hand still.
@@ -176,7 +181,10 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
         kill(&world, fault.node, &life, Keep::Everything);
     }
     put_in(&world, fault.node, new);
+    world.known().has_disk_aside = false;
     world.open(fault.node).await;
+    // The leader heard the old disk's member a moment ago, and may still give it the seat.
+    sleep(LATE_CHANGE).await;
     true
 }
 

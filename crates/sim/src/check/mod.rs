@@ -1,6 +1,7 @@
 //! The checkers, one a file. Those of Raft's properties look at each change of a disk before it is made; those of the
 //! promises at what callers, readers and listeners are told, against the history that came to be.
 
+mod editions;
 mod election_safety;
 mod exact_validation;
 mod exactly_once;
@@ -23,6 +24,7 @@ pub(crate) mod step;
 mod subscriptions;
 mod whole_disks;
 
+pub(crate) use editions::Editions;
 pub(crate) use exact_validation::{Judged, comes_to_the_same, judged_on};
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
 pub(crate) use honest_answers::{Fates, answered, forgotten, stays_over, undecided};

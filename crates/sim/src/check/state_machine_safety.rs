@@ -8,7 +8,9 @@ use crate::wrong::{Checked, hold};
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };
     let member = &step.member.0;
-    for line in step.log.lines.iter().filter(|line| line.id.index <= id.index) {
+    // Earlier entries were looked at before, and log matching holds them in place.
+    let from = step.log.committed.map_or(0, |before| before.index.min(id.index)).max(step.log.first());
+    for line in (from..=id.index).filter_map(|index| step.log.at(index)) {
         let Some(committed) = step.logs.committed_at(line.id.index) else { continue };
         hold!(
             StateMachineSafety,

@@ -480,3 +480,19 @@ fn a_node_that_ends_with_another_state_or_without_a_part() {
         assert_eq!(stopped("a", &halt.to_string()).promise, Promise::OneHistory, "{halt}");
     }
 }
+
+#[test]
+fn upgrades_that_come_early_twice_or_against_their_answer() {
+    let mut editions = Editions::default();
+    assert_breaks(Promise::Upgrades, editions.new_layout("a"));
+    editions.started("a", 1);
+    assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a", "b"].into_iter()));
+    assert_eq!((editions.by_itself(1, ["a"].into_iter()), editions.committed(7, 1)), (Ok(()), Ok(())));
+    assert_eq!((editions.told_done(7, 1), editions.new_layout("a")), (Ok(()), Ok(())));
+    assert_breaks(Promise::Upgrades, editions.told_done(8, 1));
+    assert_breaks(Promise::Upgrades, editions.committed(8, 1));
+    assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a"].into_iter()));
+    assert_breaks(Promise::Upgrades, editions.told_refused(1, "b is down"));
+    assert_eq!(editions.told_refused(2, "b is down"), Ok(()));
+    assert_breaks(Promise::Upgrades, editions.committed(9, 2));
+}

@@ -88,7 +88,8 @@ impl Container for Ledger {
     }
 
     fn decide(&self, state: &State, method: Method, context: &Context<'_>) -> Result<Option<Action>, Refused> {
-        assert_eq!(context.index().0, state.length + 1, "a method knows the place that its action takes");
+        // Upgrades take places, too.
+        assert!(context.index().0 > state.length, "a method knows the place that its action takes");
         let (Method::Put(salt) | Method::Judge(salt) | Method::BreakHere(salt) | Method::BreakReducer(salt)) = method;
         let lot = mix(state.hash ^ mix(salt)) % 4;
         let action = Action { salt, draw: context.random().next_u64(), breaks: false };

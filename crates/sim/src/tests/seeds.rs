@@ -15,16 +15,18 @@ use super::ledger::{Ledger, Method, seeds_of_the_environment};
 use crate::{FaultKind, Kept, Looked, Progress, Simulation};
 
 fn ledger(seeds: Range<u64>) -> Simulation<Ledger> {
-    crate::check(Ledger { wakes: true }).calls(Method::draw).seeds(seeds).with_upgrades()
+    let ledger = crate::check(Ledger { wakes: true }).calls(Method::draw).seeds(seeds).with_upgrades();
+    // A run in which all calls fail would keep every promise.
+    ledger.fatal_failures(|failure| failure.message.contains("knows the place"))
 }
 
 /// So many performs a seed has at least, whatever befalls its nodes.
 const PERFORMS_MIN: u64 = 1_000;
 
 /// Seeds that once broke a promise.
-const THAT_FAILED: [u64; 24] = [
+const THAT_FAILED: [u64; 28] = [
     4, 5, 8, 15, 19, 21, 34, 58, 1054, 10093, 10126, 10257, 15053, 15149, 15161, 15277, 15319, 15383, 15413, 20645,
-    30189, 31202, 31379, 940295115,
+    30189, 31202, 31379, 901157, 3000012, 3000025, 3000057, 940295115,
 ];
 
 #[test]
@@ -48,7 +50,7 @@ fn in_which_everything_happens() {
 }
 
 /// What has to happen beside the faults: a simulation that never does what it is for proves nothing.
-const WANTED: [&str; 32] = [
+const WANTED: [&str; 39] = [
     "another version at the door",
     "another version on data of this one",
     "answer: closed",
@@ -61,14 +63,18 @@ const WANTED: [&str; 32] = [
     "answer: unknown",
     "asked again: decided",
     "asked again: forgotten",
+    "back to the last release",
     "batch skipped",
     "call dropped",
     "damage found",
+    "deploy taken back",
     "died as it opened",
     "died in the middle of a snapshot",
     "id tried again",
     "leader change",
     "linearizable read",
+    "new release deployed",
+    "old version dropped",
     "predicted",
     "provisional: a tail",
     "session expired",
@@ -78,6 +84,9 @@ const WANTED: [&str; 32] = [
     "subscription: slow",
     "unsynced write lost",
     "upgrade",
+    "upgrade by a deploy",
+    "upgrade cut off",
+    "upgrade of a Rust program",
     "upgrade refused",
     "woken",
     "write torn",

@@ -1,0 +1,62 @@
+//! Upgrades: an operator is told the truth, a cluster upgrades by itself only after a whole deploy, and the last release can read
+//! all snapshots until the first upgrade.
+
+use std::collections::BTreeSet;
+
+use crate::program::EditionNumber;
+use crate::wrong::{Checked, hold};
+
+/// What operators did, and what came of it.
+#[derive(Default)]
+pub(crate) struct Editions {
+    /// The committed upgrades: their indexes, and their editions.
+    upgrades: Vec<(u64, EditionNumber)>,
+    refused: BTreeSet<EditionNumber>,
+    /// Which node was ever started with which edition.
+    started: BTreeSet<(EditionNumber, String)>,
+}
+
+impl Editions {
+    /// The edition of the last upgrade.
+    pub(crate) fn last(&self) -> Option<EditionNumber> {
+        self.upgrades.last().map(|(_, edition)| *edition)
+    }
+
+    fn ran(&self, edition: EditionNumber) -> bool {
+        self.upgrades.iter().any(|(_, ran)| *ran == edition)
+    }
+
+    pub(crate) fn started(&mut self, name: &str, edition: EditionNumber) {
+        self.started.insert((edition, name.to_owned()));
+    }
+
+    /// An upgrade that no operator asked for is about to be noted as committed.
+    pub(crate) fn by_itself<'a>(&self, edition: EditionNumber, mut voters: impl Iterator<Item = &'a str>) -> Checked {
+        hold!(Upgrades, edition != 0 && !self.ran(edition), "the cluster went back to edition {edition} by itself")?;
+        let missing = voters.find(|voter| !self.started.contains(&(edition, (*voter).to_owned())));
+        let name = missing.unwrap_or_default();
+        hold!(Upgrades, missing.is_none(), "the cluster upgraded to edition {edition}, which voter {name} never had")
+    }
+
+    pub(crate) fn committed(&mut self, index: u64, edition: EditionNumber) -> Checked {
+        hold!(Upgrades, self.last() != Some(edition), "the upgrade to edition {edition} is repeated at {index}")?;
+        self.upgrades.push((index, edition));
+        hold!(Upgrades, !self.refused.contains(&edition), "edition {edition} was refused, and runs since {index}")
+    }
+
+    pub(crate) fn told_done(&self, index: u64, edition: EditionNumber) -> Checked {
+        let is_so = self.upgrades.contains(&(index, edition));
+        hold!(Upgrades, is_so, "an operator was told that edition {edition} runs since {index}, and it does not")
+    }
+
+    /// The only request for an edition was refused.
+    pub(crate) fn told_refused(&mut self, edition: EditionNumber, why: &str) -> Checked {
+        self.refused.insert(edition);
+        hold!(Upgrades, !self.ran(edition), "edition {edition} took effect, and an operator was told: {why}")
+    }
+
+    /// A node of a cluster that the last release founded writes a snapshot in a layout which that release cannot read.
+    pub(crate) fn new_layout(&self, name: &str) -> Checked {
+        hold!(Upgrades, self.last().is_some(), "{name} closes the way back to the last release before any upgrade")
+    }
+}
