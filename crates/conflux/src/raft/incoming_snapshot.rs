@@ -38,7 +38,7 @@ impl Receiving {
 /// What comes next of a piece.
 pub(super) enum Next {
     /// It is written: behind what is there, or, with none, in the place of what was there before.
-    Write(Option<Box<dyn Draft>>, Option<Receiving>),
+    Write(Option<Box<dyn Draft>>, Option<Box<Receiving>>),
     /// All were written, and the outcome is waited for.
     Wait(Outcome),
 }

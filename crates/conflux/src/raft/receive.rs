@@ -91,7 +91,7 @@ impl Engine {
         if piece.offset == 0 {
             let (from, meta, total) = (sender.clone(), piece.meta.clone(), piece.total);
             let fresh = Receiving { from, vote: piece.vote.clone(), meta, total, received: 0, stage: Stage::Writing };
-            return Ok(Next::Write(None, receiving.replace(fresh)));
+            return Ok(Next::Write(None, receiving.replace(fresh).map(Box::new)));
         }
         let follows = |current: &Receiving| {
             current.is_of(sender, piece)
