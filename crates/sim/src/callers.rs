@@ -198,6 +198,7 @@ impl<C: Container> Call<C> {
             session_is_over,
             // It tells its callers that it stops before it shows so itself.
             node_ended: dead
+                || known.slots[self.node].life.as_ref().is_some_and(|life| known.is_outdated(life.program))
                 || !slot.excuses.is_empty()
                 || of_opening.is_none_or(|node| node.status().role == Role::Stopped),
         }

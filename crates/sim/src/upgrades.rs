@@ -151,6 +151,10 @@ impl<C: Container> Operator<C> {
         let slots = world.known().slots.len();
         let first = self.random.below(slots as u64) as usize;
         for node in (0..slots).map(|nth| (first + nth) % slots).take(nodes_max) {
+            // An older disk that is put in for a while keeps the program that it was opened with.
+            while world.known().has_disk_aside {
+                sleep(LOOK).await;
+            }
             world.known().slots[node].program = program;
             let is_due = || {
                 let known = world.known();
