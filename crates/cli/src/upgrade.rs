@@ -19,7 +19,7 @@ pub(crate) const UPGRADE_EXAMPLES: &str = "\
 Examples:
   conflux upgrade shop.js --dry-run           what would change, and how long calls would wait
   conflux upgrade shop.js --note 'gift cards'
-  conflux upgrade                             after a deploy: go on with what the leader was started with
+  conflux upgrade                             after a deploy: go on with what the asked node was started with
   conflux upgrade --list                      what the cluster ran, since when, and why
   conflux upgrade --back                      the script from before; once more, and the later one is back
 
@@ -37,7 +37,7 @@ Examples, of a program `counter`:
 
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeOptions {
-    /// The new script: a JavaScript file. Without one, what the leader was started with
+    /// The new script: a JavaScript file. Without one, what the asked node was started with
     #[arg(value_name = "APP.js", conflicts_with_all = ["list", "back"])]
     app: Option<PathBuf>,
     /// Go back to the script from before
@@ -116,7 +116,7 @@ fn ask(
     let what = match factory {
         Some(factory) => factory.name(),
         None if is_back => "the script from before".into(),
-        None => "what the leader was started with".into(),
+        None => "what the asked node was started with".into(),
     };
     // On a copy first: a `migrate` that fails or never ends makes no call wait.
     tell!("trying {what} on a copy of the state ...");

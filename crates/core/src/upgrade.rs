@@ -97,9 +97,17 @@ impl<C: Container> Store<C> {
     /// before it. For `is_trial`, see [`Container::take_over`].
     ///
     /// # Errors
-    /// When its `migrate` fails, or when it is an older edition and the state was converted since.
+    /// When its `migrate` fails, or when it is an older edition or version and the state was converted since.
     pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
         let Some(since) = self.returns_to(next) else {
+            let (is, comes) = (self.container.version(), next.version());
+            if is_trial && comes < is && self.editions.ran.iter().any(|edition| edition.has_converted) {
+                let message = format!(
+                    "the new code has version {comes}, and the state was converted for version {is}: is it from an old branch? If it \
+                     knows the present shape, give it `version` {is}; if it converts the state, a higher one"
+                );
+                return Err(Failure { message, at: None });
+            }
             let mut state = C::State::clone(&self.state);
             next.take_over(&self.container, &mut state, is_trial)?;
             return Ok(Arc::new(state));

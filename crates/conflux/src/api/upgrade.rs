@@ -133,19 +133,13 @@ impl<C: Container> Node<C> {
         let NewEdition { tested_on, by, note, without, .. } = edition;
         let (container, bytes) = (self.container(), code.clone());
         let loaded = process::off_task(move || {
-            let new = C::of_edition(&container, &bytes)?;
-            let (before, after) = (container.methods(), new.methods());
-            if !before.is_empty() && !after.iter().any(|method| before.contains(method)) {
-                return Err(format!(
-                    "it has none of the cluster's methods ({}): is it for another application?",
-                    before.join(", ")
-                ));
-            }
+            let new = load::<C>(&container, &bytes)?;
             Ok(Source { version: new.version(), code: new.code() })
         });
         let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
-        self.core().upgrade(UpgradeWanted { from, to, code: code.to_vec().into(), by, note, without }).await
+        let id = self.core().next_batch().1;
+        self.core().upgrade(UpgradeWanted { id, from, to, code: code.to_vec().into(), by, note, without }).await
     }
 
     /// Says what an upgrade would change. Nothing does: it is tried on what this node holds.
@@ -192,7 +186,7 @@ impl<C: Container> Node<C> {
         let store = self.local().store().clone();
         let (running, state) = (store.container(), store.state());
         let begun = Instant::now();
-        let new = C::of_edition(running, code)?;
+        let new = load::<C>(running, code)?;
         let loading = begun.elapsed();
         let taken_up = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
         let converting = begun.elapsed().saturating_sub(loading);
@@ -214,4 +208,17 @@ impl<C: Container> Node<C> {
             broken: holds(&new, &taken_up).err(),
         })
     }
+}
+
+/// The container of an edition, if that is of the same application.
+fn load<C: Container>(running: &C, code: &[u8]) -> Result<C, String> {
+    let new = running.of_edition(code)?;
+    let (before, after) = (running.methods(), new.methods());
+    if !before.is_empty() && !after.iter().any(|method| before.contains(method)) {
+        return Err(format!(
+            "it has none of the cluster's methods ({}): is it for another application?",
+            before.join(", ")
+        ));
+    }
+    Ok(new)
 }

@@ -153,6 +153,14 @@ impl Core {
     /// The upgrade to what this node was started with.
     fn own_upgrade(&self, from: Source, note: &str) -> Option<UpgradeWanted> {
         let (to, code) = (self.own_source(), Bytes::from_owner(self.own_edition.clone()?));
-        Some(UpgradeWanted { from, to, code, by: "conflux".into(), note: note.into(), without: Vec::new() })
+        Some(UpgradeWanted {
+            id: self.next_batch().1,
+            from,
+            to,
+            code,
+            by: "conflux".into(),
+            note: note.into(),
+            without: Vec::new(),
+        })
     }
 }

@@ -61,6 +61,10 @@ pub(super) enum Cause {
     Deploy,
 }
 
+fn not_done() -> Asked {
+    Asked::NotLeading("the leader did not get it committed".into())
+}
+
 /// Does what can be done for an upgrade while calls go on.
 fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
     replica.load(&upgrade)?;
@@ -122,9 +126,20 @@ impl Core {
 
     /// Does an upgrade, as the leader. Calls wait only for its last step, which the sequencer takes.
     pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> Asked {
-        let not_done = || Asked::NotLeading("the leader did not get it committed".into());
         let Some(term) = self.engine.leading() else { return not_done() };
-        let _alone = self.upgrading.alone.lock().await;
+        let mut refused = self.upgrading.alone.lock().await;
+        // A channel may deliver a request twice. Its copy must not do what the caller hears was refused.
+        if let Some((_, why)) = refused.as_ref().filter(|(id, _)| *id == wanted.id) {
+            return Asked::Refused(why.clone());
+        }
+        let asked = self.upgrade_in_term(term, wanted, cause).await;
+        if let Asked::Refused(why) = &asked {
+            *refused = Some((wanted.id, why.clone()));
+        }
+        asked
+    }
+
+    async fn upgrade_in_term(&self, term: u64, wanted: &UpgradeWanted, cause: Cause) -> Asked {
         if self.has_upgraded(wanted) {
             // The answer to the first asking was lost.
             return Asked::Done;

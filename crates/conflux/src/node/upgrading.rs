@@ -53,6 +53,8 @@ pub(crate) struct DeployNews {
 /// "Let the cluster go on with this edition": to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UpgradeWanted {
+    /// The same in each copy of a request.
+    pub(crate) id: u64,
     /// What it was tested on.
     pub(crate) from: Source,
     /// What `code` is.
@@ -104,6 +106,7 @@ impl Message for Offer {
 
 impl Message for UpgradeWanted {
     fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u64(self.id);
         self.from.write(bytes);
         self.to.write(bytes);
         bytes.put_bytes(&self.code);
@@ -116,6 +119,7 @@ impl Message for UpgradeWanted {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let id = reader.u64("the id of an upgrade")?;
         let (from, to) = (Source::read(reader)?, Source::read(reader)?);
         let code = Bytes::copy_from_slice(reader.bytes("an edition")?);
         let by = reader.text("who upgrades", NOTE_BYTES_MAX)?.to_owned();
@@ -125,7 +129,7 @@ impl Message for UpgradeWanted {
             return Err(CodecError::invalid("the members that an upgrade goes without", count));
         }
         let without = (0..count).map(|_| reader.node_name()).collect::<Result<_, _>>()?;
-        Ok(UpgradeWanted { from, to, code, by, note, without })
+        Ok(UpgradeWanted { id, from, to, code, by, note, without })
     }
 }
 
@@ -142,8 +146,8 @@ pub(crate) struct ReadyUpgrade {
 }
 
 pub(crate) struct Upgrading {
-    /// One at a time: the next one sees what became of this one.
-    pub(super) alone: tokio::sync::Mutex<()>,
+    /// One at a time: the next one sees what became of this one. Holds the last request that was refused, and why.
+    pub(super) alone: tokio::sync::Mutex<Option<(u64, String)>>,
     /// Held while voters change, and from asking the members until an upgrade is applied: no voter goes unasked.
     pub(super) voters: tokio::sync::Mutex<()>,
     /// The index of the last upgrade before this node's start, once it has caught up.
@@ -202,7 +206,8 @@ mod tests {
         assert_eq!(DeployNews::decode(&news.encode()), Ok(news));
         let (from, to) = (Source { version: 1, ..source }, source);
         let code = Bytes::from_static(b"code");
-        let wanted = UpgradeWanted { from, to, code, by: "ops".into(), note: "why".into(), without: vec!["c".into()] };
+        let wanted =
+            UpgradeWanted { id: 7, from, to, code, by: "ops".into(), note: "why".into(), without: vec!["c".into()] };
         assert_eq!(UpgradeWanted::decode(&wanted.encode()), Ok(wanted));
     }
 

@@ -195,3 +195,21 @@ async fn a_slow_subscriber_sees_only_real_states() {
     }
     assert_eq!(seen, Vec::from_iter(2..=10));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_of_a_refused_request_is_refused() {
+    let channel = MemoryChannel::new();
+    let nodes = opened(&channel, &["a", "b", "c"], 1).await;
+    serving(&nodes).await;
+    let [leader, asking, away] = [0, 1, 2].map(|nth| &nodes[(leading(&nodes) + nth) % 3]);
+    channel.set_faults(conflux::channel::Faults { duplicate: 1.0, ..Default::default() });
+    channel.cut(away.id(), leader.id());
+    let comes_back = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        channel.heal();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    };
+    let (answer, ()) = tokio::join!(asking.upgrade(to(2)), comes_back);
+    assert!(matches!(answer, Err(UpgradeError::Refused(_))), "{answer:?}");
+    assert_eq!(leader.editions().len(), 1);
+}

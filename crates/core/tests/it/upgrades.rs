@@ -182,4 +182,6 @@ fn going_back_runs_no_migrate_and_ends_at_a_conversion() {
     // Its `migrate` found nothing to convert, and its actions write the new shape.
     upgrade(&mut leader, 108, 9).expect("it loads");
     upgrade(&mut leader, 109, 7).expect_err("it has another version, and a `migrate`");
+    let refused = upgrade(&mut leader, 110, 3).unwrap_err();
+    assert!(refused.message.contains("from an old branch"), "{refused}");
 }
