@@ -169,10 +169,13 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     // The backup's own script would run in the place of the named one.
     if backup.carries_code()
         && !(*changed || factory.is_of_the_data())
-        && backup.origins().is_ok_and(|made| Halt::maker(&container, made.version, made.code).is_err())
+        && let Ok(made) = backup.origins()
+        && Halt::maker(&container, made.version, made.code).is_err()
     {
-        let (name, file) = (factory.name(), file.display());
-        return Err(Refusal::new(format!("{name} is not the code that made {file}: to go on with it, say --changed")));
+        let (name, file, code) = (factory.name(), file.display(), made.code);
+        return Err(Refusal::new(format!(
+            "{file} was made by code {code}, not by {name}: to go on with that, say --changed"
+        )));
     }
     let recovery = Recovery::new(container, id).changed(*changed);
     let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;
