@@ -211,7 +211,8 @@ impl<C: Container> Operator<C> {
     /// Asks any node for an upgrade. The answer, if there is one, is its index or a refusal.
     async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, String>> {
         let (world, open) = (&self.world, self.world.open_nodes());
-        let (node, _) = world.node((!open.is_empty()).then(|| pick(&mut self.random, &open))?)?;
+        let at = (!open.is_empty()).then(|| pick(&mut self.random, &open))?;
+        let (node, _) = world.node(at)?;
         let down = (0..world.schedule.settings.nodes).filter(|node| !open.contains(node));
         let edition = edition.note("operator", "");
         let edition = match chance(&mut self.random, 50) {
@@ -219,19 +220,20 @@ impl<C: Container> Operator<C> {
             false => edition,
         };
         world.say(Lane::World, format_args!("{} asks for {edition:?}", node.id()));
-        // Subscribers of a node that dies hear of it only once no handle of it is left.
-        match timeout(PATIENCE, node.upgrade(edition)).await {
-            Ok(Ok(edition)) => {
+        // In the node's process: outside of one, the code would be loaded on a real thread.
+        let asked = world.process(at).spawn(async move { timeout(PATIENCE, node.upgrade(edition)).await.ok() });
+        match asked.await.ok().flatten() {
+            Some(Ok(edition)) => {
                 world.say(Lane::World, format_args!("the upgrade is at {}", edition.index));
                 world.count("upgrade");
                 Some(Ok(edition.index.0))
             }
-            Ok(Err(UpgradeError::Refused(why))) => {
+            Some(Err(UpgradeError::Refused(why))) => {
                 world.say(Lane::World, format_args!("the upgrade is refused: {why}"));
                 world.count("upgrade refused");
                 Some(Err(why))
             }
-            Ok(Err(UpgradeError::Deadline(..) | UpgradeError::Closed)) | Err(_) => {
+            Some(Err(UpgradeError::Deadline(..) | UpgradeError::Closed)) | None => {
                 world.count("upgrade cut off");
                 None
             }
