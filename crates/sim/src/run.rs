@@ -279,7 +279,8 @@ async fn recover<C: Container>(
         }
         sleep(Duration::from_millis(50)).await;
     }
-    // What is asked again has its answer by then, and whoever is slow has heard it all.
+    // What is asked again has its answer by then, and whoever is slow has heard it all. Only `wake` may still add to the history.
+    let answered = world.known().history.index();
     sleep(Duration::from_secs(6)).await;
     {
         let known = world.known();
@@ -287,7 +288,7 @@ async fn recover<C: Container>(
         if let Some(wrong) = denied_and_done(tries, once).into_iter().chain(out_of_order(tries, once)).next() {
             return Err(wrong);
         }
-        heard_all(&known.listeners, known.history.index())?;
+        heard_all(&known.listeners, answered..=known.history.index())?;
     }
     one_state(world).await
 }
@@ -321,13 +322,19 @@ fn how_they_are<C: Container>(world: &World<C>) -> String {
 async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
     for at in world.open_nodes() {
         let Some((node, _)) = world.node(at) else { continue };
+        let before = world.known().stand();
         let state = node.linearizable_state().await;
         let state = state.map_err(|error| {
             let what = format!("{} does not read: {error}", name(at));
             stuck(&what, WITHIN, &how_they_are(world))
         })?;
-        let shown = Stand { index: state.index().0, trail: state.trail, digest: node.digest_at(state.index()) };
-        let committed = world.known().stand();
+        let mut shown = Stand { index: state.index().0, trail: state.trail, digest: node.digest_at(state.index()) };
+        let mut committed = world.known().stand();
+        if (before.index..committed.index).contains(&shown.index) {
+            // `wake` took the history on during the read. Of earlier states, only the trails are kept.
+            let trail = world.known().history.trails[shown.index as usize];
+            (committed, shown.digest) = (Stand { index: shown.index, trail, digest: None }, None);
+        }
         is_one(name(at), shown, committed).map_err(|mut wrong| {
             let known = world.known();
             let differs = words::difference(&state.state, &known.history.store().state().state);

@@ -20,7 +20,7 @@ use crate::world::World;
 
 /// A run whose end is looked at.
 fn after<R>(seed: u64, look: impl FnOnce(&World<Ledger>) -> R) -> R {
-    let mut subject = Subject::new(|| Ok(Arc::new(Ledger { wakes: true })));
+    let mut subject = Subject::new(|| Ok(Arc::new(Ledger { wakes: true, upgrades: true })));
     subject.draw = Some(Arc::new(Method::draw));
     subject.has_upgrades = true;
     let schedule = Schedule::draw(seed, &Wanted { length: Duration::from_secs(20), ..Wanted::default() });
@@ -75,8 +75,11 @@ fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batc
 /// All that leaders proposed, all that was committed with what the store made of it, and all that callers were told.
 fn events(world: &World<Ledger>) -> Vec<Event> {
     let known = world.known();
-    let container =
-        Observed::plain(Arc::new(Ledger { wakes: true }), world.decided.clone(), world.founded_by().of_checker());
+    let container = Observed::plain(
+        Arc::new(Ledger { wakes: true, upgrades: true }),
+        world.decided.clone(),
+        world.founded_by().of_checker(),
+    );
     let mut store = Store::new(Arc::new(container));
     let decoded = |bytes| Batch::<Observed<Ledger>>::decode(bytes).expect("it was read before");
     let mut named = BTreeMap::new();

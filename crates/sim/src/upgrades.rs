@@ -108,7 +108,7 @@ impl<C: Container> Operator<C> {
         self.await_upgrade((last > 0).then_some(last), next.runs()).await;
         self.world.count("upgrade of a Rust program");
         // The next program cannot read what was written before this upgrade.
-        while !self.have_all_saved() || self.world.known().has_disk_aside {
+        while !self.have_all_saved() {
             sleep(LOOK).await;
         }
     }
@@ -188,13 +188,14 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Whether all nodes have a snapshot from behind the last upgrade.
+    /// Whether all nodes have a snapshot from behind the last upgrade. A disk that is set aside comes back without one.
     fn have_all_saved(&self) -> bool {
         let known = self.world.known();
-        known.slots.iter().filter(|slot| slot.node.is_some() || slot.busy).all(|slot| {
-            let snapshot = known.logs.shelves[slot.disk.number].durable.snapshot.as_ref();
-            snapshot.is_some_and(|taken| taken.last >= known.history.upgraded_by)
-        })
+        !known.has_disk_aside
+            && known.slots.iter().filter(|slot| slot.node.is_some() || slot.busy).all(|slot| {
+                let snapshot = known.logs.shelves[slot.disk.number].durable.snapshot.as_ref();
+                snapshot.is_some_and(|taken| taken.last >= known.history.upgraded_by)
+            })
     }
 
     /// Asks for a script, and holds the answer against the history.

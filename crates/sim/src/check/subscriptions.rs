@@ -1,5 +1,7 @@
 //! Promise 7: every committed action in order, or an explicit reset with the state and the index.
 
+use std::ops::RangeInclusive;
+
 use crate::observed::Trail;
 use crate::record::{Heard, Listener};
 use crate::wrong::{Checked, hold};
@@ -41,12 +43,13 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
     Ok(())
 }
 
-/// In the end nobody waits for what there is.
-pub(crate) fn heard_all(listeners: &[Listener], index: u64) -> Checked {
+/// In the end nobody waits for what there is. `ends` is where the history was while they had time to hear it.
+pub(crate) fn heard_all(listeners: &[Listener], ends: RangeInclusive<u64>) -> Checked {
+    let index = ends.end();
     for (number, Listener { last }) in listeners.iter().enumerate() {
         hold!(
             Subscriptions,
-            *last == Some(index),
+            last.is_some_and(|last| ends.contains(&last)),
             "in the end subscriber {number} is at {last:?}, and {index} is committed"
         )?;
     }

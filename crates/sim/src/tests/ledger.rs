@@ -66,6 +66,8 @@ pub(crate) struct State {
 pub(crate) struct Ledger {
     /// Whether it has things done by itself.
     pub(crate) wakes: bool,
+    /// Whether its cluster upgrades. Upgrades take places, too.
+    pub(crate) upgrades: bool,
 }
 
 /// By which the reducer knows a call that was due.
@@ -88,8 +90,8 @@ impl Container for Ledger {
     }
 
     fn decide(&self, state: &State, method: Method, context: &Context<'_>) -> Result<Option<Action>, Refused> {
-        // Upgrades take places, too.
-        assert!(context.index().0 > state.length, "a method knows the place that its action takes");
+        let (place, next) = (context.index().0, state.length + 1);
+        assert!(place == next || self.upgrades && place > next, "a method knows the place that its action takes");
         let (Method::Put(salt) | Method::Judge(salt) | Method::BreakHere(salt) | Method::BreakReducer(salt)) = method;
         let lot = mix(state.hash ^ mix(salt)) % 4;
         let action = Action { salt, draw: context.random().next_u64(), breaks: false };

@@ -4,4 +4,5 @@
 
 mod bugs;
 pub(crate) mod ledger;
+mod metronome;
 mod seeds;

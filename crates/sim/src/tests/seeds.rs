@@ -15,7 +15,7 @@ use super::ledger::{Ledger, Method, seeds_of_the_environment};
 use crate::{FaultKind, Kept, Looked, Progress, Simulation};
 
 fn ledger(seeds: Range<u64>) -> Simulation<Ledger> {
-    let ledger = crate::check(Ledger { wakes: true }).calls(Method::draw).seeds(seeds).with_upgrades();
+    let ledger = crate::check(Ledger { wakes: true, upgrades: true }).calls(Method::draw).seeds(seeds).with_upgrades();
     // A run in which all calls fail would keep every promise.
     ledger.fatal_failures(|failure| failure.message.contains("knows the place"))
 }
@@ -24,9 +24,10 @@ fn ledger(seeds: Range<u64>) -> Simulation<Ledger> {
 const PERFORMS_MIN: u64 = 1_000;
 
 /// Seeds that once broke a promise.
-const THAT_FAILED: [u64; 33] = [
+const THAT_FAILED: [u64; 35] = [
     4, 5, 8, 15, 19, 21, 34, 58, 1054, 10093, 10126, 10257, 15053, 15149, 15161, 15277, 15319, 15383, 15413, 20645,
-    30189, 31202, 31379, 901157, 3000012, 3000025, 3000057, 4002508, 4003678, 4003875, 4003885, 4006252, 940295115,
+    30189, 31202, 31379, 901157, 3000012, 3000025, 3000057, 4002508, 4003678, 4003875, 4003885, 4006252, 5000011,
+    5000270, 940295115,
 ];
 
 #[test]
