@@ -176,7 +176,7 @@ impl Core {
                 Err(_) => return Err(MemberError::Deadline(patience, "there is no leader".into())),
             }
         };
-        let request = HandOver { term, to };
+        let mut request = HandOver { term, to };
         self.ask_leader(kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time()).await?;
         loop {
             let view = watcher.view();
@@ -186,6 +186,12 @@ impl Core {
             });
             if let Some(leader) = leads {
                 return Ok(leader.name.clone());
+            }
+            if view.leader.is_some() && view.term > request.term {
+                // Another node won the election: the named one had only just started, say, or missed the message.
+                request.term = view.term;
+                self.ask_leader(kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time()).await?;
+                continue;
             }
             match timeout_at(deadline, watcher.changed()).await {
                 Ok(Ok(())) => {}

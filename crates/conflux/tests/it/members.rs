@@ -191,6 +191,20 @@ async fn a_hand_over_that_is_asked_twice_because_its_answer_was_lost_moves_leade
     assert_eq!((now.leader, now.term), (Some(after), before + 1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_that_the_named_node_missed_is_asked_again() {
+    let cluster = Cluster::of(&THREE).await;
+    let a = cluster.node("a");
+    let before = a.status().term;
+    cluster.channel.partition(&[&["b"]]);
+    let comes_back = async {
+        until(a, |status| status.leader.clone().filter(|_| status.term > before)).await;
+        cluster.channel.heal();
+    };
+    let (led, ()) = tokio::join!(a.transfer_leadership(Some("b")), comes_back);
+    assert_eq!(led, Ok("b".into()));
+}
+
 /// It knows nothing of the node that came meanwhile under the name of one that was removed: to it, there is nothing to do.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_parted_from_the_others_does_not_say_that_a_node_is_removed() {
