@@ -5,6 +5,7 @@ const passed = (next, elapsed) => ({ type: 'PASSED', holder: next ? { owner: nex
 
 export const methods = {
   acquire({ state, elapsed, reject }, owner, ms) {
+    if (typeof owner !== 'string') reject('the owner must be a text')
     if (!(Number.isInteger(ms) && ms > 0 && ms <= 86_400_000)) reject('a lease lasts from 1 ms to a day')
     return state.holder ? { type: 'QUEUED', owner, ms } : passed({ owner, ms }, elapsed)
   },

@@ -13,6 +13,11 @@ fn reminders_are_given_in_time() {
     {
         node.ask(&["perform", method, text, when, "--timeout", "10s"]).ended_with(0);
     }
+    for wrong in
+        [["remind", "{}", "1"], ["remind", "\"tea\"", "null"], ["daily", "{}", "9"], ["daily", "\"tea\"", "99"]]
+    {
+        node.ask(&[&["perform"], &wrong[..]].concat()).ended_with(3);
+    }
     let state = within(|| {
         let state = node.ask(&["state"]).answers()[0]["state"].clone();
         if state["given"] == serde_json::json!(["tea"]) { Ok(state) } else { Err(state) }
@@ -33,6 +38,7 @@ fn a_lock_passes_on_when_its_lease_ends() {
         node.ask(&["perform", "acquire", owner, ms, "--timeout", "10s"]).ended_with(0);
     }
     node.ask(&["perform", "release", "\"cy\""]).ended_with(3);
+    node.ask(&["perform", "acquire", "{}", "50"]).ended_with(3);
     let released = node.ask(&["perform", "release", "\"ann\""]).ended_with(0);
     assert_eq!(released.answers()[0]["action"]["holder"]["owner"], "bob");
     within(|| {
