@@ -203,10 +203,13 @@ mod tests {
 
     #[test]
     fn it_is_read_back_and_any_cut_is_an_error() {
-        let bytes = identity().encode();
-        assert_eq!(Identity::decode(&bytes), Ok(identity()));
-        for length in 0..bytes.len() {
-            assert!(Identity::decode(&bytes[..length]).is_err(), "cut at {length}");
+        for (is_carried, format) in [(false, VERSION), (true, CARRIED)] {
+            let identity = Identity { is_carried, ..identity() };
+            let bytes = identity.encode();
+            assert_eq!((bytes[0], Identity::decode(&bytes)), (format, Ok(identity)));
+            for length in 0..bytes.len() {
+                assert!(Identity::decode(&bytes[..length]).is_err(), "cut at {length}");
+            }
         }
     }
 
