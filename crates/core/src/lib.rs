@@ -98,6 +98,7 @@ pub use fork::{FirstTries, Fork, Request, Retention};
 pub use held::Held;
 pub use history::{History, Owed};
 pub use ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};
+pub use look_ahead::next_wake;
 pub use outcome::Outcome;
 pub use payload::{Payload, PayloadError};
 pub use reject::{Never, Reject};

@@ -14,23 +14,33 @@ use crate::wake::Wake;
 /// How far ahead a state may ask to be woken: what is later was meant for another clock.
 const WAKE_MAX: Duration = Duration::from_secs(20 * 366 * 24 * 3600);
 
+/// Asks a state when it wants to be woken next, `elapsed` after the beginning of its cluster. Runs the container's code.
+///
+/// # Errors
+/// When the container breaks, or names a time that never comes.
+pub fn next_wake<C: Container>(
+    container: &C,
+    state: &C::State,
+    elapsed: Duration,
+) -> Result<Option<Wake<C::Method>>, Failure> {
+    match panics::caught("wake", || container.wake(state))? {
+        Some(Wake { at, .. }) if at > elapsed.saturating_add(WAKE_MAX) => {
+            let message = format!(
+                "wake asks for {} s, and `elapsed` is {} s: `at` counts from the beginning of the cluster, as `elapsed` does, and \
+                 not from 1970, as `time` does",
+                at.as_secs(),
+                elapsed.as_secs()
+            );
+            Err(Failure { message, at: None })
+        }
+        wake => Ok(wake),
+    }
+}
+
 impl<C: Container> Fork<C> {
     /// Asks the provisional state when it wants to be woken next. Runs the container's code.
     pub fn look_ahead(&mut self) {
-        let (container, state) = (&self.store.container, &self.store.state);
-        let now = self.store.stamps.elapsed;
-        self.next_wake = panics::caught("wake", || container.wake(state)).and_then(|wake| match wake {
-            Some(Wake { at, .. }) if at > now.saturating_add(WAKE_MAX) => {
-                let message = format!(
-                    "wake asks for {} s, and `elapsed` is {} s: `at` counts from the beginning of the cluster, as `elapsed` does, and \
-                     not from 1970, as `time` does",
-                    at.as_secs(),
-                    now.as_secs()
-                );
-                Err(Failure { message, at: None })
-            }
-            wake => Ok(wake),
-        });
+        self.next_wake = next_wake(&*self.store.container, &self.store.state, self.store.stamps.elapsed);
     }
 
     /// What it said when it was asked last.

@@ -104,7 +104,7 @@ impl<C: Container> Store<C> {
             if is_trial && comes < is && self.editions.ran.iter().any(|edition| edition.has_converted) {
                 let message = format!(
                     "the new code has version {comes}, and the state was converted for version {is}: is it from an old branch? If it \
-                     knows the present shape, give it `version` {is}; if it converts the state, a higher one"
+                     knows the present shape, keep `migrate` and `version` {is} in it; if it converts the state, give it a higher one"
                 );
                 return Err(Failure { message, at: None });
             }
@@ -117,7 +117,8 @@ impl<C: Container> Store<C> {
         };
         let message = format!(
             "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
-             that code a `migrate` that converts the state back, and upgrade to it"
+             that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
+            self.container.version().saturating_add(1)
         );
         Err(Failure { message, at: None })
     }
@@ -193,7 +194,7 @@ impl<C: Container> Fork<C> {
         Ok(batch)
     }
 
-    /// The same, if no method goes, and the state loses nothing.
+    /// The same, if no method goes, the state loses nothing, and the edition before can return.
     ///
     /// # Errors
     /// As [`upgrade`](Self::upgrade), or what would be lost.
@@ -212,6 +213,9 @@ impl<C: Container> Fork<C> {
         let lost = match gone.is_empty() {
             false => format!("these methods would go: {}", gone.join(", ")),
             true if !now.extends(&before.state, &self.store.state) => "`migrate` changes what is in the state".into(),
+            true if self.store.editions.ran.last().is_some_and(|edition| edition.has_converted) => {
+                "there is no way back after a `migrate` for a new `version`".into()
+            }
             true => match holds(&*now, &self.store.state) {
                 Ok(()) => return Ok(batch),
                 Err(broken) => format!("the invariant would not hold: {broken}"),

@@ -161,6 +161,8 @@ pub struct TrialReport {
     pub ignored: Vec<(String, u64)>,
     /// Why the new invariant does not hold, if so.
     pub broken: Option<String>,
+    /// Why the new `wake` fails, if so.
+    pub wake_failure: Option<String>,
 }
 
 impl From<UpgradeTrial> for TrialReport {
@@ -178,6 +180,7 @@ impl From<UpgradeTrial> for TrialReport {
             differences: differences.collect(),
             ignored: trial.ignored,
             broken: trial.broken,
+            wake_failure: trial.wake_failure,
         }
     }
 }

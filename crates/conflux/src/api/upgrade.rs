@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::container::holds;
 use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, NodeName, Payload};
+use conflux_core::{Container, Digest, Edition, NodeName, Payload, next_wake};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -70,7 +70,8 @@ impl NewEdition {
         self
     }
 
-    /// Does not wait for these members. One whose program knows no editions stops at the upgrade.
+    /// Does not wait for these members. One whose program knows no editions stops at the upgrade. A majority of the voters
+    /// must be left.
     #[must_use]
     pub fn without(mut self, members: impl IntoIterator<Item = NodeName>) -> NewEdition {
         self.without = members.into_iter().collect();
@@ -98,6 +99,8 @@ pub struct UpgradeTrial {
     pub ignored: Vec<(String, u64)>,
     /// Why the new code's invariant does not hold on the state, if so.
     pub broken: Option<String>,
+    /// Why the new code's `wake` fails on the state, if so.
+    pub wake_failure: Option<String>,
 }
 
 impl<C: Container> Node<C> {
@@ -138,8 +141,8 @@ impl<C: Container> Node<C> {
         });
         let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
-        let id = self.core().next_batch().1;
-        self.core().upgrade(UpgradeWanted { id, from, to, code: code.to_vec().into(), by, note, without }).await
+        let (id, since) = (self.core().next_batch().1, running.since());
+        self.core().upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without }).await
     }
 
     /// Says what an upgrade would change. Nothing does: it is tried on what this node holds.
@@ -206,6 +209,7 @@ impl<C: Container> Node<C> {
             differences: paths_that_differ(&json(state), &json(&taken_up)),
             ignored: self.local().ignored_by(&store, &new),
             broken: holds(&new, &taken_up).err(),
+            wake_failure: next_wake(&new, &taken_up, store.stamps().elapsed).err().map(|failure| failure.to_string()),
         })
     }
 }

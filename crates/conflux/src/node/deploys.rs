@@ -156,6 +156,7 @@ impl Core {
         Some(UpgradeWanted {
             id: self.next_batch().1,
             from,
+            since: self.published.running().since(),
             to,
             code,
             by: "conflux".into(),

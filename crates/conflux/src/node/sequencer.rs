@@ -309,10 +309,11 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Makes the batch of an upgrade, and hands it to the engine. Says whether there is one.
     async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
-        let ReadyUpgrade { term, from, upgrade, is_careful, answer } = ready;
+        let ReadyUpgrade { term, from, since, upgrade, is_careful, answer } = ready;
         let store = self.fork.store();
         let running = Source { version: store.container().version(), code: store.code() };
-        if running != from || term != self.fork.term() || answer.is_closed() {
+        let is_later = store.editions().last().is_some_and(|edition| edition.index > since);
+        if running != from || is_later || term != self.fork.term() || answer.is_closed() {
             // Dropped: whoever asked looks again at what runs.
             return Ok(false);
         }

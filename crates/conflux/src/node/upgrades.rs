@@ -24,6 +24,9 @@ use crate::wire::{Arrival, Head, kind};
 /// How long a new edition may take to load and to take up the state, beside the time that messages take.
 const TAKE_UP_TIME: Duration = Duration::from_secs(20);
 
+/// How many refused requests a leader remembers.
+const REFUSALS_MAX: usize = 64;
+
 /// Why a cluster does not go on with another edition, or not yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeError {
@@ -61,6 +64,10 @@ pub(super) enum Cause {
     Deploy,
 }
 
+fn is_of(edition: &Edition, source: Source) -> bool {
+    (edition.version, edition.code) == (source.version, source.code)
+}
+
 fn not_done() -> Asked {
     Asked::NotLeading("the leader did not get it committed".into())
 }
@@ -70,8 +77,8 @@ fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Res
     replica.load(&upgrade)?;
     if is_careful && let Some((kind, count)) = replica.rehearse(&upgrade)?.first() {
         return Err(format!(
-            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? If that is meant, \
-             upgrade by `conflux upgrade APP.js`"
+            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does the \
+             reducer throw? If that is meant, upgrade by `conflux upgrade APP.js`"
         ));
     }
     Ok(upgrade)
@@ -96,8 +103,7 @@ impl Core {
         }
         // Another upgrade may have come behind it.
         let editions = self.published.running().editions.clone();
-        let is_it = |edition: &&Edition| (edition.version, edition.code) == (to.version, to.code);
-        let edition = editions.iter().rev().find(is_it).or(editions.last());
+        let edition = editions.iter().rev().find(|edition| is_of(edition, to)).or(editions.last());
         edition.cloned().ok_or_else(|| UpgradeError::Refused("the history tells of no edition".into()))
     }
 
@@ -121,7 +127,9 @@ impl Core {
 
     fn has_upgraded(&self, wanted: &UpgradeWanted) -> bool {
         let running = self.published.running();
-        running.source == wanted.to && running.carried.is_some()
+        // Even if it was taken back since: a request that is sent again must not undo that.
+        let is_it = |edition: &Edition| edition.index > wanted.since && is_of(edition, wanted.to);
+        running.source == wanted.to && running.carried.is_some() || running.editions.iter().any(is_it)
     }
 
     /// Does an upgrade, as the leader. Calls wait only for its last step, which the sequencer takes.
@@ -129,12 +137,13 @@ impl Core {
         let Some(term) = self.engine.leading() else { return not_done() };
         let mut refused = self.upgrading.alone.lock().await;
         // A channel may deliver a request twice. Its copy must not do what the caller hears was refused.
-        if let Some((_, why)) = refused.as_ref().filter(|(id, _)| *id == wanted.id) {
+        if let Some((_, why)) = refused.iter().find(|(id, _)| *id == wanted.id) {
             return Asked::Refused(why.clone());
         }
         let asked = self.upgrade_in_term(term, wanted, cause).await;
         if let Asked::Refused(why) = &asked {
-            *refused = Some((wanted.id, why.clone()));
+            refused.push_front((wanted.id, why.clone()));
+            refused.truncate(REFUSALS_MAX);
         }
         asked
     }
@@ -144,10 +153,11 @@ impl Core {
             // The answer to the first asking was lost.
             return Asked::Done;
         }
-        let (from, running) = (wanted.from, self.published.running().source);
-        if running != from {
+        let (from, since, running) = (wanted.from, wanted.since, self.published.running());
+        if running.source != from || running.since() > since {
+            let running = format!("{} since index {}", running.source, running.since());
             return Asked::Refused(format!(
-                "the cluster runs another edition by now than the one this upgrade was made for ({running} instead of {from}): look \
+                "the cluster runs another edition by now than the one this upgrade was made for ({running}, instead of {from}): look \
                  at `conflux upgrade --list`, and try again"
             ));
         }
@@ -170,7 +180,7 @@ impl Core {
                 (Ok(()), _) => {}
             }
             let (answer, answered) = oneshot::channel();
-            self.upgrading.put(ReadyUpgrade { term, from, upgrade, is_careful, answer });
+            self.upgrading.put(ReadyUpgrade { term, from, since, upgrade, is_careful, answer });
             let mut watcher = self.engine.watch();
             let deposed = async { while self.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
             tokio::select! {
@@ -248,6 +258,14 @@ impl Core {
                 None if !view.voters.contains(member) && !self.is_heard(member) => {}
                 None => silent.push(&*member.name),
             }
+        }
+        let others = offers.iter().filter(|(member, offer)| offer.is_some() && view.voters.contains(member)).count();
+        let (able, voters) = (others + usize::from(view.voters.contains(self.me())), view.voters.len());
+        if silent.is_empty() && 2 * able <= voters {
+            return Err(format!(
+                "only {able} of {voters} voters would be known to go on with it, so the cluster could stop: --without has to leave a \
+                 majority"
+            ));
         }
         if silent.is_empty() {
             return Ok(());

@@ -1,5 +1,6 @@
 //! The upgrade that this leader was asked for, on its way to the sequencer; and the messages of upgrades.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
@@ -57,6 +58,8 @@ pub(crate) struct UpgradeWanted {
     pub(crate) id: u64,
     /// What it was tested on.
     pub(crate) from: Source,
+    /// The index since which the cluster ran that. It may run the same code again later, after `--back`.
+    pub(crate) since: Index,
     /// What `code` is.
     pub(crate) to: Source,
     pub(crate) code: Bytes,
@@ -107,6 +110,7 @@ impl Message for Offer {
 impl Message for UpgradeWanted {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_u64(self.id);
+        bytes.put_u64(self.since.0);
         self.from.write(bytes);
         self.to.write(bytes);
         bytes.put_bytes(&self.code);
@@ -120,6 +124,7 @@ impl Message for UpgradeWanted {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let id = reader.u64("the id of an upgrade")?;
+        let since = Index(reader.u64("the index of an edition")?);
         let (from, to) = (Source::read(reader)?, Source::read(reader)?);
         let code = Bytes::copy_from_slice(reader.bytes("an edition")?);
         let by = reader.text("who upgrades", NOTE_BYTES_MAX)?.to_owned();
@@ -129,7 +134,7 @@ impl Message for UpgradeWanted {
             return Err(CodecError::invalid("the members that an upgrade goes without", count));
         }
         let without = (0..count).map(|_| reader.node_name()).collect::<Result<_, _>>()?;
-        Ok(UpgradeWanted { id, from, to, code, by, note, without })
+        Ok(UpgradeWanted { id, from, since, to, code, by, note, without })
     }
 }
 
@@ -138,6 +143,7 @@ pub(crate) struct ReadyUpgrade {
     /// The term in which the members were asked.
     pub(crate) term: u64,
     pub(crate) from: Source,
+    pub(crate) since: Index,
     pub(crate) upgrade: Upgrade,
     /// Only if nothing is lost.
     pub(crate) is_careful: bool,
@@ -146,8 +152,8 @@ pub(crate) struct ReadyUpgrade {
 }
 
 pub(crate) struct Upgrading {
-    /// One at a time: the next one sees what became of this one. Holds the last request that was refused, and why.
-    pub(super) alone: tokio::sync::Mutex<Option<(u64, String)>>,
+    /// One at a time: the next one sees what became of this one. Holds the last requests that were refused, and why.
+    pub(super) alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
     /// Held while voters change, and from asking the members until an upgrade is applied: no voter goes unasked.
     pub(super) voters: tokio::sync::Mutex<()>,
     /// The index of the last upgrade before this node's start, once it has caught up.
@@ -206,17 +212,25 @@ mod tests {
         assert_eq!(DeployNews::decode(&news.encode()), Ok(news));
         let (from, to) = (Source { version: 1, ..source }, source);
         let code = Bytes::from_static(b"code");
-        let wanted =
-            UpgradeWanted { id: 7, from, to, code, by: "ops".into(), note: "why".into(), without: vec!["c".into()] };
+        let wanted = UpgradeWanted {
+            id: 7,
+            from,
+            since: Index(3),
+            to,
+            code,
+            by: "ops".into(),
+            note: "why".into(),
+            without: vec!["c".into()],
+        };
         assert_eq!(UpgradeWanted::decode(&wanted.encode()), Ok(wanted));
     }
 
     proptest! {
-            #[test]
-            fn hostile_bytes_are_errors(bytes: Vec<u8>) {
-                let _ = Offer::decode(&bytes);
-    let _ = DeployNews::decode(&bytes);
-                let _ = UpgradeWanted::decode(&bytes);
-            }
+        #[test]
+        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+            let _ = Offer::decode(&bytes);
+            let _ = DeployNews::decode(&bytes);
+            let _ = UpgradeWanted::decode(&bytes);
         }
+    }
 }

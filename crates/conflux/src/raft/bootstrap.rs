@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use conflux_core::{Applied, Batch, Code, Container, Halt, Index, NodeName, Origins, Store};
+use conflux_core::{Applied, Batch, BatchError, Code, Container, Halt, Index, NodeName, Origins, RestoreError, Store};
 use openraft::{EmptyNode, LogIdOptionExt};
 
 use super::log::{entry_id, from_disk, head_of, log_id, meta_of};
@@ -100,7 +100,13 @@ impl<C: Container> DiskImage<C> {
         let Origins { version, code: made_with, index } = Origins::of_snapshot(bytes)?;
         // What brings its own code along is run by that.
         let is_other = code == Code::Changed && Halt::maker(&*container, version, made_with).is_err();
-        let store = Store::restore_by(container, bytes, code).map_err(|error| Unfit::at(code, index, error))?;
+        let store = Store::restore_by(container, bytes, code).map_err(|error| match error {
+            // The words of a running node would read like damage here.
+            RestoreError::Payload(BatchError::Payload { what, error }) if is_other => {
+                Unfit::Code { index, what: format!("it cannot read or migrate {what}: {error}") }
+            }
+            error => Unfit::at(code, index, error),
+        })?;
         Ok(DiskImage::of(store, is_other.then_some(Source { version, code: made_with })))
     }
 

@@ -16,6 +16,12 @@ const LOOKED_AT_BYTES: u64 = 512 << 20;
 /// Then so many of a kind are looked at, one after the other, and fewer and fewer, until one has an effect.
 const LOOKED_AT: u64 = 32;
 
+/// Beside running code, each type has its own budget of digested bytes: a frequent one must not hide a rare one.
+const TYPE_BYTES: u64 = 128 << 20;
+
+/// The same once the type is known to have an effect.
+const KNOWN_TYPE_BYTES: u64 = 16 << 20;
+
 /// Actions of more types are not told apart.
 const TYPES_MAX: usize = 1024;
 
@@ -45,6 +51,7 @@ pub(crate) struct Ignored {
 #[derive(Default)]
 struct Type {
     all: Seen,
+    digested: u64,
     /// By the name of a field, and by what it says. `None` for one that says too many things.
     fields: BTreeMap<String, Option<BTreeMap<String, Seen>>>,
 }
@@ -156,24 +163,28 @@ impl Effects {
     }
 
     /// Takes the state of the code that runs, and that of another one, through an action. It is looked at if the first one has an
-    /// effect of it. False once enough was looked at.
+    /// effect of it. A reducer that fails has no effect.
     pub(crate) fn look_beside<C: Container>(
         &mut self,
         action: &Committed<C>,
         running: (&C, &mut C::State),
         other: (&C, &mut C::State),
-    ) -> bool {
+    ) {
+        let (name, texts) = described(&*action.action);
+        let mut untold = Type { digested: TYPE_BYTES, ..Type::default() };
+        let has_room = self.types.len() < TYPES_MAX || self.types.contains_key(&name);
+        let seen = if has_room { self.types.entry(name).or_default() } else { &mut untold };
+        let budget = if seen.is_open(&texts) || seen.all.is_ignored() { TYPE_BYTES } else { KNOWN_TYPE_BYTES };
+        let looks = seen.digested < budget;
         let mut has_effect = |(container, state): (&C, &mut C::State)| {
-            let before = digest(state, &mut self.digested);
+            let before = looks.then(|| digest(state, &mut seen.digested));
             let reduced = action.reduce(container, state);
-            reduced.is_err() || before != digest(state, &mut self.digested)
+            before.map(|before| reduced.is_ok() && before != digest(state, &mut seen.digested))
         };
         let (had, has) = (has_effect(running), has_effect(other));
-        let (name, texts) = described(&*action.action);
-        if had && (self.types.len() < TYPES_MAX || self.types.contains_key(&name)) {
-            self.types.entry(name).or_default().add(texts, Some(has));
+        if had != Some(false) {
+            seen.add(texts, has);
         }
-        self.digested < LOOKED_AT_BYTES
     }
 
     pub(crate) fn ignored(self) -> Ignored {

@@ -10,7 +10,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::payload::digest_foreign;
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
-use conflux_core::{Digest, Payload, PayloadError, Upgrade};
+use conflux_core::{Digest, Payload, PayloadError, Upgrade, next_wake};
 use tokio::time::Instant;
 
 use crate::base::offload::Offload;
@@ -47,6 +47,9 @@ const COPY_TOLD: Duration = Duration::from_millis(50);
 
 /// Readers wait for reducers about so long.
 const HOLD_MAX: Duration = Duration::from_millis(5);
+
+/// Recent actions are tried with new code for so long at most.
+const REHEARSAL_MAX: Duration = Duration::from_secs(10);
 
 /// What a batch leads to that was made here.
 pub(crate) struct Made<C: Container> {
@@ -181,11 +184,16 @@ impl<C: Container> Local<C> {
         if !store.goes_back_to(new) && new.take_over(running, &mut by_new, true).is_err() {
             return Vec::new();
         }
-        let mut effects = Effects::default();
-        for action in &actions {
-            if !effects.look_beside(action, (running, &mut by_running), (new, &mut by_new)) {
+        let (mut effects, begun) = (Effects::default(), Instant::now());
+        for (tried, action) in actions.iter().enumerate() {
+            if begun.elapsed() > REHEARSAL_MAX {
+                tracing::warn!(
+                    "the new code was tried on only {tried} of {} recent actions, for lack of time",
+                    actions.len()
+                );
                 break;
             }
+            effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
         }
         effects.ignored().kinds
     }
@@ -484,7 +492,8 @@ impl<C: Container> AnyReplica for Local<C> {
     fn rehearse(&self, upgrade: &Upgrade) -> Result<Vec<(String, u64)>, String> {
         let store = self.store().clone();
         let new = upgrade.container(&**store.container())?;
-        store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
+        let state = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
+        next_wake(&*new, &state, store.stamps().elapsed).map_err(|failure| failure.to_string())?;
         Ok(self.ignored_by(&store, &new))
     }
 

@@ -312,3 +312,18 @@ async fn a_program_without_the_version_of_its_disk_names_it() {
     let c = start(Words, &channel, "c", &MemoryDisk::new()).await;
     assert_eq!(*c.linearizable_state().await.expect("it joins"), counts(&[("foo", 1)]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_upgrade_goes_without_a_majority() {
+    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let mut old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
+    old.pop().expect("there are three").close().await;
+    let c = start(both(), &channel, "c", &disks[2]).await;
+    c.perform(add("bar")).await.expect("they serve");
+    c.transfer_leadership(Some("c")).await.expect("it has caught up");
+    let alone = NewEdition::started_with().without(["a".into(), "b".into()]);
+    let refused = c.upgrade(alone).await.expect_err("both others would stop").to_string();
+    assert!(refused.contains("only 1 of 3 voters"), "{refused}");
+    old[0].perform(v1::Act::Add("baz".into())).await.expect("they serve");
+}

@@ -105,8 +105,11 @@ async fn a_loss_waits_for_a_command() {
         machines.restart(0..3, files).await;
         machines.all_say(why).await;
         machines.stay_with(1).await;
+        machines.nodes[0].perform(1).await.expect("it serves");
+        assert_eq!(machines.nodes[0].state().0, 2);
         machines.nodes[0].upgrade(to(files)).await.expect("it is meant");
         runs(&machines.nodes[1], files.into()).await;
+        assert_eq!(machines.nodes[1].state().0, if files == LOSES { 0 } else { 2 });
     }
 }
 
@@ -138,4 +141,14 @@ async fn the_way_back_is_open_for_a_day() {
     advance(Duration::from_secs(24 * 3600)).await;
     runs(&early, 1).await;
     assert_eq!((early.editions().len(), &*early.state()), (2, &(1, vec![])));
+}
+
+/// The state is empty, so `migrate` finds nothing to change.
+#[tokio::test(start_paused = true)]
+async fn what_cannot_be_taken_back_waits_for_a_command() {
+    let mut machines = Machines::founded_by(1).await;
+    machines.nodes[0].perform(0).await.expect("it serves");
+    machines.restart(0..3, LOSES).await;
+    machines.all_say("there is no way back").await;
+    machines.stay_with(1).await;
 }

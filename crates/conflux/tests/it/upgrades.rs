@@ -213,3 +213,23 @@ async fn the_copy_of_a_refused_request_is_refused() {
     assert!(matches!(answer, Err(UpgradeError::Refused(_))), "{answer:?}");
     assert_eq!(leader.editions().len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_sent_again_undoes_no_way_back() {
+    let channel = MemoryChannel::new();
+    let nodes = opened(&channel, &["a", "b", "c"], 1).await;
+    serving(&nodes).await;
+    let [leader, asking] = [0, 1].map(|nth| &nodes[(leading(&nodes) + nth) % 3]);
+    channel.slow(leader.id(), asking.id(), Duration::from_millis(20));
+    let takes_back = async {
+        reaches(leader, 1).await;
+        // The answer is lost.
+        channel.cut(leader.id(), asking.id());
+        channel.reset(leader.id(), asking.id());
+        leader.upgrade(NewEdition::former().without([asking.id().clone()])).await.expect("nothing was converted");
+        channel.heal();
+    };
+    let (answer, ()) = tokio::join!(asking.upgrade(to(2)), takes_back);
+    assert_eq!(answer.map(|edition| edition.index.0), Ok(1));
+    assert_eq!(asking.editions().iter().map(|edition| edition.version).collect::<Vec<_>>(), [1, 2, 1]);
+}
