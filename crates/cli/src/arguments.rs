@@ -366,6 +366,9 @@ pub(crate) struct DevOptions {
     /// Continue with the existing data although the container has changed. The old data are set aside
     #[arg(long, requires = "data")]
     pub(crate) changed: bool,
+    /// With --changed: continue even if old actions no longer have an effect in the new code
+    #[arg(long, requires = "changed")]
+    pub(crate) ignore_actions: bool,
     #[command(flatten)]
     pub(crate) timing: Timing,
 }

@@ -15,8 +15,17 @@ use crate::exit::Refusal;
 use crate::factory::Factory;
 use crate::names::name_of;
 use crate::output::tell;
-use crate::recover::{idle, lost, taken_up};
+use crate::recover::{idle, lost, refuse_loss, refuse_older, taken_up};
 use crate::values::NODES_MAX;
+
+/// How much the user has agreed to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Allowed {
+    SameCode,
+    OtherCode,
+    /// Other code, even if old actions have no effect in it.
+    LostActions,
+}
 
 /// What a container goes on with that other code made.
 pub(crate) struct TakenUp {
@@ -54,7 +63,7 @@ pub(crate) fn settle<F: Factory>(
     factory: &F,
     data: &Path,
     size: usize,
-    changed: bool,
+    allowed: Allowed,
 ) -> Result<Option<TakenUp>, Refusal> {
     let directory = Directory { path: data };
     directory.finish()?;
@@ -64,13 +73,13 @@ pub(crate) fn settle<F: Factory>(
         let found = conflux::other_code(&factory.make()?, name, &directory.disk(name));
         match found {
             Ok(found) => other = other.or(found),
-            Err(error) if changed => return Err(directory.refusal(name, &error)),
+            Err(error) if allowed != Allowed::SameCode => return Err(directory.refusal(name, &error)),
             // The node tells it when it opens.
             Err(_) => {}
         }
     }
     let Some(other) = other else { return Ok(None) };
-    if !changed {
+    if allowed == Allowed::SameCode {
         let app = factory.name();
         let data = data.display();
         return Err(Refusal::new(format!(
@@ -85,6 +94,9 @@ pub(crate) fn settle<F: Factory>(
     if (0..size).all(|nth| name_of(nth) != name) {
         let nodes = (0..NODES_MAX).position(|nth| name_of(nth) == name).map_or(size, |nth| nth + 1);
         return Err(Refusal::new(format!("node {name:?} holds the most, and would not run: say --nodes {nodes}")));
+    }
+    if allowed != Allowed::LostActions {
+        refuse_loss(preview.ignored())?;
     }
     let mut taken = TakenUp::of(&name, &preview);
     let here = planned.voters.iter().filter(|voter| names.contains(voter)).count();
@@ -160,6 +172,9 @@ fn fullest<F: Factory, D: Disk>(
         if fullest.as_ref().is_none_or(|(_, fullest)| rank(fullest) < rank(&planned)) {
             fullest = Some((name, planned));
         }
+    }
+    if let Some((_, preview)) = &fullest {
+        refuse_older(factory, preview.recovered())?;
     }
     Ok(fullest)
 }

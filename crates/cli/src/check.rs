@@ -37,7 +37,7 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
         let mut counts = Counts::default();
         counts.tell(&mut Trial::new(factory, container)?)?;
-        is_good &= counts.broken == 0;
+        is_good &= counts.broken + counts.failed_wakes == 0;
     }
     for (path, source) in files.iter().zip(sources) {
         is_good &= match source {
@@ -102,7 +102,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
         say!("advice: {advice}")?;
     }
     say!("{counts}")?;
-    Ok(counts.bad + counts.failed + counts.differences + counts.broken == 0)
+    Ok(counts.bad + counts.failed + counts.differences + counts.broken + counts.failed_wakes == 0)
 }
 
 #[derive(Default)]
@@ -117,6 +117,7 @@ struct Counts {
     differences: usize,
     /// How often the invariant began not to hold, or said something else.
     broken: usize,
+    failed_wakes: usize,
 }
 
 enum Source {
@@ -153,7 +154,13 @@ impl Counts {
 
     fn tell<F: Factory>(&mut self, trial: &mut Trial<'_, F>) -> Result<(), Refusal> {
         for difference in trial.take_differences() {
-            let count = if difference.is_broken() { &mut self.broken } else { &mut self.differences };
+            let count = if difference.is_broken() {
+                &mut self.broken
+            } else if difference.is_of_wake() {
+                &mut self.failed_wakes
+            } else {
+                &mut self.differences
+            };
             *count += 1;
             if *count <= DIFFERENCES_MAX {
                 say!("{difference}")?;
@@ -165,7 +172,7 @@ impl Counts {
 
 impl std::fmt::Display for Counts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Counts { actions, nothing, rejections, failed, bad, commands, differences, broken } = self;
+        let Counts { actions, nothing, rejections, failed, bad, commands, differences, broken, failed_wakes } = self;
         write!(
             f,
             "{actions} actions, {nothing} with nothing to do, {rejections} rejections, {failed} failed, {bad} bad lines"
@@ -180,6 +187,9 @@ impl std::fmt::Display for Counts {
             0 => f.write_str("no difference when made again on a restored state")?,
             1 => f.write_str("1 difference")?,
             differences => write!(f, "{differences} differences")?,
+        }
+        if *failed_wakes > 0 {
+            f.write_str("; `wake` failed")?;
         }
         match broken {
             0 => Ok(()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use crate::arguments::DevOptions;
-use crate::changed;
+use crate::changed::{self, Allowed};
 use crate::cluster::Cluster;
 use crate::edits::Edits;
 use crate::exit::{Exit, Refusal};
@@ -33,11 +33,16 @@ const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
 
 /// Runs a cluster until the input ends.
 pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
-    let DevOptions { nodes: size, seed, data, changed, timing } = options;
+    let DevOptions { nodes: size, seed, data, changed, ignore_actions, timing } = options;
     let name = factory.name();
     let interrupt = Interrupt::listen();
     if let Some(data) = data.as_deref().filter(|data| data.exists()) {
-        if let Some(taken) = changed::settle(&factory, data, size, changed)? {
+        let allowed = match (changed, ignore_actions) {
+            (false, _) => Allowed::SameCode,
+            (true, false) => Allowed::OtherCode,
+            (true, true) => Allowed::LostActions,
+        };
+        if let Some(taken) = changed::settle(&factory, data, size, allowed)? {
             taken.tell(&name);
         }
         changed::enough(data, size)?;

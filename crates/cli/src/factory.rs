@@ -26,6 +26,11 @@ pub(crate) trait Factory: Send + Sync + 'static {
         Err(Refusal::new(format!("{}: it holds no script, so name the one it is of, behind the file", file.display())))
     }
 
+    /// Refuses to go on with a state that this version saved, if the container is too old for it.
+    fn check_version(&self, _saved_by: u32) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Whether it stands for the script that data bring along.
     fn is_of_the_data(&self) -> bool {
         false
@@ -158,6 +163,18 @@ impl Factory for ScriptFactory {
             container.watch_copies();
         }
         Ok(self.made.add(container))
+    }
+
+    /// The state would keep its shape under the lower number, and a later script would convert it a second time.
+    fn check_version(&self, saved_by: u32) -> Result<(), Refusal> {
+        let (name, version) = (self.name(), self.first.version());
+        if version >= saved_by {
+            return Ok(());
+        }
+        Err(Refusal::new(format!(
+            "{name} has version {version}, and the state has the shape of version {saved_by}: keep `version` and `migrate` in it. To \
+             convert the state back, give it a higher `version` and a `migrate` for that"
+        )))
     }
 
     fn name(&self) -> String {

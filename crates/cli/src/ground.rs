@@ -11,7 +11,7 @@ use conflux_core::{Container, NodeName, Random};
 use futures_core::future::BoxFuture;
 use tokio::time::timeout;
 
-use crate::changed::{self, TakenUp};
+use crate::changed::{self, Allowed, TakenUp};
 use crate::exit::Refusal;
 use crate::factory::Factory;
 use crate::timing::Timing;
@@ -85,7 +85,7 @@ impl Ground {
     /// Has the disks be those of other code: see [`AnyFactory::take_up`].
     fn take_up<F: Factory>(&self, factory: &F) -> Result<Option<TakenUp>, Refusal> {
         if let Some(data) = &self.options.data {
-            return changed::settle(factory, data, self.cluster_size, true);
+            return changed::settle(factory, data, self.cluster_size, Allowed::OtherCode);
         }
         let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
         let held: Vec<_> = disks.iter().map(|(name, standing)| (name.clone(), standing.disk.clone())).collect();

@@ -32,18 +32,15 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     let disk = disk(data, *moved, machine.as_deref());
     let recovery = Recovery::new(factory.make()?, id).changed(*changed);
     let preview = recovery.preview(&disk).map_err(Refusal::in_flags)?;
-    let lost = lost(preview.ignored());
-    if let Some(lost) = lost.as_ref().filter(|_| *yes && !ignore_actions) {
-        return Err(Refusal::new(format!(
-            "nothing was changed: {lost}. Let the reducer take them as before; or say --ignore-actions to go on without what \
-             they did"
-        )));
+    refuse_older(factory, preview.recovered())?;
+    if *yes && !ignore_actions {
+        refuse_loss(preview.ignored())?;
     }
     describe(id, preview.recovered())?;
     if preview.recovered().changed.is_some() {
         say!("  its state would be {}", shown(&**preview.state()))?;
     }
-    if let Some(lost) = &lost {
+    if let Some(lost) = lost(preview.ignored()) {
         say!("  {lost}")?;
     }
     if let Some(idle) = idle(preview.partly_ignored()) {
@@ -73,6 +70,20 @@ fn shown(state: &impl Payload) -> String {
             Some((end, _)) => format!("{}… ({} bytes in all)", &json[..end], json.len()),
         },
     }
+}
+
+/// Refuses code that is too old for the saved state. Without one, it makes the whole state anew.
+pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Result<(), Refusal> {
+    let saved = planned.changed.as_ref().filter(|made| made.saved > Index(0));
+    saved.map_or(Ok(()), |made| factory.check_version(made.version))
+}
+
+/// Refuses code in which whole kinds of old actions have no effect.
+pub(crate) fn refuse_loss(ignored: &[(String, u64)]) -> Result<(), Refusal> {
+    let Some(lost) = lost(ignored) else { return Ok(()) };
+    Err(Refusal::new(format!(
+        "nothing was changed: {lost}. Let the reducer take them as before; or say --ignore-actions to go on without what they did"
+    )))
 }
 
 pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
@@ -176,6 +187,9 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         return Err(Refusal::new(format!(
             "{file} was made by code {code}, not by {name}: to go on with that, say --changed"
         )));
+    }
+    if *changed && let Ok(made) = backup.origins() {
+        factory.check_version(made.version)?;
     }
     let recovery = Recovery::new(container, id).changed(*changed);
     let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;

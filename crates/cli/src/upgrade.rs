@@ -1,6 +1,7 @@
 //! `conflux upgrade`: a cluster goes on with another script while it serves.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
@@ -110,7 +111,7 @@ fn ask(
         back: is_back,
         tested_on: Some(present.code.clone()),
         by: who(),
-        note: flags.note.clone(),
+        note: if is_back && flags.note.is_empty() { "taken back".into() } else { flags.note.clone() },
         without: flags.without.clone(),
     };
     let what = match factory {
@@ -151,7 +152,10 @@ fn short(code: &str) -> String {
 
 /// Who asks, for the list.
 fn who() -> String {
-    ["USER", "USERNAME"].iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default()
+    let named = ["USER", "USERNAME"].iter().find_map(|name| std::env::var(name).ok());
+    // Containers and scheduled jobs set neither.
+    let asked = || String::from_utf8(Command::new("whoami").output().ok()?.stdout).ok();
+    named.or_else(asked).unwrap_or_default().trim().to_owned()
 }
 
 fn shown(trial: &TrialReport, what: &str) -> String {
@@ -178,10 +182,11 @@ fn shown(trial: &TrialReport, what: &str) -> String {
 fn warnings(trial: &TrialReport) -> Vec<String> {
     let ignored = trial.ignored.iter().map(|(kind, count)| {
         let kind = if kind.is_empty() { "without a type" } else { &format!("of type {kind}") };
-        format!("warning: none of the {count} recent actions {kind} changes anything any more: was it renamed?")
+        format!("warning: none of the {count} recent actions {kind} changes anything any more: was it renamed? Or does the reducer throw?")
     });
     let broken = trial.broken.iter().map(|broken| format!("warning: the invariant does not hold: {broken}"));
-    ignored.chain(broken).collect()
+    let wake = trial.wake_failure.iter().map(|failure| format!("warning: nothing would happen by itself: {failure}"));
+    ignored.chain(broken).chain(wake).collect()
 }
 
 /// How long ago a time was, in the largest unit that fits.

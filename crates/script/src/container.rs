@@ -21,7 +21,7 @@ use crate::report::Report;
 use crate::script::placed;
 use crate::sources::{Sources, supported};
 use crate::state::ScriptState;
-use crate::tree;
+use crate::tree::{self, Tree};
 
 /// A container whose methods and reducer are in a JavaScript file.
 ///
@@ -113,7 +113,18 @@ impl ScriptContainer {
     ) -> Result<(), Failure> {
         state.change(|state| {
             if self.engine.script.has_migrator {
-                self.engine.migrate(state, from_version, is_limited)?;
+                let mut next = state.clone();
+                self.engine.migrate(&mut next, from_version, is_limited)?;
+                // An upgrade that is in the log already is never refused.
+                let may_refuse = is_limited || before.is_none();
+                if may_refuse
+                    && [&next, &*state, self.initial.tree()].map(|tree| matches!(tree, Tree::Null))
+                        == [true, false, false]
+                {
+                    let message = "migrate returned null, which would delete everything: return the state".into();
+                    return Err(placed(Failure { message, at: None }, &self.engine.script.migrator_place));
+                }
+                *state = next;
             }
             state.complete(self.initial.tree(), before.map(|before| before.initial.tree()));
             Ok(())

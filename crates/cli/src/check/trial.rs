@@ -5,7 +5,7 @@ use std::fmt;
 use conflux_core::container::holds;
 use conflux_core::{
     BatchContext, Call, CallError, CallNumber, Container, Decision, Digest, Failure, Incarnation, Index, Origin,
-    Payload, PayloadError, Reduction, SessionId, Stamps,
+    Payload, PayloadError, Reduction, SessionId, Stamps, next_wake,
 };
 use conflux_script::paths_that_differ;
 use serde_json::Value;
@@ -47,6 +47,8 @@ pub(crate) struct Trial<'a, F: Factory> {
     differences: Vec<Difference>,
     /// What the invariant said last, where it did not hold: that is told once.
     broken: Option<String>,
+    /// The same for `wake`.
+    wake_failure: Option<Failure>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -68,7 +70,7 @@ struct Step<F: Factory> {
     digest: Digest,
 }
 
-/// A call that came out otherwise the second time, or broke the invariant.
+/// A call that came out otherwise the second time, or broke the invariant or `wake`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
     /// 0 for what is wrong before the first line.
@@ -90,11 +92,17 @@ enum Parted {
     Failed(Failure),
     /// The invariant does not hold on the state that it led to; what the invariant says.
     Broken(String),
+    /// `wake` fails on the state that it led to.
+    Wake(Failure),
 }
 
 impl Difference {
     pub(crate) fn is_broken(&self) -> bool {
         matches!(self.what, Parted::Broken(_))
+    }
+
+    pub(crate) fn is_of_wake(&self) -> bool {
+        matches!(self.what, Parted::Wake(_))
     }
 }
 
@@ -116,18 +124,24 @@ impl<'a, F: Factory> Trial<'a, F> {
             steps: Vec::new(),
             differences: Vec::new(),
             broken: None,
+            wake_failure: None,
         };
-        trial.ask_invariant(0, "the initial state");
+        trial.examine_state(0, "the initial state");
         Ok(trial)
     }
 
-    /// Asks the container's invariant about the state; what it says is told once.
-    fn ask_invariant(&mut self, line: u64, text: &str) {
+    /// Asks the container's invariant and `wake` about the state; each complaint is told once.
+    fn examine_state(&mut self, line: u64, text: &str) {
         let said = holds(&self.container, &self.state).err();
         if let Some(said) = said.clone().filter(|_| self.broken != said) {
             self.differ(line, text, Parted::Broken(said));
         }
         self.broken = said;
+        let failure = next_wake(&self.container, &self.state, self.stamps.elapsed).err();
+        if let Some(failure) = failure.clone().filter(|_| self.wake_failure != failure) {
+            self.differ(line, text, Parted::Wake(failure));
+        }
+        self.wake_failure = failure;
     }
 
     /// Makes a call. The outer error ends the check; the inner one is the caller's.
@@ -166,7 +180,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         let digest = digest(&self.state)?;
         if action.is_some() {
             self.index = self.index.next();
-            self.ask_invariant(line, &text);
+            self.examine_state(line, &text);
         } else if digest != self::digest(&before)? {
             let paths = paths(&before, &self.state)?;
             self.differ(line, &text, Parted::Changed { paths });
@@ -258,6 +272,7 @@ impl fmt::Display for Difference {
         }
         match what {
             Parted::Broken(said) => write!(f, "the invariant does not hold: {said}"),
+            Parted::Wake(failure) => write!(f, "{failure}"),
             Parted::Decision { first, again } => write!(
                 f,
                 "the method made {first}, and made again {again}: it depends on something other than its state and \

@@ -159,7 +159,9 @@ fn actions_that_no_longer_do_anything_are_counted_and_refuse_to_go_on() {
     assert_eq!(state(&ran), json!({"state": ["foo", "bar"], "index": 2}));
     // What it was is kept there, and the loss is told.
     app.edit(RENAMED);
-    app.dev(&["--nodes", "1", "--changed"], "").ended_with(0).says(&[lost, "a.aside-1"]);
+    app.dev(&["--nodes", "1", "--changed"], "").refused_with(&["nothing was changed", lost, "--ignore-actions"]);
+    assert_eq!(app.directories(), ["a"]);
+    app.dev(&["--nodes", "1", "--changed", "--ignore-actions"], "").ended_with(0).says(&[lost, "a.aside-1"]);
     app.edit(WORDS);
     app.recover(&["--changed", "--yes"]).ended_with(0);
     app.edit(RENAMED);
@@ -194,6 +196,10 @@ fn a_saved_state_is_migrated_once_into_the_form_of_a_new_version() {
     app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&[migrated]);
     app.edit(&MIGRATING.replace("words: state", "words: undefined.state").replace("version < 2", "true"));
     app.recover(&["--changed", "--yes"]).refused_with(&["cannot go on", "migrate", "TypeError"]);
+    app.edit(WORDS);
+    let older = ["has version 1, and the state has the shape of version 2"];
+    app.recover(&["--changed", "--yes"]).refused_with(&older);
+    app.dev(&["--nodes", "1", "--changed"], "").refused_with(&older);
 }
 
 #[test]

@@ -104,12 +104,29 @@ fn code_that_cannot_go_on_with_the_state_is_not_taken_up() {
     let mut dev = Dev::start("watched-unfit", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ throw new Error('not this') }}"));
-    dev.wait_for("not this");
+    let said = dev.wait_for("not this");
+    assert!(!said.contains("snapshot"), "it is no damage: {said}");
     dev.wait_for("go on with the code from before");
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.place.write("app.js", BEFORE);
     dev.wait_for("is again what the nodes run");
     assert_eq!(dev.ask(":state"), json!({"state": {"words": ["foo", "bar"]}, "index": 2}));
+    dev.end();
+}
+
+#[test]
+fn undo_and_redo_migrate_once() {
+    let mut dev = Dev::start("watched-undo", &[]);
+    assert_eq!(dev.ask("append \"foo\"")["index"], 1);
+    let migrate = "(state, version) => version < 2 ? { words: state.words.map((text) => ({ text })) } : state";
+    let converting = format!("{BEFORE}\nexport const version = 2, migrate = {migrate}");
+    dev.place.write("app.js", &converting);
+    dev.wait_for("goes on with the state");
+    dev.place.write("app.js", BEFORE);
+    dev.wait_for("has version 1, and the state has the shape of version 2");
+    dev.place.write("app.js", &converting);
+    dev.wait_for("is again what the nodes run");
+    assert_eq!(dev.ask(":state")["state"], json!({"words": [{"text": "foo"}]}));
     dev.end();
 }
 

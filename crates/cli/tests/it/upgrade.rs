@@ -46,7 +46,11 @@ fn a_cluster_goes_on_with_another_script() {
 
     // What runs changed the state, and nothing changes it back.
     node.ask(&["upgrade", "--back"]).ended_with(1).says(&["the upgrade at index 3 converted the state"]);
-    node.ask(&["upgrade", &before]).ended_with(1).says(&["cannot go back"]);
+    node.ask(&["upgrade", &before]).ended_with(1).says(&["cannot go back", "`version` 3"]);
+    let (file, data) = (place.path("converted.backup"), place.path("restored"));
+    node.ask(&["backup", &file]).ended_with(0);
+    conflux(&["restore", &file, &before, "--id", "a", "--data", &data, "--changed"], "")
+        .refused_with(&["the shape of version 2"]);
     let back = "export const version = 3, migrate = (state) => ({ words: state.words })";
     let undone = place.write("undone.js", format!("{BEFORE}\n{back}"));
     node.ask(&["upgrade", &undone]).ended_with(0);
@@ -120,6 +124,7 @@ fn the_second_of_two_operators_is_refused() {
     node.ask(&["upgrade", &second, "--tested-on", code]).ended_with(0).says(&["--back` takes that back"]);
     node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(1).says(&["it was tested on"]);
     node.ask(&["upgrade", "--back"]).ended_with(0);
+    node.ask(&["upgrade", "--list"]).ended_with(0).prints(&["taken back"]);
     node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(0);
 }
 
@@ -152,4 +157,50 @@ fn a_deploy_with_an_endless_migrate_is_refused() {
         let status = node.ask(&["status"]).stdout;
         if status.contains("does not upgrade by itself: migrate") { Ok(()) } else { Err(status) }
     });
+}
+
+#[test]
+fn a_frequent_action_hides_no_renamed_one_in_a_large_state() {
+    let place = Place::new("rare");
+    let script = |name: &str| {
+        let text = "export const initialState = { text: 'x'.repeat(8e6), n: 0 }
+                    export const methods = { often: () => ({ type: 'OFTEN' }), rare: () => ({ type: 'NAME' }) }
+                    export const reduce = (state, { type }) => { if (type === 'OFTEN' || type === 'NAME') state.n += 1 }";
+        place.write(&format!("{name}.js"), text.replace("NAME", name))
+    };
+    let node = Node::start(&script("RARE"), &[]);
+    for method in ["often"; 20].into_iter().chain(["rare"]) {
+        node.ask(&["perform", method, "--timeout", "10s"]).ended_with(0);
+    }
+    node.ask(&["upgrade", &script("SELDOM"), "--dry-run"]).ended_with(1).prints(&["of type RARE changes anything"]);
+}
+
+#[test]
+fn a_failing_wake_is_found_before_it_runs() {
+    let place = Place::new("wake");
+    let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
+    let node = Node::start(&app, &["--data", &data]);
+    node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
+    node.ask(&["snapshot"]).ended_with(0);
+    let wake = "(state) => state.words.length > 0 ? { at: state.until, method: 'clear' } : null";
+    place.write("app.js", format!("{BEFORE}\nexport const wake = {wake}"));
+    let why = "wake returned undefined as `at`";
+    conflux(&["check", &app], "").ended_with(0);
+    conflux(&["check", &app, "-"], "append \"foo\"\n").ended_with(1).prints(&["line 1: append", why]);
+    node.ask(&["upgrade", &app, "--dry-run"]).ended_with(1).prints(&[why]);
+    drop(node);
+    let node = Node::start(&app, &["--data", &data]);
+    within(|| {
+        let status = node.ask(&["status"]).stdout;
+        if status.contains(&format!("does not upgrade by itself: {why}")) { Ok(()) } else { Err(status) }
+    });
+}
+
+#[test]
+fn a_reducer_that_throws_is_found_before_it_runs() {
+    let place = Place::new("throws");
+    let node = Node::start(&place.write("app.js", BEFORE), &[]);
+    node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
+    let mistyped = place.write("new.js", BEFORE.replace("words.push", "wrods.push"));
+    node.ask(&["upgrade", &mistyped, "--dry-run"]).ended_with(1).prints(&["of type APPEND", "does the reducer throw?"]);
 }

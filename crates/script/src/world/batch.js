@@ -110,8 +110,13 @@ function nextWake(state) {
     const wake = waker(state);
     if (wake === null || wake === undefined) return '';
     const { at, method, args = [] } = Object(wake);
-    if (typeof at !== 'number' || !(at >= 0 && at <= ELAPSED_MAX) || typeof method !== 'string' || !isArray(args)) {
-      return failed('wake returned ' + show(wake) + '; it returns { at, method, args }, or null, and `at` is in milliseconds of `elapsed`');
+    if (wake instanceof Promise) return failed('wake returned a Promise; it is synchronous');
+    const wrong = typeof wake !== 'object' ? show(wake)
+      : typeof at !== 'number' || !(at >= 0 && at <= ELAPSED_MAX) ? show(at) + ' as `at`'
+        : typeof method !== 'string' ? show(method) + ' as `method`'
+          : isArray(args) ? null : show(args) + ' as `args`';
+    if (wrong !== null) {
+      return failed('wake returned ' + wrong + '; it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and a list');
     }
     if (!apply(ArrayPrototype_includes, names, [method])) {
       return failed('wake names the method ' + show(method) + ', which there is not; the methods are ' + join(names, ', '));

@@ -182,6 +182,7 @@ fn a_state_is_migrated_or_left_as_it_was() {
         ("(s) => { s.n = 1 }", Ok(r#"{"n":1}"#)),
         ("(s) => s", Ok(r#"{"n":5}"#)),
         ("(s) => {}", Err("migrate returned undefined: return the state at t.js:5")),
+        ("(s) => null", Err("migrate returned null, which would delete everything: return the state at t.js:5")),
         ("async (s) => s", Err("migrate returned a Promise; it is synchronous at t.js:5")),
         ("(s) => { s.f = () => 1 }", Err("migrate returned a function at state.f at t.js:5")),
         ("(s) => { s.n = 1; return {} }", Err("migrate changed the state in place and returned another value")),
