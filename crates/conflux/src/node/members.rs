@@ -384,7 +384,7 @@ impl Core {
         if name.is_some_and(|name| *name == *self.me().name) {
             return Asked::Done;
         }
-        let until = Instant::now() + self.options.timing.election_timeout_max;
+        let (asked, timeout) = (Instant::now(), self.options.timing.election_timeout_max);
         loop {
             let view = self.engine.view();
             if let Some(member) = self.successor(&view.voters, name) {
@@ -394,10 +394,13 @@ impl Core {
                 };
             }
             // Under load a voter is always a little late, and a new leader has heard nobody yet.
+            let named = view.voters.iter().find(|voter| Some(&*voter.name) == name);
             let may_come = match name {
-                Some(name) => view.voters.iter().any(|voter| *voter.name == *name),
+                Some(_) => named.is_some(),
                 None => view.voters.iter().any(|voter| voter != self.me() && self.is_there(voter)),
             };
+            // A lost append is sent again only after its timeout, so a voter that answers again needs longer than that to catch up.
+            let until = asked + if named.is_some_and(|voter| self.is_there(voter)) { timeout * 3 } else { timeout };
             if !may_come || Instant::now() >= until {
                 return Asked::Refused(unfit(&names(&view.voters), name));
             }
