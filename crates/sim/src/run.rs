@@ -32,6 +32,9 @@ use crate::words;
 use crate::world::World;
 use crate::wrong::{Promise, Wrong};
 
+/// How long the slowest subscriber takes to hear of an action, once nothing fails any more.
+const HEARD_WITHIN: Duration = Duration::from_secs(6);
+
 /// What a run came to.
 #[derive(Clone, Debug)]
 pub struct Run {
@@ -280,8 +283,13 @@ async fn recover<C: Container>(
         sleep(Duration::from_millis(50)).await;
     }
     // What is asked again has its answer by then, and whoever is slow has heard it all. Only `wake` may still add to the history.
-    let answered = world.known().history.index();
-    sleep(Duration::from_secs(6)).await;
+    let mut answered = world.known().history.index();
+    sleep(HEARD_WITHIN).await;
+    let woken = world.known().history.index();
+    if woken > answered {
+        answered = woken;
+        sleep(HEARD_WITHIN).await;
+    }
     {
         let known = world.known();
         let (tries, once) = (&known.tries, &known.history.once);
