@@ -109,9 +109,15 @@ impl Core {
         let offers = self.offers(&[]).await;
         let missing = self.missing(&offers).join(", ");
         if !missing.is_empty() {
+            let third = offers.iter().find_map(|(member, offer)| {
+                let source = offer.as_ref().filter(|offer| offer.is_fresh)?.source;
+                let is_third = source != from && source != self.own_source();
+                is_third.then(|| format!(" {} and {} were started with different code.", self.me().name, member.name))
+            });
+            let third = third.unwrap_or_default();
             return Some(format!(
-                "a deploy of {what} is under way (missing: {missing}). The cluster upgrades by itself once all voters were started \
-                 with the same{command}"
+                "a deploy of {what} is under way (missing: {missing}).{third} The cluster upgrades by itself once all voters were \
+                 started with the same{command}"
             ));
         }
         self.engine.leading()?;

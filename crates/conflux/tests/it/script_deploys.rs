@@ -94,6 +94,17 @@ async fn only_the_last_start_of_a_node_counts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn status_tells_of_different_new_files() {
+    let mut machines = Machines::founded_by(1).await;
+    machines.restart(0..2, 2).await;
+    machines.all_say("(missing: c). The cluster").await;
+    machines.restart([2], 3).await;
+    says(&machines.nodes[0], "a and c were started with different code").await;
+    says(&machines.nodes[2], "c and a were started with different code").await;
+    machines.stay_with(1).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_loss_waits_for_a_command() {
     for (files, why) in [
         (LOSES, "`migrate` changes what is in the state"),
