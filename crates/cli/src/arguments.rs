@@ -77,7 +77,7 @@ pub(crate) enum ProgramCommand {
     Restore {
         #[command(flatten)]
         options: RestoreOptions,
-        /// The container: a JavaScript file [the one in the backup]
+        /// The container: a JavaScript file [the one in the backup, which is written to DIR/script]
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },

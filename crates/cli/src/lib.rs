@@ -34,6 +34,7 @@ mod answer;
 mod arguments;
 #[cfg(feature = "bench")]
 mod bench;
+mod carried_script;
 mod changed;
 mod channel;
 mod check;

@@ -2,14 +2,17 @@
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use conflux::{Backup, Changed, FileDisk, Halt, Recovered, Recovery};
 use conflux_core::{Digest, Index, Payload};
 
 use crate::arguments::{Place, RecoverArguments, RestoreOptions};
+use crate::carried_script::CarriedScript;
 use crate::exit::{Exit, Refusal};
 use crate::factory::Factory;
 use crate::output::say;
+use crate::shell::quoted_path;
 
 const BACKUP_BYTES_MAX: u64 = 64 << 30;
 
@@ -191,6 +194,11 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     if *changed && let Ok(made) = backup.origins() {
         factory.check_version(made.version)?;
     }
+    let script = match factory.is_of_the_data() {
+        true => backup.store(Arc::new(factory.make()?)).map_err(Refusal::new)?.carried(),
+        false => None,
+    };
+    let script = script.map(|edition| CarriedScript::of_edition(&edition)).transpose()?;
     let recovery = Recovery::new(container, id).changed(*changed);
     let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;
     say!(
@@ -202,6 +210,10 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     )?;
     if let Some(changed) = &restored.changed {
         say!("  {}", taken_up(changed, restored.index))?;
+    }
+    if let Some(script) = script {
+        let app = quoted_path(&script.write(&data.join("script"))?);
+        say!("  the script of the backup is in {app}: start the nodes with that, if you have no copy")?;
     }
     next(id, &restored)?;
     Ok(Exit::Good)

@@ -107,9 +107,12 @@ fn data_bring_their_script_along() {
     Node::start(&app, &["--data", &named]).ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
 
     let restored = place.path("restored");
-    conflux(&["restore", &file, "--id", "a", "--data", &restored], "").ended_with(0).prints(&["at index 1"]);
-    let node = Node::start(&app, &["--data", &restored]);
-    node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
+    let written = place.path("restored/script/app.js");
+    conflux(&["restore", &file, "--id", "a", "--data", &restored], "").ended_with(0).prints(&["at index 1", &written]);
+    assert_eq!(place.read("restored/script/app.js"), BEFORE);
+    for app in [&app, &written] {
+        Node::start(app, &["--data", &restored]).ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
+    }
     conflux(&["replay", &incident, "--state"], "").ended_with(0).prints(&["foo"]);
 }
 

@@ -1,0 +1,58 @@
+//! The script that a backup carries, as files again.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Component, Path, PathBuf};
+
+use serde::Deserialize;
+
+use crate::exit::Refusal;
+
+/// The files of a script. No name leads out of their directory.
+#[derive(Deserialize)]
+pub(crate) struct CarriedScript {
+    entry: String,
+    files: BTreeMap<String, String>,
+}
+
+impl CarriedScript {
+    pub(crate) fn of_edition(edition: &[u8]) -> Result<CarriedScript, Refusal> {
+        let script: CarriedScript = serde_json::from_slice(edition)
+            .map_err(|error| Refusal::new(format!("cannot read the script in the backup: {error}")))?;
+        let is_inside = |name: &str| Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
+        match script.files.keys().find(|name| !is_inside(name)) {
+            Some(name) => Err(Refusal::new(format!(
+                "the script in the backup has a file outside of its directory, {name:?}: name your copy of the script behind the backup"
+            ))),
+            None => Ok(script),
+        }
+    }
+
+    /// Overwrites no file. Gives the path of the one that a node is started with.
+    pub(crate) fn write(&self, directory: &Path) -> Result<PathBuf, Refusal> {
+        for (name, text) in &self.files {
+            let path = directory.join(name);
+            fs::create_dir_all(path.parent().unwrap_or(directory))
+                .and_then(|()| File::create_new(&path)?.write_all(text.as_bytes()))
+                .map_err(|error| Refusal::of_file(&path, &error))?;
+        }
+        Ok(directory.join(&self.entry))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn names_that_leave_the_directory_are_refused() {
+        let is_taken = |name: &str| {
+            let edition = json!({"entry": "app.js", "files": {"app.js": "", name: ""}});
+            CarriedScript::of_edition(edition.to_string().as_bytes()).is_ok()
+        };
+        assert_eq!(["lib/a.js", "../a.js", "lib/../../a.js", "/a.js"].map(is_taken), [true, false, false, false]);
+    }
+}
