@@ -251,7 +251,7 @@ impl Container for ScriptContainer {
     /// # Panics
     /// When it throws.
     fn migrate(&self, from_version: u32, state: &mut ScriptState) {
-        self.migrate_within(from_version, None, state, false).unwrap_or_else(|failure| panic!("{failure}"));
+        self.migrate_within(from_version, None, state, false).unwrap_or_else(|failure| std::panic::panic_any(failure));
     }
 
     fn take_over(&self, before: &ScriptContainer, state: &mut ScriptState, is_trial: bool) -> Result<(), Failure> {

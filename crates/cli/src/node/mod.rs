@@ -125,7 +125,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     if let Some(file) = &settings.file {
         tell!("{id}: {} is read; flags win over it", file.display());
     }
-    tell!("{id}: runs {}, {talks}", factory.name());
+    tell!("{id}: started with {}, {talks}", factory.name());
     if settings.data.is_none() {
         tell!("{id}: keeps nothing; each start is a new node (--data DIR keeps it)");
     }

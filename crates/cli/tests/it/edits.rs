@@ -105,7 +105,7 @@ fn code_that_cannot_go_on_with_the_state_is_not_taken_up() {
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ throw new Error('not this') }}"));
     let said = dev.wait_for("not this");
-    assert!(!said.contains("snapshot"), "it is no damage: {said}");
+    assert!(!said.contains("snapshot") && !said.contains(".rs:"), "it is no damage, and no bug of conflux: {said}");
     dev.wait_for("go on with the code from before");
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.place.write("app.js", BEFORE);

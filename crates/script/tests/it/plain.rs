@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::common::{action, apply, batch, call, decide, rejection, saved};
-use conflux_core::{Container, Decision, Digest, Payload};
+use conflux_core::{Container, Decision, Digest, Failure, Payload};
 use conflux_script::{Action, ScriptContainer};
 use serde_json::json;
 
@@ -196,7 +196,7 @@ fn a_state_is_migrated_or_left_as_it_was() {
         let container = ScriptContainer::from_source("t.js", &text).unwrap();
         let mut state = container.initial();
         let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| container.migrate(3, &mut state)));
-        let said = done.map_err(|panic| *panic.downcast::<String>().unwrap());
+        let said = done.map_err(|panic| panic.downcast::<Failure>().unwrap().to_string());
         match expected {
             Ok(left) => assert_eq!((said, &*state.json().unwrap()), (Ok(()), left), "{migrate}"),
             Err(start) => {
