@@ -232,6 +232,15 @@ impl<C: Container> Container for Guarded<C> {
         Decided { decisions, damaged }
     }
 
+    fn try_reduce(
+        &self,
+        state: &mut C::State,
+        batch: &BatchContext,
+        action: &Reduction<'_, C::Action>,
+    ) -> Result<(), Failure> {
+        self.container.try_reduce(state, batch, action)
+    }
+
     fn reduce_batch(
         &self,
         state: &mut C::State,

@@ -110,6 +110,7 @@ fn ask(
         edition: edition.map(|edition| serde_json::from_slice::<Value>(&edition).expect("an edition is JSON")),
         back: is_back,
         tested_on: Some(present.code.clone()),
+        since: Some(present.index),
         by: who(),
         note: if is_back && flags.note.is_empty() { "taken back".into() } else { flags.note.clone() },
         without: flags.without.clone(),
@@ -131,7 +132,7 @@ fn ask(
             ))?;
         }
         // As `recover --dry-run`: what would lose data is no success.
-        return Ok(if warnings(&trial).is_empty() { Exit::Good } else { Exit::BadLines });
+        return Ok(if warnings(&trial).is_empty() && trial.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
     for warning in warnings(&trial) {
         tell!("{warning}");
@@ -175,18 +176,29 @@ fn shown(trial: &TrialReport, what: &str) -> String {
     if trial.broken.is_none() {
         lines.push("  no invariant is broken".into());
     }
+    lines.push(match trial.tried {
+        0 => {
+            "  the new reducer was not tried: no action since the node's start or the last upgrade could be used".into()
+        }
+        tried => format!("  recent actions that the new reducer was tried on: {tried}"),
+    });
     lines.extend(warnings(trial).into_iter().map(|warning| format!("  {warning}")));
+    lines.extend(trial.obstacle.iter().map(|obstacle| format!("  warning: it would be refused now: {obstacle}")));
     lines.join("\n")
 }
 
 fn warnings(trial: &TrialReport) -> Vec<String> {
-    let ignored = trial.ignored.iter().map(|(kind, count)| {
+    let none_of = |(kind, count): &(String, u64), what: &str| {
         let kind = if kind.is_empty() { "without a type" } else { &format!("of type {kind}") };
-        format!("warning: none of the {count} recent actions {kind} changes anything any more: was it renamed? Or does the reducer throw?")
-    });
+        format!("warning: none of the {count} recent actions {kind} {what}")
+    };
+    let has_no_effect = "changes anything any more: was it renamed? Or does the reducer throw?";
+    let ignored = trial.ignored.iter().map(|actions| none_of(actions, has_no_effect));
+    let is_untried = "could be tried: time ran out, or `migrate` fails on the state before them";
+    let untried = trial.untried.iter().map(|actions| none_of(actions, is_untried));
     let broken = trial.broken.iter().map(|broken| format!("warning: the invariant does not hold: {broken}"));
     let wake = trial.wake_failure.iter().map(|failure| format!("warning: nothing would happen by itself: {failure}"));
-    ignored.chain(broken).chain(wake).collect()
+    ignored.chain(untried).chain(broken).chain(wake).collect()
 }
 
 /// How long ago a time was, in the largest unit that fits.

@@ -338,6 +338,20 @@ pub trait Container: Send + Sync + 'static {
             }
         })
     }
+
+    /// Takes a copy of a state through an action that other code made, before an upgrade. Nothing is committed by it, so there may be
+    /// limits.
+    ///
+    /// # Errors
+    /// When the reducer fails, or reaches a limit.
+    fn try_reduce(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        action: &Reduction<'_, Self::Action>,
+    ) -> Result<(), Failure> {
+        self.reduce_batch(state, batch, std::slice::from_ref(action))
+    }
 }
 
 /// Asks a container's [invariant](Container::invariant). It is the user's code, and may panic: then it does not hold.

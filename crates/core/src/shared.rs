@@ -145,4 +145,13 @@ impl<C: Container> Container for Arc<C> {
     ) -> Result<(), Failure> {
         (**self).reduce_batch(state, batch, actions)
     }
+
+    fn try_reduce(
+        &self,
+        state: &mut C::State,
+        batch: &BatchContext,
+        action: &Reduction<'_, C::Action>,
+    ) -> Result<(), Failure> {
+        (**self).try_reduce(state, batch, action)
+    }
 }

@@ -119,9 +119,20 @@ impl<C: Container> Committed<C> {
     /// # Errors
     /// When the reducer breaks, which it did not in the store: it is not deterministic.
     pub fn reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
+        container.reduce_batch(state, &self.shared.batch, &[self.reduction()])
+    }
+
+    /// Takes a state through it by other code than made it: see [`Container::try_reduce`].
+    ///
+    /// # Errors
+    /// When that reducer fails, or reaches a limit.
+    pub fn try_reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
+        container.try_reduce(state, &self.shared.batch, &self.reduction())
+    }
+
+    fn reduction(&self) -> Reduction<'_, C::Action> {
         let Committed { index, action, number, nth, shared } = self;
-        let (index, nth, session, number) = (*index, *nth, &shared.session, *number);
-        container.reduce_batch(state, &shared.batch, &[Reduction { action: &**action, index, nth, session, number }])
+        Reduction { action: &**action, index: *index, nth: *nth, session: &shared.session, number: *number }
     }
 }
 

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{Response, StatusCode};
 use conflux::edition::EDITION_BYTES_MAX;
-use conflux::{Digest, NewEdition, NodeName, UpgradeError};
+use conflux::{Digest, Index, NewEdition, NodeName, UpgradeError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -38,6 +38,8 @@ struct Asked {
     #[serde(default)]
     tested_on: Option<String>,
     #[serde(default)]
+    since: Option<Index>,
+    #[serde(default)]
     by: String,
     #[serde(default)]
     note: String,
@@ -49,10 +51,11 @@ struct Asked {
 
 /// `POST /editions`.
 pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
-    let form = "edition (an object with entry and files; without it, what the node was started with) or back, and maybe tested_on, by, note, without, dry_run";
+    let form = "edition (an object with entry and files; without it, what the node was started with) or back, and maybe tested_on, since, by, note, without, dry_run";
     let body_bytes_max = front.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
     let limits = Limits { body_bytes_max, ..front.options.limits.clone() };
-    let Asked { edition, back, tested_on, by, note, without, dry_run } = body::read(request, &limits, form).await?;
+    let Asked { edition, back, tested_on, since, by, note, without, dry_run } =
+        body::read(request, &limits, form).await?;
     let mut new = match edition {
         Some(_) if back => {
             return Err(Refused::bad("bad_body", "edition and back exclude each other"));
@@ -66,6 +69,9 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
             Refused::bad("bad_body", format!("tested_on is {code:?}: it is the code of an edition, 32 digits"))
         })?;
         new = new.tested_on(Digest(digits));
+    }
+    if let Some(index) = since {
+        new = new.since(index);
     }
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
     let report = if dry_run {

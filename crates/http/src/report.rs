@@ -157,12 +157,18 @@ pub struct TrialReport {
     pub gone_methods: Vec<String>,
     /// Where the state would be another one: the path, and what is there before and after, as people read it.
     pub differences: Vec<[String; 3]>,
+    /// How many recent actions were tried.
+    pub tried: u64,
     /// The kinds of recent actions that would do nothing any more, and how many there are of each.
     pub ignored: Vec<(String, u64)>,
+    /// The types of recent actions of which none could be tried, and how many there are of each.
+    pub untried: Vec<(String, u64)>,
     /// Why the new invariant does not hold, if so.
     pub broken: Option<String>,
     /// Why the new `wake` fails, if so.
     pub wake_failure: Option<String>,
+    /// Why the members could not upgrade now, if so.
+    pub obstacle: Option<String>,
 }
 
 impl From<UpgradeTrial> for TrialReport {
@@ -178,9 +184,12 @@ impl From<UpgradeTrial> for TrialReport {
             new_methods: trial.new_methods,
             gone_methods: trial.gone_methods,
             differences: differences.collect(),
+            tried: trial.tried,
             ignored: trial.ignored,
+            untried: trial.untried,
             broken: trial.broken,
             wake_failure: trial.wake_failure,
+            obstacle: trial.obstacle,
         }
     }
 }

@@ -36,7 +36,7 @@ use crate::allowance::Allowance;
 use crate::batch::ScriptDecision;
 use crate::call::{Action, Method};
 use crate::engine::{Engine, Pace};
-use crate::host::{Purpose, Streams};
+use crate::host::Purpose;
 use crate::json;
 use crate::options::Options;
 use crate::report::{Finding, Report};
@@ -283,7 +283,7 @@ impl Check {
         let fresh = self.fresh()?;
         let reduce = |actions| {
             let mut state = before.clone();
-            fresh.reduce_or_cut(&mut state, batch, Streams::Batch(*batch), actions).map(|()| state)
+            fresh.reduce_or_cut(&mut state, batch, actions).map(|()| state)
         };
         for action in actions.iter().rev().take(PRIMING) {
             // For nothing, whatever comes of it.

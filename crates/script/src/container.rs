@@ -367,6 +367,16 @@ impl Container for ScriptContainer {
             if rest.is_empty() { Ok(()) } else { self.engine.reduce(state, batch, streams, rest) }
         })
     }
+
+    fn try_reduce(
+        &self,
+        state: &mut ScriptState,
+        batch: &BatchContext,
+        action: &Reduction<'_, Action>,
+    ) -> Result<(), Failure> {
+        let tried = state.change(|state| self.engine.reduce_or_cut(state, batch, std::slice::from_ref(action)));
+        tried.map_err(|cut| cut.into_failure("reduce", &self.options))
+    }
 }
 
 /// A batch with the clocks of one call's context. Its seed is not used: the context brings its own stream.

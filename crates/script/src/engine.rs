@@ -172,7 +172,9 @@ impl Engine {
         streams: Streams,
         actions: &[Reduction<'_, Action>],
     ) -> Result<(), Failure> {
-        self.reduce_or_cut(state, batch, streams, actions).map_err(|cut| match cut {
+        let mut heap = self.enter();
+        heap.chance.set(streams);
+        heap.reduce(state, batch, actions, false).map_err(|cut| match cut {
             Cut::Limit(limit, at) => {
                 placed(Failure { message: exhausted(limit, &self.options), at }, &self.script.reducer_place)
             }
@@ -180,17 +182,16 @@ impl Engine {
         })
     }
 
-    /// The same, and tells why it ended.
+    /// The same within the limits of a method, for actions that nothing depends on. Tells why it ended.
     pub(crate) fn reduce_or_cut(
         &self,
         state: &mut Tree,
         batch: &BatchContext,
-        streams: Streams,
         actions: &[Reduction<'_, Action>],
     ) -> Result<(), Cut> {
         let mut heap = self.enter();
-        heap.chance.set(streams);
-        heap.reduce(state, batch, actions)
+        heap.chance.set(Streams::Batch(*batch));
+        heap.reduce(state, batch, actions, true)
     }
 
     /// Whether the script's invariant holds, if it has one.

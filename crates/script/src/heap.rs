@@ -32,7 +32,6 @@ pub(crate) struct Heap {
     pub(crate) drafts: Arc<Drafts>,
     pub(crate) script: Script,
     is_limited: bool,
-    purpose: Purpose,
     /// How long the calls that were decided last took by their steps.
     pub(crate) counted: Duration,
 }
@@ -89,8 +88,7 @@ impl Heap {
         runtime.set_max_stack_size(options.stack_bytes * 2);
         let options = options.clone();
         let (is_limited, counted) = (false, Duration::ZERO);
-        let heap =
-            Heap { context, runtime, options, watch, memory, chance, drafts, script, is_limited, purpose, counted };
+        let heap = Heap { context, runtime, options, watch, memory, chance, drafts, script, is_limited, counted };
         Ok((heap, initial))
     }
 
@@ -139,17 +137,17 @@ impl Heap {
         }
     }
 
-    /// Applies actions. No limit binds a node's heap: near a limit nodes differ. Of a batch that fails, the state is where the
+    /// Applies actions. Committed ones have no limits: near a limit nodes differ. Of a batch that fails, the state is where the
     /// actions before the one that failed left it.
     pub(crate) fn reduce(
         &mut self,
         state: &mut Tree,
         batch: &BatchContext,
         actions: &[Reduction<'_, Action>],
+        is_limited: bool,
     ) -> Result<(), Cut> {
-        let compares = self.purpose == Purpose::Comparison;
-        self.enter(compares.then_some(self.options.method_time));
-        let (said, hit, _) = self.run(state, batch, compares, |running| running.apply(actions));
+        self.enter(is_limited.then_some(self.options.method_time));
+        let (said, hit, _) = self.run(state, batch, is_limited, |running| running.apply(actions));
         // Also where nothing binds there is an end to memory and stack.
         unless_hit(said, hit)?.map_err(Cut::Other)
     }

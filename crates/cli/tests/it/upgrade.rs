@@ -30,12 +30,14 @@ fn a_cluster_goes_on_with_another_script() {
     node.ask(&["upgrade", &after, "--dry-run"]).ended_with(1).prints(&[
         "nothing has changed yet. Calls would wait for about",
         "no invariant is broken",
+        "the new reducer was tried on: 2",
         "new methods: tell",
         "methods that go: clear",
         "state.count: nothing | 2",
         "none of the 2 recent actions of type APPEND changes anything any more: was it renamed?",
     ]);
     node.ask(&["upgrade", &after, "--note", "counts"]).ended_with(0).says(&["warning: none of the 2", "since index 3"]);
+    node.ask(&["upgrade", &after, "--dry-run"]).ended_with(0).prints(&["the new reducer was not tried"]);
     let state = json!({"index": 3, "state": {"words": ["bar", "foo"], "count": 2, "from": 1}});
     assert_eq!(node.ask(&["state"]).answers(), [state]);
     let done = node.ask(&["perform", "append", "\"last\""]).ended_with(0);
@@ -143,6 +145,28 @@ fn actions_are_tried_on_the_state_before_them() {
     let node = Node::start(&script("ON"), &[]);
     node.ask(&["perform", "on", "--timeout", "10s"]).ended_with(0);
     node.ask(&["upgrade", &script("LIT"), "--dry-run"]).ended_with(1).prints(&["of type ON changes anything"]);
+}
+
+#[test]
+fn a_dry_run_stops_an_endless_reducer() {
+    let place = Place::new("endless-reducer");
+    let node = Node::start(&place.write("app.js", BEFORE), &[]);
+    node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
+    for endless in ["for (;;) {}", "for (const word of state.words) state.words.push(word.repeat(2))"] {
+        let new = place.write("new.js", BEFORE.replace("else state.words = []", &format!("{{ {endless} }}")));
+        node.ask(&["upgrade", &new, "--dry-run"]).ended_with(1).prints(&["of type APPEND changes anything"]);
+    }
+}
+
+/// `migrate` needs a word, and the state before the first action has none.
+#[test]
+fn a_dry_run_names_actions_that_it_cannot_try() {
+    let place = Place::new("untried");
+    let node = Node::start(&place.write("app.js", BEFORE), &[]);
+    node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
+    let migrate = "export const migrate = (state) => ({ ...state, first: state.words[0].length })";
+    let new = place.write("new.js", format!("{BEFORE}\n{migrate}"));
+    node.ask(&["upgrade", &new, "--dry-run"]).ended_with(1).prints(&["of type APPEND could be tried"]);
 }
 
 #[test]

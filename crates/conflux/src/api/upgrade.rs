@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::container::holds;
 use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, NodeName, Payload, next_wake};
+use conflux_core::{Container, Digest, Edition, Index, NodeName, Payload, next_wake};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -21,6 +21,7 @@ use crate::node::upgrading::UpgradeWanted;
 pub struct NewEdition {
     what: What,
     tested_on: Option<Digest>,
+    since: Option<Index>,
     by: String,
     note: String,
     without: Vec<NodeName>,
@@ -35,7 +36,7 @@ enum What {
 
 impl NewEdition {
     fn of(what: What) -> NewEdition {
-        NewEdition { what, tested_on: None, by: String::new(), note: String::new(), without: Vec::new() }
+        NewEdition { what, tested_on: None, since: None, by: String::new(), note: String::new(), without: Vec::new() }
     }
 
     /// Of this code, as [`Container::edition`] gives it.
@@ -60,6 +61,14 @@ impl NewEdition {
     #[must_use]
     pub fn tested_on(mut self, code: Digest) -> NewEdition {
         self.tested_on = Some(code);
+        self
+    }
+
+    /// Names the [index](Edition::index) of the edition that it replaces. Then a request that is sent again does nothing, even if its
+    /// upgrade was taken back meanwhile.
+    #[must_use]
+    pub fn since(mut self, index: Index) -> NewEdition {
+        self.since = Some(index);
         self
     }
 
@@ -95,12 +104,19 @@ pub struct UpgradeTrial {
     pub gone_methods: Vec<String>,
     /// Where the state would be another one: the first hundred places.
     pub differences: Vec<Difference>,
+    /// How many recent actions were tried that have an effect by the code that runs. A node holds none from before the last upgrade, nor from
+    /// before the snapshot that it started with.
+    pub tried: u64,
     /// The kinds of recent actions that have an effect by the code that runs and none by the new one, and how many there are of each.
     pub ignored: Vec<(String, u64)>,
+    /// The types of recent actions of which none could be tried: time ran out, or `migrate` fails on the state before them.
+    pub untried: Vec<(String, u64)>,
     /// Why the new code's invariant does not hold on the state, if so.
     pub broken: Option<String>,
     /// Why the new code's `wake` fails on the state, if so.
     pub wake_failure: Option<String>,
+    /// Why the members could not upgrade now, if so: one of them is down, say.
+    pub obstacle: Option<String>,
 }
 
 impl<C: Container> Node<C> {
@@ -133,7 +149,7 @@ impl<C: Container> Node<C> {
             return Ok(present.clone());
         }
         let code = self.code_of(&edition)?;
-        let NewEdition { tested_on, by, note, without, .. } = edition;
+        let NewEdition { tested_on, since, by, note, without, .. } = edition;
         let (container, bytes) = (self.container(), code.clone());
         let loaded = process::off_task(move || {
             let new = load::<C>(&container, &bytes)?;
@@ -141,7 +157,7 @@ impl<C: Container> Node<C> {
         });
         let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
-        let (id, since) = (self.core().next_batch().1, running.since());
+        let (id, since) = (self.core().next_batch().1, since.unwrap_or_else(|| running.since()));
         self.core().upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without }).await
     }
 
@@ -153,7 +169,9 @@ impl<C: Container> Node<C> {
         self.catch_up().await?;
         let (code, node) = (self.code_of(&edition)?, self.clone());
         let tried = process::off_task(move || node.tried(&code)).await;
-        tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)
+        let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
+        let to = Source { version: trial.version, code: trial.code };
+        Ok(UpgradeTrial { obstacle: self.core().upgrade_obstacle(to, &edition.without).await, ..trial })
     }
 
     /// A late node would take an earlier edition for the present one.
@@ -200,6 +218,7 @@ impl<C: Container> Node<C> {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
         };
         let json = |state: &C::State| state.to_json().unwrap_or_default();
+        let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
             code: new.code(),
             version: new.version(),
@@ -207,9 +226,12 @@ impl<C: Container> Node<C> {
             new_methods: without(&after, &before),
             gone_methods: without(&before, &after),
             differences: paths_that_differ(&json(state), &json(&taken_up)),
-            ignored: self.local().ignored_by(&store, &new),
+            tried: ignored.tried,
+            ignored: ignored.kinds,
+            untried: ignored.untried,
             broken: holds(&new, &taken_up).err(),
             wake_failure: next_wake(&new, &taken_up, store.stamps().elapsed).err().map(|failure| failure.to_string()),
+            obstacle: None,
         })
     }
 }

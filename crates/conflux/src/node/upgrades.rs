@@ -75,10 +75,20 @@ fn not_done() -> Asked {
 /// Does what can be done for an upgrade while calls go on.
 fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
     replica.load(&upgrade)?;
-    if is_careful && let Some((kind, count)) = replica.rehearse(&upgrade)?.first() {
+    if !is_careful {
+        return Ok(upgrade);
+    }
+    let ignored = replica.rehearse(&upgrade)?;
+    if let Some((kind, count)) = ignored.kinds.first() {
         return Err(format!(
             "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does the \
              reducer throw? If that is meant, upgrade by `conflux upgrade APP.js`"
+        ));
+    }
+    if let Some((kind, count)) = ignored.untried.first() {
+        return Err(format!(
+            "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on the state before \
+             them. If the new code knows that type, upgrade by `conflux upgrade APP.js`"
         ));
     }
     Ok(upgrade)
@@ -194,6 +204,11 @@ impl Core {
             }
         };
         timeout(TAKE_UP_TIME, last_steps).await.unwrap_or_else(|_| not_done())
+    }
+
+    /// Why a leader would refuse an upgrade for the sake of its members, as far as this node can tell.
+    pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
+        self.can_all_follow(to, &self.offers(without).await).err()
     }
 
     /// Asks the other members what they were started with.

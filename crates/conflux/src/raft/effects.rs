@@ -46,12 +46,17 @@ pub(crate) struct Ignored {
     pub(crate) kinds: Vec<(String, u64)>,
     /// Of other types: how many have no effect, as far as they were looked at, of how many.
     pub(crate) some: Vec<(String, u64, u64)>,
+    /// The types of which no action was tried, and how many actions there are of each.
+    pub(crate) untried: Vec<(String, u64)>,
+    /// How many actions were tried.
+    pub(crate) tried: u64,
 }
 
 #[derive(Default)]
 struct Type {
     all: Seen,
     digested: u64,
+    skipped: u64,
     /// By the name of a field, and by what it says. `None` for one that says too many things.
     fields: BTreeMap<String, Option<BTreeMap<String, Seen>>>,
 }
@@ -178,7 +183,7 @@ impl Effects {
         let looks = seen.digested < budget;
         let mut has_effect = |(container, state): (&C, &mut C::State)| {
             let before = looks.then(|| digest(state, &mut seen.digested));
-            let reduced = action.reduce(container, state);
+            let reduced = action.try_reduce(container, state);
             before.map(|before| reduced.is_ok() && before != digest(state, &mut seen.digested))
         };
         let (had, has) = (has_effect(running), has_effect(other));
@@ -187,9 +192,22 @@ impl Effects {
         }
     }
 
+    /// Counts an action that cannot be tried.
+    pub(crate) fn skip<C: Container>(&mut self, action: &Committed<C>) {
+        let (name, _) = described(&*action.action);
+        if self.types.len() < TYPES_MAX || self.types.contains_key(&name) {
+            self.types.entry(name).or_default().skipped += 1;
+        }
+    }
+
     pub(crate) fn ignored(self) -> Ignored {
         let mut ignored = Ignored::default();
         for (name, seen) in self.types {
+            ignored.tried += seen.all.actions;
+            if seen.skipped > 0 && seen.all.actions == 0 {
+                ignored.untried.push((name, seen.skipped));
+                continue;
+            }
             if seen.all.is_ignored() {
                 ignored.kinds.push((name, seen.all.actions));
                 continue;

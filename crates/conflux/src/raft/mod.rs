@@ -31,7 +31,7 @@ mod votes;
 
 pub(crate) use self::bootstrap::{DiskImage, Unfit, begin, beginning};
 pub(crate) use self::compaction::Compaction;
-pub(crate) use self::effects::Effects;
+pub(crate) use self::effects::{Effects, Ignored};
 pub(crate) use self::engine::{Engine, NotLeading, Progress, Proposed, Recorded};
 pub use self::log::{LogMetrics, is_batch};
 pub(crate) use self::machine::{Install, Replica, Saved, off_task};

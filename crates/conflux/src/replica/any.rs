@@ -6,6 +6,7 @@ use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade}
 
 use crate::base::offload::Offload;
 use crate::message::{Place, Source};
+use crate::raft::Ignored;
 
 /// What a node asks of its replica, whatever the container.
 pub(crate) trait AnyReplica: Send + Sync {
@@ -30,8 +31,8 @@ pub(crate) trait AnyReplica: Send + Sync {
     /// Loads the code of an upgrade, so that calls need not wait for that. Takes long.
     fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
 
-    /// Tries an upgrade on a copy. Gives the kinds of recent actions that would have no effect, and their counts. Takes long.
-    fn rehearse(&self, upgrade: &Upgrade) -> Result<Vec<(String, u64)>, String>;
+    /// Tries an upgrade on a copy. Gives the kinds of recent actions that would have no effect. Takes long.
+    fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String>;
 
     /// Everything applied, as it is now.
     fn freeze(&self) -> Box<dyn Frozen>;

@@ -18,7 +18,7 @@ use crate::base::process;
 use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
 use crate::message::{Place, Source};
-use crate::raft::{Effects, Install, Proposal, Replica, Saved, Verdict};
+use crate::raft::{Effects, Ignored, Install, Proposal, Replica, Saved, Verdict};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::published::{Published, StateInfo};
 use crate::stop::Stop;
@@ -173,29 +173,24 @@ impl<C: Container> Local<C> {
     }
 
     /// The kinds of recent actions that do nothing any more, as far as they are held.
-    pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Vec<(String, u64)> {
+    pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Ignored {
         let running = &**store.container();
         let (begins, actions) = self.history(|history| {
             let begins = history.path_to(history.first()).map(|(state, _)| state);
             (begins, history.tail(usize::MAX).collect::<Vec<_>>())
         });
-        let Some(begins) = begins else { return Vec::new() };
+        let Some(begins) = begins else { return Ignored::default() };
         let (mut by_running, mut by_new) = (C::State::clone(&begins), C::State::clone(&begins));
-        if !store.goes_back_to(new) && new.take_over(running, &mut by_new, true).is_err() {
-            return Vec::new();
-        }
+        let is_taken_up = store.goes_back_to(new) || new.take_over(running, &mut by_new, true).is_ok();
         let (mut effects, begun) = (Effects::default(), Instant::now());
-        for (tried, action) in actions.iter().enumerate() {
-            if begun.elapsed() > REHEARSAL_MAX {
-                tracing::warn!(
-                    "the new code was tried on only {tried} of {} recent actions, for lack of time",
-                    actions.len()
-                );
-                break;
+        for action in &actions {
+            if is_taken_up && begun.elapsed() <= REHEARSAL_MAX {
+                effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
+            } else {
+                effects.skip(action);
             }
-            effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
         }
-        effects.ignored().kinds
+        effects.ignored()
     }
 
     /// The state with everything on top that fits the chain.
@@ -489,7 +484,7 @@ impl<C: Container> AnyReplica for Local<C> {
         upgrade.container(&*self.container()).map(drop)
     }
 
-    fn rehearse(&self, upgrade: &Upgrade) -> Result<Vec<(String, u64)>, String> {
+    fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String> {
         let store = self.store().clone();
         let new = upgrade.container(&**store.container())?;
         let state = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use conflux::{Digest, Event, MemoryChannel, NewEdition, Node, Role, UpgradeError};
+use conflux::{Digest, Event, Index, MemoryChannel, NewEdition, Node, Role, UpgradeError};
 use futures_util::future::join_all;
 
 use crate::common::adding::{Adding, OTHER_APPLICATION, to};
@@ -93,6 +93,11 @@ async fn what_cannot_be_done_changes_nothing() {
     assert!(why.contains(&format!("--without {name}")), "{why}");
     assert_eq!(nodes[leader].editions().len(), 1);
     let up = &nodes[(down + 1) % 3];
+    for node in [up, &nodes[leader]] {
+        let foreseen = async |edition| node.try_upgrade(edition).await.expect("it loads").obstacle;
+        assert_eq!(foreseen(to(2)).await.as_ref(), Some(&why));
+        assert_eq!(foreseen(to(2).without([name.clone()])).await, None);
+    }
     let edition = up.upgrade(to(2).without([name])).await.expect("the others can");
     assert_eq!(up.upgrade(to(2)).await.as_ref(), Ok(&edition), "asked again, it is done");
     close(&nodes).await;
@@ -231,5 +236,10 @@ async fn a_request_that_is_sent_again_undoes_no_way_back() {
     };
     let (answer, ()) = tokio::join!(asking.upgrade(to(2)), takes_back);
     assert_eq!(answer.map(|edition| edition.index.0), Ok(1));
-    assert_eq!(asking.editions().iter().map(|edition| edition.version).collect::<Vec<_>>(), [1, 2, 1]);
+    // A client that did not hear the answer either asks another node.
+    let again = leader.upgrade(to(2).tested_on(Digest(1)).since(Index(0))).await;
+    assert_eq!(again.map(|edition| edition.index.0), Ok(1));
+    for node in [leader, asking] {
+        assert_eq!(node.editions().iter().map(|edition| edition.version).collect::<Vec<_>>(), [1, 2, 1]);
+    }
 }

@@ -114,6 +114,8 @@ pub struct Upgrade {
     pub back: bool,
     /// The code of the edition that it was tested on: another one is not upgraded.
     pub tested_on: Option<String>,
+    /// The index of that edition. With it, a request that is sent again does nothing, even if its upgrade was taken back meanwhile.
+    pub since: Option<Index>,
     /// Who asks.
     pub by: String,
     /// Why.
