@@ -18,6 +18,8 @@ pub(crate) struct DiskWatch<C: Container> {
     pub(crate) world: Weak<World<C>>,
     pub(crate) node: usize,
     pub(crate) disk: DiskNumber,
+    /// Which opening of the node this is of.
+    pub(crate) opening: u64,
 }
 
 impl<C: Container> DiskWatch<C> {
@@ -30,6 +32,7 @@ impl<C: Container> DiskWatch<C> {
             let checked = reopened(name(self.node), shelf, found);
             (shelf.present, shelf.durable) = (found.clone(), found.clone());
             shelf.waiting.clear();
+            shelf.opening = self.opening;
             shelf.restored = found.snapshot.is_some();
             checked.and_then(|()| known.voted(self.disk))
         };
@@ -81,9 +84,11 @@ impl<C: Container> DiskWatch<C> {
         let checked = {
             let mut known = world.known();
             let shelf = &mut known.logs.shelves[self.disk];
-            match shelf.waiting.pop_front() {
+            // The journal of a killed node answers for its last changes when it is dropped. By then others may be waiting.
+            let is_present = shelf.opening == self.opening;
+            match shelf.waiting.pop_front_if(|_| is_present) {
                 Some(noted) => {
-                    shelf.durable.take(&noted);
+                    shelf.make_durable(&noted);
                     if matches!(noted, Noted::Vote(_)) { known.voted(self.disk) } else { Ok(()) }
                 }
                 None => Ok(()),

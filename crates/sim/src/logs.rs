@@ -1,6 +1,6 @@
 //! What is on the disks of all nodes, as far as it was handed to them: a node is known by that.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use conflux::disk::{Change, Contents, EntryId, LogEntry, SnapshotHead};
@@ -166,10 +166,25 @@ pub(crate) struct Shelf {
     pub(crate) durable: Log,
     /// What is not durable yet, in order.
     pub(crate) waiting: VecDeque<Noted>,
+    /// For each term, the last entry of it that became durable before any vote for a later term.
+    pub(crate) held_in_term: BTreeMap<u64, u64>,
+    /// Which opening of its node found it last.
+    pub(crate) opening: u64,
     /// How many changes it was handed.
     pub(crate) handed: u64,
     /// Its node began with a snapshot, or took one up since: then its store does not know all that was before.
     pub(crate) restored: bool,
+}
+
+impl Shelf {
+    pub(crate) fn make_durable(&mut self, noted: &Noted) {
+        self.durable.take(noted);
+        if let (Noted::Append(_), Some(last), Some(vote)) = (noted, self.durable.last(), &self.durable.vote)
+            && last.term == vote.term
+        {
+            self.held_in_term.insert(last.term, last.index);
+        }
+    }
 }
 
 /// All disks of a run, also those that nobody has any more.
@@ -189,8 +204,17 @@ impl Logs {
 
     /// Whether an entry is on the disks of a majority of each group.
     pub(crate) fn is_on_most(&self, id: EntryId, voters: &Voters) -> bool {
+        self.most(voters, |shelf| shelf.durable.holds(id))
+    }
+
+    /// Whether it was so while the entry's own term lasted for each of them.
+    pub(crate) fn was_on_most_in_its_term(&self, id: EntryId, voters: &Voters) -> bool {
+        self.most(voters, |shelf| shelf.held_in_term.get(&id.term).is_some_and(|last| *last >= id.index))
+    }
+
+    fn most(&self, voters: &Voters, is_so: impl Fn(&Shelf) -> bool) -> bool {
         let holds = |member: &&MemberId| {
-            self.shelves.iter().any(|shelf| shelf.member.as_ref() == Some(*member) && shelf.durable.holds(id))
+            self.shelves.iter().any(|shelf| shelf.member.as_ref() == Some(*member) && is_so(shelf))
         };
         !voters.is_empty() && voters.iter().all(|group| group.iter().filter(holds).count() > group.len() / 2)
     }

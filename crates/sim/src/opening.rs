@@ -146,7 +146,7 @@ impl<C: Container> World<C> {
             Medium::Memory(disk) => Arc::new(disk.clone()),
             Medium::Files(_, disk) => Arc::new(disk.clone()),
         };
-        let watch = Arc::new(DiskWatch { world: Arc::downgrade(self), node, disk: disk.number });
+        let watch = Arc::new(DiskWatch { world: Arc::downgrade(self), node, disk: disk.number, opening });
         let begun = Instant::now();
         let begun_ms = self.trace.now() / 1000;
         let mut builder = Node::builder(container, name(node))

@@ -13,9 +13,6 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     if logs.committed_at(id.index).is_some() {
         return Ok(());
     }
-    let led = step.log.vote.as_ref().filter(|vote| vote.leads && vote.candidate == *member).map(|vote| vote.term);
-    let own = led.is_none_or(|term| term == id.term);
-    hold!(QuorumDurability, own, "{} leads term {led:?}, and takes {id} for committed by its copies", member.0)?;
     // Which members a leader counted depends on how far its log was, which may be further than this one's; never on less
     // than what it commits by.
     let said = |line: &&Line| line.id.index <= id.index && line.voters.is_some();
@@ -23,6 +20,11 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     let least = step.log.lines.iter().rev().find(said).or(committed).map_or(0, |line| line.id.index);
     let lines = logs.shelves.iter().flat_map(|shelf| &shelf.present.lines).chain(committed);
     let mut asked = lines.filter(|line| line.id.index >= least).filter_map(|line| line.voters.as_ref());
+    let led = step.log.vote.as_ref().filter(|vote| vote.leads && vote.candidate == *member).map(|vote| vote.term);
+    // A leader that is deposed right after a commit notes it with its next append, which may be of a later leadership.
+    let own =
+        led.is_none_or(|term| term == id.term) || asked.clone().any(|voters| logs.was_on_most_in_its_term(*id, voters));
+    hold!(QuorumDurability, own, "{} leads term {led:?}, and takes {id} for committed by its copies", member.0)?;
     let on_most = asked.any(|voters| logs.is_on_most(*id, voters));
     hold!(QuorumDurability, on_most, "{} takes {id} for committed, which is not on the disks of most", member.0)
 }

@@ -194,6 +194,20 @@ fn a_leader_that_commits_an_earlier_term_by_count() {
 }
 
 #[test]
+fn a_late_commit_needs_a_majority_within_its_term() {
+    for (term_of_b, expected) in [(1, Ok(())), (2, Err(Promise::QuorumDurability))] {
+        let mut all = logs([("a", three()), ("b", three()), ("c", three())], three());
+        for (shelf, term) in all.shelves.iter_mut().zip([1, term_of_b]) {
+            shelf.make_durable(&vote(term, "a", true));
+            shelf.make_durable(&Noted::Append(vec![line(1, 1)]));
+            shelf.present = shelf.durable.clone();
+        }
+        let leads = ("a", vote(2, "a", true));
+        assert_eq!(check(&mut all, &[leads, ("a", Noted::Committed(id(1, 1)))]), expected);
+    }
+}
+
+#[test]
 fn indexes_out_of_order() {
     let log = || [three(), vec![line(1, 1), line(1, 2)]].concat();
     let fresh = || logs([("a", log()), ("b", log())], log());
@@ -213,14 +227,8 @@ fn a_disk_that_lost_what_it_had() {
     let durable = [three(), vec![line(1, 1)]].concat();
     let later = [durable.clone(), vec![line(1, 2)]].concat();
     let waiting = [Noted::Append(vec![line(1, 2)])].into();
-    let shelf = Shelf {
-        member: None,
-        present: log(later.clone()),
-        durable: log(durable.clone()),
-        waiting,
-        handed: 0,
-        restored: false,
-    };
+    let shelf =
+        Shelf { member: None, present: log(later.clone()), durable: log(durable.clone()), waiting, ..Shelf::default() };
     for found in [durable, later] {
         assert_eq!(reopened("a", &shelf, &log(found)), Ok(()));
     }
