@@ -1,13 +1,13 @@
 //! The script that a backup carries, as files again.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 
 use crate::exit::Refusal;
+use crate::new_file;
 
 /// The files of a script. No name leads out of their directory.
 #[derive(Deserialize)]
@@ -33,9 +33,9 @@ impl CarriedScript {
     pub(crate) fn write(&self, directory: &Path) -> Result<PathBuf, Refusal> {
         for (name, text) in &self.files {
             let path = directory.join(name);
-            fs::create_dir_all(path.parent().unwrap_or(directory))
-                .and_then(|()| File::create_new(&path)?.write_all(text.as_bytes()))
-                .map_err(|error| Refusal::of_file(&path, &error))?;
+            let parent = path.parent().unwrap_or(directory);
+            fs::create_dir_all(parent).map_err(|error| Refusal::of_file(parent, &error))?;
+            new_file::write(&path, &[text], false)?;
         }
         Ok(directory.join(&self.entry))
     }
