@@ -432,6 +432,8 @@ function isEqual(one, other) {
  */
 function shared(last, next) {
   if (Object.is(last, next) || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next)) return next
+  // Parts of `initialState` belong to the application, and a reducer could change them in place.
+  if (!Object.isFrozen(last)) return next
   const names = Object.keys(next)
   /** @type {any} */
   const same = Array.isArray(next) ? [] : {}

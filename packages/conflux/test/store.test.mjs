@@ -188,3 +188,15 @@ test('a store can be closed while its node is away, and a listener that throws s
   await other.close()
   await store.close()
 })
+
+test('a store that starts on the initial state applies an in-place reducer once', async () => {
+  const words = { initialState: [], methods: { append: (_, word) => word }, reduce: (state, word) => { state.push(word) } }
+  const [other] = cluster({ ...words, initialState: [] }, ['a'])
+  const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, words)
+  stores.push(store)
+  await store.ready()
+  const shown = []
+  store.subscribe(() => shown.push(store.getState()))
+  await store.perform('append', ['foo'])
+  assert.deepEqual([shown, words.initialState], [[['foo']], []])
+})
