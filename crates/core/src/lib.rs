@@ -61,6 +61,8 @@ pub mod held {
 mod hashing;
 pub mod history;
 pub mod ids;
+#[doc(hidden)]
+pub mod json_patch;
 mod levels;
 pub mod long;
 mod look_ahead;

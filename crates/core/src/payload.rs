@@ -125,6 +125,20 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
+    /// Whether values share their unchanged parts, so that [`patch_from`](Self::patch_from) costs only as much as the change.
+    #[doc(hidden)]
+    #[must_use]
+    fn shares_parts() -> bool {
+        false
+    }
+
+    /// Returns the JSON patch from an earlier value to this one, or `None` if the whole value should be sent.
+    #[doc(hidden)]
+    fn patch_from(&self, earlier: &Self) -> Option<Vec<u8>> {
+        let _ = earlier;
+        None
+    }
+
     /// Makes a value from a name and positional arguments, as the program and HTTP receive a call.
     ///
     /// # Errors

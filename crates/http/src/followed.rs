@@ -5,17 +5,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux::json::JsonState;
+use conflux::json_patch::PATCH_BYTES_MAX;
 use conflux::{Index, JsonNews, JsonNode};
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use rand::RngExt;
-use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::answer::Refused;
 use crate::blocking::blocking;
-use crate::difference::{PATCH_BYTES_MAX, patch_between};
 use crate::event_id::History;
 use crate::shown::States;
 
@@ -64,7 +64,7 @@ pub(crate) struct Told {
     pub(crate) number: u64,
     history: History,
     index: Index,
-    state: Arc<Value>,
+    state: Arc<dyn JsonState>,
     /// Each leads to the next state, and the last one to this.
     patches: VecDeque<Bytes>,
     patches_bytes: usize,
@@ -78,10 +78,10 @@ impl Told {
     }
 
     /// Takes the next state, with the event that leads to it where there is one; gives the state before.
-    fn go_on(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<Value> {
+    fn go_on(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
         self.number += 1;
         (self.history, self.index) = (history, index);
-        let old = std::mem::replace(&mut self.state, Arc::new(state));
+        let old = std::mem::replace(&mut self.state, state);
         match patch {
             Some(patch) => {
                 self.patches_bytes += patch.len();
@@ -100,13 +100,13 @@ impl Told {
     }
 }
 
-type Read = (History, Index, Value);
+type Read = (History, Index, Arc<dyn JsonState>);
 
 /// The state of a node, and its place.
 fn read(node: &dyn JsonNode) -> Read {
     loop {
         let history = History::of(&node.status());
-        let (index, state) = node.state();
+        let (index, state) = node.comparable_state();
         if History::of(&node.status()) == history {
             return (history, index, state);
         }
@@ -124,8 +124,7 @@ impl Followed {
         let reader = node.clone();
         let (history, index, state) = blocking(move || read(&*reader)).await.ok()?;
         let series = History { cluster: rand::rng().random(), generation: 0 };
-        let told =
-            Told { number: 0, history, index, state: Arc::new(state), patches: VecDeque::new(), patches_bytes: 0 };
+        let told = Told { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
         let (sender, state) = watch::channel(told);
         let followed = Arc::new(Followed { series, state, whole: Mutex::default() });
         tokio::spawn(keep(node, news, followed.clone(), sender));
@@ -142,7 +141,7 @@ impl Followed {
             }
             (told.number, told.history, told.index, told.state.clone())
         };
-        let text = states.unshared(async { Ok((index, state)) }).await?;
+        let text = states.unshared(async { Ok((index, blocking(|| state.to_value()).await?)) }).await?;
         let whole = Arc::new(Whole { number, history, text });
         *shared = Arc::downgrade(&whole);
         Ok(whole)
@@ -187,7 +186,7 @@ async fn keep(
         let (before, reader) = (told.borrow().state.clone(), node.clone());
         let done = blocking(move || {
             let read = read(&*reader);
-            let patch = patch_between(&before, &read.2);
+            let patch = read.2.patch_from(&*before);
             (read, patch)
         });
         let Ok((read, patch)) = done.await else { return };
@@ -236,6 +235,8 @@ impl Whole {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     #[test]
@@ -246,7 +247,7 @@ mod tests {
         let count = |told: &Told, after| told.after(after).map(|patches| patches.len());
         assert_eq!([count(&told, 0), count(&told, 1)], [Some(0), None]);
         let mut go_on = |patch: Option<&'static [u8]>| {
-            told.go_on((history, Index(0), Value::Null), patch.map(Bytes::from_static));
+            told.go_on((history, Index(0), Arc::new(Value::Null)), patch.map(Bytes::from_static));
             [0, 1, told.number - 1, told.number, told.number + 1].map(|after| count(&told, after))
         };
         assert_eq!(go_on(Some(b"x")), [Some(1), Some(0), Some(1), Some(0), None]);
@@ -260,7 +261,7 @@ mod tests {
         assert_eq!((told.patches.len(), told.patches_bytes), (PATCHES_MAX, PATCHES_MAX));
         let large = Bytes::from(vec![0; PATCHES_BYTES_MAX / 2]);
         for _ in 0..3 {
-            told.go_on((history, Index(0), Value::Null), Some(large.clone()));
+            told.go_on((history, Index(0), Arc::new(Value::Null)), Some(large.clone()));
         }
         assert_eq!((told.patches.len(), told.patches_bytes), (2, PATCHES_BYTES_MAX));
     }

@@ -78,7 +78,6 @@ mod body;
 pub mod client;
 mod cluster;
 mod counters;
-mod difference;
 mod editions;
 mod event_id;
 mod feed;

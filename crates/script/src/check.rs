@@ -30,6 +30,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conflux_core::difference::{Difference, paths_that_differ};
+use conflux_core::json_patch::Diff;
 use conflux_core::{BatchContext, Call, Decision, Failure, Index, Reduction};
 
 use crate::allowance::Allowance;
@@ -424,7 +425,7 @@ fn parted(done: &[Step], again: &[Step]) -> Option<Parted> {
     let pairs = || done.iter().zip(again);
     let is_said_alike = pairs().all(|(one, other)| differing_decisions(&one.decision, &other.decision).is_empty());
     // What hides mostly shows in the last state, too; to compare all of them takes long.
-    if is_said_alike && pairs().next_back().is_none_or(|(one, other)| one.after.is_equal(&other.after)) {
+    if is_said_alike && pairs().next_back().is_none_or(|(one, other)| one.after.has_same_json(&other.after)) {
         return None;
     }
     pairs().enumerate().find_map(|(nth, (one, other))| {
@@ -436,7 +437,7 @@ fn parted(done: &[Step], again: &[Step]) -> Option<Parted> {
 }
 
 fn differing_states(a: &Tree, b: &Tree) -> Vec<Difference> {
-    if a.is_equal(b) {
+    if a.has_same_json(b) {
         return Vec::new();
     }
     let [a, b] = [a, b].map(|state| json::value(&state.to_json()).expect("a state is JSON"));

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, Write};
 use std::sync::{Arc, OnceLock};
 
+use conflux_core::json_patch::{Diff, patch_between};
 use conflux_core::{CallError, Digest, Payload, PayloadError};
 use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
@@ -83,7 +84,7 @@ impl fmt::Debug for ScriptState {
 /// Two states are equal when their JSON is, the order of keys included.
 impl PartialEq for ScriptState {
     fn eq(&self, other: &Self) -> bool {
-        self.tree.is_equal(&other.tree)
+        self.tree.has_same_json(&other.tree)
     }
 }
 
@@ -107,6 +108,14 @@ impl Payload for ScriptState {
 
     fn digest(&self) -> Result<Digest, PayloadError> {
         self.pass(&mut io::sink()).map_err(PayloadError::new)
+    }
+
+    fn shares_parts() -> bool {
+        true
+    }
+
+    fn patch_from(&self, earlier: &Self) -> Option<Vec<u8>> {
+        patch_between(&earlier.tree, &self.tree)
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

@@ -3,12 +3,14 @@
 //! What only one has is changed in place. An object takes little more than its text: names that objects have in common are
 //! kept once ([`keys`]), and a value takes 16 bytes.
 
+mod diff;
 mod json;
 mod keys;
 mod list;
 mod map;
 mod slots;
 
+use conflux_core::json_patch::Diff;
 use imbl::Vector;
 use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
@@ -151,10 +153,12 @@ impl Tree {
     /// Whether it is another one, or an object that has all properties of another one, with the same values.
     pub(crate) fn extends(&self, other: &Tree) -> bool {
         if !(self.is_object() && other.is_object()) {
-            return self.is_equal(other);
+            return self.has_same_json(other);
         }
         let mut has_all = true;
-        other.each_property(|name, value| has_all = has_all && self.get(name).is_some_and(|own| own.is_equal(value)));
+        other.each_property(|name, value| {
+            has_all = has_all && self.get(name).is_some_and(|own| own.has_same_json(value))
+        });
         has_all
     }
 
@@ -192,11 +196,6 @@ impl Tree {
             (Tree::Vector(a), Tree::Vector(b)) => Arc::ptr_eq(a, b),
             _ => false,
         }
-    }
-
-    /// Whether their texts are the same, the order of properties included.
-    pub(crate) fn is_equal(&self, other: &Tree) -> bool {
-        self.is_same(other) || self.to_json() == other.to_json()
     }
 
     /// Whether it nests more than so many levels deep, or is too large: `is_enough` is asked with how many values each part has. One

@@ -1,8 +1,10 @@
 //! A node seen through JSON, whatever its container: what the program, HTTP and bindings are written against.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::json_patch::patch_between;
 use conflux_core::{CallError, Digest, Edition, Failure, Index, NodeName};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -148,6 +150,26 @@ pub enum JsonEvent {
     },
 }
 
+/// A committed state that a later one can be compared with.
+#[doc(hidden)]
+pub trait JsonState: Any + Send + Sync {
+    /// Returns the whole state.
+    fn to_value(self: Arc<Self>) -> Arc<Value>;
+
+    /// Returns the JSON patch from an earlier state of the same node, or `None` if the whole state should be sent.
+    fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>>;
+}
+
+impl JsonState for Value {
+    fn to_value(self: Arc<Self>) -> Arc<Value> {
+        self
+    }
+
+    fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>> {
+        patch_between((earlier as &dyn Any).downcast_ref()?, self)
+    }
+}
+
 fn own_code() -> UpgradeError {
     UpgradeError::Refused("this node is its own code: start the new program".into())
 }
@@ -209,6 +231,13 @@ pub trait JsonNode: Send + Sync {
 
     /// The committed state and its place.
     fn state(&self) -> (Index, Value);
+
+    /// Like [`state`](JsonNode::state), without converting a state that can be compared by identity.
+    #[doc(hidden)]
+    fn comparable_state(&self) -> (Index, Arc<dyn JsonState>) {
+        let (index, state) = self.state();
+        (index, Arc::new(state))
+    }
 
     /// The committed state with every uncommitted action of this node's log, and the place that the last of them would
     /// have.

@@ -1,5 +1,6 @@
 //! Every node seen through JSON.
 
+use std::any::Any;
 use std::fmt::{Debug, Display};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +11,12 @@ use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
-use crate::api::json::{JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal};
+use crate::api::json::{
+    JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState,
+};
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
+use crate::api::snapshot::Snapshot;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
@@ -78,6 +82,19 @@ impl JsonChange {
             origin: committed.node().to_string(),
             time_ms: committed.stamps().time_ms,
         }
+    }
+}
+
+/// A state that shares its unchanged parts with earlier ones.
+struct SharedState<S>(Snapshot<S>);
+
+impl<S: Payload> JsonState for SharedState<S> {
+    fn to_value(self: Arc<Self>) -> Arc<Value> {
+        Arc::new(json(&*self.0))
+    }
+
+    fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>> {
+        S::patch_from(&self.0, &(earlier as &dyn Any).downcast_ref::<Self>()?.0)
     }
 }
 
@@ -160,6 +177,13 @@ impl<C: Container> JsonNode for Node<C> {
     fn state(&self) -> (Index, Value) {
         let state = Node::state(self);
         (state.index(), json(&*state))
+    }
+
+    fn comparable_state(&self) -> (Index, Arc<dyn JsonState>) {
+        let state = Node::state(self);
+        let index = state.index();
+        // Holding any other state would make the next batch copy it.
+        (index, if C::State::shares_parts() { Arc::new(SharedState(state)) } else { Arc::new(json(&*state)) })
     }
 
     fn provisional_state(&self) -> (Index, Value) {

@@ -6,6 +6,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 
+use conflux_core::json_patch::Diff;
+
 use super::engine::{Atom, Engine, Key, Kind};
 use super::lookup::find;
 use crate::place;
@@ -132,16 +134,16 @@ fn where_it_runs(engine: Engine<'_>) -> Option<String> {
 fn difference(old: &Tree, new: &Tree) -> Difference {
     let mut found = Difference::default();
     if old.is_list() {
-        let ahead = old.items().zip(new.items()).take_while(|(a, b)| a.is_equal(b)).count();
+        let ahead = old.items().zip(new.items()).take_while(|(a, b)| a.has_same_json(b)).count();
         let (longer, shorter) = (old.len().max(new.len()), old.len().min(new.len()));
         if old.len() == new.len() {
-            found.kept = old.items().zip(new.items()).filter(|(a, b)| a.is_equal(b)).count();
+            found.kept = old.items().zip(new.items()).filter(|(a, b)| a.has_same_json(b)).count();
             found.changed = old.len() - found.kept;
             return found;
         }
         let behind = (1..=shorter - ahead).take_while(|back| {
             let pair = old.item(old.len() - back).zip(new.item(new.len() - back));
-            pair.is_some_and(|(a, b)| a.is_equal(b))
+            pair.is_some_and(|(a, b)| a.has_same_json(b))
         });
         found.kept = ahead + behind.count();
         *(if old.len() < new.len() { &mut found.added } else { &mut found.removed }) = longer - found.kept;
@@ -151,7 +153,7 @@ fn difference(old: &Tree, new: &Tree) -> Difference {
     new.each_property(|name, value| match old.get(name) {
         Some(before) => {
             shared += 1;
-            *(if before.is_equal(value) { &mut found.kept } else { &mut found.changed }) += 1;
+            *(if before.has_same_json(value) { &mut found.kept } else { &mut found.changed }) += 1;
         }
         None => found.added += 1,
     });

@@ -12,8 +12,12 @@ impl Tree {
     /// The text, as `JSON.stringify` writes it.
     pub(crate) fn to_json(&self) -> Vec<u8> {
         let mut text = Vec::new();
-        self.push_json(&mut text, &mut |_| Ok(())).expect("writing to memory cannot fail");
+        self.append_text(&mut text);
         text
+    }
+
+    pub(super) fn append_text(&self, text: &mut Vec<u8>) {
+        self.push_json(text, &mut |_| Ok(())).expect("writing to memory cannot fail");
     }
 
     /// The same, piece by piece.

@@ -3,6 +3,8 @@
 //! A value is found, and changed, by one way down. The order of the properties is kept as a number beside each name, and
 //! looked up only where all of them are asked for.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use smallvec::SmallVec;
 use triomphe::Arc;
 
@@ -175,6 +177,36 @@ impl<V: Clone + Default> Map<V> {
         }
     }
 
+    /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None` unless `after`
+    /// results from changing, removing and appending properties.
+    pub(super) fn changes<'a>(&'a self, after: &'a Map<V>) -> Option<Vec<(Name<'a>, Change<'a, V>)>> {
+        let [old, mut new] = unshared([&self.root, &after.root]).map(|leaves| {
+            let mut properties = BTreeMap::new();
+            for slots in leaves {
+                let own = slots.keys().iter().zip(slots.values());
+                properties.extend(own.map(|((name, order), value)| (name.text, (order, name, value))));
+            }
+            properties
+        });
+        let mut changes = Vec::new();
+        for (text, (order, name, before)) in old {
+            match new.get(text).filter(|(its_order, ..)| *its_order == order) {
+                Some(&(.., after)) => {
+                    new.remove(text);
+                    changes.push((name, Change::Kept(before, after)));
+                }
+                None => changes.push((name, Change::Removed)),
+            }
+        }
+        let mut appended: Vec<_> = new.into_values().collect();
+        appended.sort_unstable_by_key(|(order, ..)| *order);
+        if appended.first().is_some_and(|(order, ..)| *order < self.next) {
+            return None;
+        }
+        changes.extend(appended.into_iter().map(|(_, name, value)| (name, Change::Appended(value))));
+        Some(changes)
+    }
+
     /// In no order.
     pub(super) fn any(&self, is_it: &mut impl FnMut(&V) -> bool) -> bool {
         self.root.any(is_it)
@@ -185,6 +217,43 @@ impl<V: Clone + Default> Map<V> {
     pub(super) fn bytes(&self) -> usize {
         self.root.bytes()
     }
+}
+
+/// The change of one property between two maps.
+pub(super) enum Change<'a, V> {
+    /// The property has the same position. Its values may be equal.
+    Kept(&'a V, &'a V),
+    Removed,
+    Appended(&'a V),
+}
+
+/// Returns the leaves of each of two trees that the other tree does not share.
+fn unshared<V: Clone + Default>(roots: [&Node<V>; 2]) -> [Vec<&Slots<V>>; 2] {
+    let mut leaves = [Vec::new(), Vec::new()];
+    let mut levels = roots.map(|root| vec![root]);
+    let mut heights = roots.map(Node::height);
+    while levels.iter().any(|level| !level.is_empty()) {
+        if heights[0] == heights[1] {
+            let addresses = levels.each_ref().map(|level| BTreeSet::from_iter(level.iter().map(|node| node.address())));
+            for (level, others) in levels.iter_mut().zip(addresses.iter().rev()) {
+                level.retain(|node| !others.contains(&node.address()));
+            }
+        }
+        let highest = heights[0].max(heights[1]);
+        for side in 0..2 {
+            if heights[side] < highest {
+                continue;
+            }
+            heights[side] = highest.saturating_sub(1);
+            for node in std::mem::take(&mut levels[side]) {
+                match node {
+                    Node::Leaf(slots) => leaves[side].push(slots),
+                    Node::Branch(branch) => levels[side].extend(&branch.nodes),
+                }
+            }
+        }
+    }
+    leaves
 }
 
 /// Whether two leaves are to be one.
@@ -228,6 +297,20 @@ impl<V: Clone + Default> Branch<V> {
 }
 
 impl<V: Clone + Default> Node<V> {
+    fn height(&self) -> usize {
+        match self {
+            Node::Leaf(_) => 0,
+            Node::Branch(branch) => 1 + branch.nodes[0].height(),
+        }
+    }
+
+    fn address(&self) -> usize {
+        match self {
+            Node::Leaf(slots) => std::ptr::from_ref(slots.keys()).addr(),
+            Node::Branch(branch) => Arc::as_ptr(branch).addr(),
+        }
+    }
+
     /// Gives the second half of the node, and its least hash, where it had to be split.
     fn add(&mut self, name: Name<'_>, order: u32, value: V) -> Option<(u32, Node<V>)> {
         match self {

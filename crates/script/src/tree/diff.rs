@@ -1,0 +1,93 @@
+//! JSON patches between trees. Shared parts are skipped, so the cost follows the change.
+
+use conflux_core::json_patch::{Diff, Patch, TooLarge};
+
+use super::map::Change;
+use super::{Name, Tree};
+
+impl Diff for Tree {
+    fn diff(&self, after: &Tree, patch: &mut Patch) -> Result<(), TooLarge> {
+        if self.is_same(after) {
+            return Ok(());
+        }
+        if self.is_list() && after.is_list() {
+            let (old, new) = (self.chunks(), after.chunks());
+            let is_shared = |(old, new): &(&&[Tree], &&[Tree])| std::ptr::eq(**old, **new);
+            let head = old.iter().zip(&new).take_while(is_shared).count();
+            let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_shared).count();
+            let start = old[..head].iter().map(|chunk| chunk.len()).sum();
+            let [old, new] =
+                [old, new].map(|all| Vec::from_iter(all[head..all.len() - tail].iter().copied().flatten()));
+            return patch.items(start, &old, &new);
+        }
+        if let (Tree::Map(old), Tree::Map(new)) = (self, after)
+            && let Some(changes) = old.changes(new)
+        {
+            return changes.into_iter().try_for_each(|(name, change)| match change {
+                Change::Kept(old, new) => patch.at(text(name), |patch| old.diff(new, patch)),
+                Change::Removed => patch.remove(text(name)),
+                Change::Appended(value) => patch.add(text(name), value),
+            });
+        }
+        if self.is_object() && after.is_object() {
+            return patch.entries(&self.entries(), &after.entries(), after);
+        }
+        patch.replace(self, after)
+    }
+
+    fn has_same_json(&self, other: &Tree) -> bool {
+        match (self, other) {
+            (Tree::Null, Tree::Null) => true,
+            (Tree::Bool(one), Tree::Bool(other)) => one == other,
+            (Tree::Number(one), Tree::Number(other)) => one.to_bits() == other.to_bits(),
+            (Tree::Short(..) | Tree::Text(_), _) => self.as_text() == other.as_text(),
+            _ if self.is_same(other) => true,
+            _ if self.len() != other.len() => false,
+            _ if self.is_list() && other.is_list() => {
+                self.items().zip(other.items()).all(|(one, other)| one.has_same_json(other))
+            }
+            _ if self.is_object() && other.is_object() => {
+                if let (Tree::Map(one), Tree::Map(other)) = (self, other)
+                    && let Some(changes) = one.changes(other)
+                {
+                    let values = changes.iter().map(|(_, change)| match change {
+                        Change::Kept(one, other) => Some(one.has_same_json(other)),
+                        // A key that was removed and appended may be where it was.
+                        Change::Removed | Change::Appended(_) => None,
+                    });
+                    if let Some(are_same) = values.collect::<Option<Vec<bool>>>() {
+                        return !are_same.contains(&false);
+                    }
+                }
+                let mut pairs = self.entries().into_iter().zip(other.entries());
+                pairs.all(|((name, one), (named, other))| name == named && one.has_same_json(other))
+            }
+            _ => false,
+        }
+    }
+
+    fn append_json(&self, json: &mut Vec<u8>) {
+        self.append_text(json);
+    }
+}
+
+impl Tree {
+    /// Returns the items of a list in the slices in which they are stored.
+    fn chunks(&self) -> Vec<&[Tree]> {
+        match self {
+            Tree::Row(row) => vec![&row.slice],
+            Tree::Vector(vector) => vector.leaves().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn entries(&self) -> Vec<(&str, &Tree)> {
+        let mut entries = Vec::with_capacity(self.len());
+        self.each_property(|name, value| entries.push((text(name), value)));
+        entries
+    }
+}
+
+fn text(name: Name<'_>) -> &str {
+    std::str::from_utf8(name.text()).expect("keys are checked when they enter a tree")
+}
