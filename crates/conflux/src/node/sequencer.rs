@@ -23,6 +23,9 @@ use crate::raft::{Proposed, Watcher};
 use crate::stop::Stop;
 use crate::wire::kind;
 
+/// States are compared when the last batch is this old.
+const IDLE_BEFORE_COMPARISON: Duration = Duration::from_secs(2);
+
 /// The most batches on their way through the log at once.
 const IN_FLIGHT_MAX: usize = 4;
 /// A batch costs about the same however small it is. While others are in flight, the next one waits until it has this part of their
@@ -178,6 +181,7 @@ impl<C: Container> Leadership<'_, C> {
                     self.unpark();
                     // Nobody calls, but something may have to be forgotten, or states to be compared.
                     let elapsed = self.stamps().elapsed;
+                    self.compare_if_idle(elapsed);
                     if self.fork.is_due(elapsed) || self.core.comparison.is_wanted() || self.due(elapsed).is_some() {
                         self.propose(Vec::new()).await?;
                     } else if self.awaits_a_time() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
@@ -185,6 +189,16 @@ impl<C: Container> Leadership<'_, C> {
                     }
                 }
             }
+        }
+    }
+
+    /// Requests a comparison of the last actions before a pause. Otherwise a quiet cluster could stay diverged for days.
+    fn compare_if_idle(&self, elapsed: Duration) {
+        let store = self.fork.store();
+        let is_uncompared = self.core.comparison.lock().last.unwrap_or_default() < store.index();
+        let is_idle = elapsed.saturating_sub(store.stamps().elapsed) >= IDLE_BEFORE_COMPARISON;
+        if is_uncompared && is_idle && self.core.engine.view().voters.len() > 1 {
+            self.core.comparison.want();
         }
     }
 
