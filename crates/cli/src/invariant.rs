@@ -147,6 +147,10 @@ impl<C: Container> Container for Guarded<C> {
         Ok(Guarded { container: self.container.of_edition(edition)?, seen: Mutex::default() })
     }
 
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        Some(Guarded { container: self.container.for_history(version, code)?, seen: Mutex::default() })
+    }
+
     fn other_version(&self) -> Option<Self> {
         Some(Guarded { container: self.container.other_version()?, seen: Mutex::default() })
     }

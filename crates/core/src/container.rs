@@ -157,6 +157,16 @@ pub trait Container: Send + Sync + 'static {
         None
     }
 
+    /// Returns the container that continues a history with this version and code, if the program has one other than `self`.
+    #[doc(hidden)]
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        let is_it = |it: &Self| it.version() == version && (it.code() == code || it.earlier_codes().contains(&code));
+        if is_it(self) { None } else { self.other_version().filter(is_it) }
+    }
+
     /// What its values are made of, by which programs with other types are told apart.
     #[doc(hidden)]
     fn shape(&self) -> Shape

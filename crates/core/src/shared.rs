@@ -63,6 +63,10 @@ impl<C: Container> Container for Arc<C> {
         (**self).other_version().map(Arc::new)
     }
 
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        (**self).for_history(version, code).map(Arc::new)
+    }
+
     fn fingerprint(&self, method: &C::Method) -> Result<Digest, PayloadError> {
         (**self).fingerprint(method)
     }

@@ -242,9 +242,10 @@ impl Halt {
     /// # Errors
     /// As [`check_code`](Self::check_code), when it was neither.
     pub fn maker<C: Container>(container: &C, version: u32, code: Digest) -> Result<Option<C>, Halt> {
-        let Err(refused) = Halt::check_code(container, version, code) else { return Ok(None) };
-        let other = container.other_version().filter(|other| Halt::check_code(other, version, code).is_ok());
-        other.map(Some).ok_or(refused)
+        match container.for_history(version, code) {
+            Some(other) => Ok(Some(other)),
+            None => Halt::check_code(container, version, code).map(|()| None),
+        }
     }
 }
 

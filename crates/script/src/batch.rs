@@ -225,8 +225,8 @@ impl<'js, 'a> Running<'js, 'a> {
         let origin = self.name_of(node)?;
         self.chance.begin(Turn::Reducer, nth);
         let action = self.read_action(action.json())?;
-        let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
-        let said: rquickjs::Result<Value> = self.reduce.call((draft.clone(), action, number(place.0), origin));
+        let (draft, said) =
+            self.on_draft(nth, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
         let next = said.map(|said| self.drafts.finish(&draft, said, self.is_limited));
         self.settle("reduce", &draft, next)
     }
@@ -235,14 +235,39 @@ impl<'js, 'a> Running<'js, 'a> {
     pub(crate) fn migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.chance.begin(Turn::Reducer, 0);
-        let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
-        let said: rquickjs::Result<Value> = migrate.call((draft.clone(), version));
+        let (draft, said) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
         let next = said.map(|said| match said.is_undefined() && !self.drafts.are_changed() {
             // It forgot to return the state.
             true => Err((Refused::NotJson, said)),
             false => self.drafts.finish(&draft, said, self.is_limited),
         });
         self.settle("migrate", &draft, next)
+    }
+
+    /// Calls a function on a draft of the state, a second time if it is an Immer recipe. Returns the draft and the result.
+    fn on_draft(
+        &mut self,
+        nth: usize,
+        call: impl Fn(&Self, Value<'js>) -> rquickjs::Result<Value<'js>>,
+    ) -> rquickjs::Result<(Value<'js>, rquickjs::Result<Value<'js>>)> {
+        let immer = &self.drafts.immer;
+        immer.start(false);
+        let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
+        let said = call(self, draft.clone());
+        if !immer.allows_second_run() || said.as_ref().is_ok_and(|said| !said.is_undefined()) {
+            return Ok((draft, said));
+        }
+        if let Err(stopped) = said.or_else(|error| self.thrown(error)) {
+            return Ok((draft, Err(stopped)));
+        }
+        self.drafts.take_back(&self.ctx, &draft, &mut self.state);
+        self.drafts.over();
+        self.chance.begin(Turn::Reducer, nth);
+        let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
+        immer.start(true);
+        let said = call(self, draft.clone());
+        immer.start(false);
+        Ok((draft, said))
     }
 
     /// Goes on with the next state that a function led to; where it failed, with the one before it.

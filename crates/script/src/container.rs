@@ -18,6 +18,7 @@ use crate::error::ScriptError;
 use crate::host::{Purpose, Streams};
 use crate::options::Options;
 use crate::report::Report;
+use crate::rules::RULES;
 use crate::script::placed;
 use crate::sources::{Sources, supported};
 use crate::state::ScriptState;
@@ -62,6 +63,19 @@ impl ScriptContainer {
             let message = format!("{why}: {}", sources.bundling(sources.entry()));
             return Err(ScriptError::Unsupported { at: path.display().to_string(), message });
         }
+        Self::of_files(sources, path, options)
+    }
+
+    /// Loads the bundle that the npm package made of the file at `path`.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    #[doc(hidden)]
+    pub fn of_bundle(path: &Path, name: &str, text: &str, options: Options) -> Result<ScriptContainer, ScriptError> {
+        Self::of_files(Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]), path, options)
+    }
+
+    fn of_files(sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
         let script = Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())?;
         if let Some(place) = script.sources.power_of_a_fraction() {
             tracing::warn!(
@@ -283,6 +297,17 @@ impl Container for ScriptContainer {
 
     fn earlier_codes(&self) -> Vec<Digest> {
         self.earlier_codes.clone()
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<ScriptContainer> {
+        if version != self.version() || !self.earlier_codes.contains(&code) || self.sources.rules() == RULES {
+            return None;
+        }
+        let earlier = Self::new(Arc::new(self.sources.with_earlier_rules()), self.options.clone(), self.shown.clone());
+        // Falling back to `self` would reduce the log by other rules. The files have loaded before, so this needs a lack of memory.
+        let earlier = earlier.unwrap_or_else(|error| panic!("the script cannot be loaded a second time: {error}"));
+        let edition = self.edition.as_ref().map(|_| earlier.sources.to_edition().into());
+        Some(ScriptContainer { edition, ..earlier })
     }
 
     fn may_take_long(&self) -> bool {

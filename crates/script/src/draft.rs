@@ -6,6 +6,7 @@
 mod advice;
 mod class;
 mod engine;
+mod immer;
 mod lent;
 mod lookup;
 mod origins;
@@ -25,6 +26,7 @@ use rquickjs::{Ctx, Object, Value};
 use self::advice::Advice;
 use self::advice::LARGE;
 use self::engine::{Atom, Engine, Held, Thrown};
+use self::immer::Immer;
 use self::lent::Lent;
 pub(crate) use self::parts::Drafts;
 use self::parts::{Classes, Inner, METHODS, Symbols, View};
@@ -72,7 +74,7 @@ impl Drafts {
             symbols,
             names: Names::default(),
             closely: AtomicBool::new(false),
-            hides_from_immer: AtomicBool::new(false),
+            immer: Immer::default(),
             advice: Advice::default(),
         }))
     }
@@ -220,8 +222,22 @@ impl Drafts {
         self.closely.store(true, Relaxed);
     }
 
-    pub(crate) fn hide_from_immer(&self) {
-        self.hides_from_immer.store(true, Relaxed);
+    /// Answers `Object.isFrozen` in constant time while Immer sees an immutable state. Returns `None` for all other values.
+    pub(crate) fn is_frozen(&self, value: &Value<'_>) -> Option<bool> {
+        let held = Engine::of(value.ctx()).hold_value(value);
+        let view = self.view(&held).filter(|_| self.immer.sees_frozen_state())?;
+        Some(view.lent() != Lent::Copy || view.inner.borrow().is_frozen)
+    }
+
+    /// Does `Object.freeze` on a copy in constant time while Immer sees an immutable state. Returns whether it did.
+    pub(crate) fn freeze(&self, value: &Value<'_>) -> bool {
+        let engine = Engine::of(value.ctx());
+        let held = engine.hold_value(value);
+        let copy = self.view(&held).filter(|view| view.lent() == Lent::Copy && self.immer.sees_frozen_state());
+        let Some(copy) = copy else { return false };
+        copy.inner.borrow_mut().is_frozen = true;
+        engine.close(&held);
+        true
     }
 
     fn looks_closely(&self) -> bool {
@@ -245,9 +261,7 @@ impl Drafts {
         let Symbols { immer, is_spread, tag, to_json, methods } = self.symbols;
         let is_draft = || self.view(object).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
         match name.raw() {
-            raw if raw == immer && is_draft() && !self.hides_from_immer.load(Relaxed) => {
-                engine.ask("draftState", object).map(Some)
-            }
+            raw if raw == immer && is_draft() && self.immer.probe() => engine.ask("draftState", object).map(Some),
             raw if raw == is_spread && is_list => engine.scalar(&Tree::Bool(true)).map(Some),
             raw if raw == tag && is_list => engine.text(b"Array").map(Some),
             raw if raw == to_json && is_list => engine.lent("plainList").map(Some),

@@ -125,15 +125,23 @@ pub(crate) fn object<'js>(
     host.set("replace", Function::new(ctx.clone(), replace)?)?;
     let known = drafts.clone();
     host.set("original", Function::new(ctx.clone(), move |value: Value<'js>| known.original(value))?)?;
+    let known = drafts.clone();
+    host.set("isFrozen", Function::new(ctx.clone(), move |value: Value<'js>| known.is_frozen(&value))?)?;
+    let known = drafts.clone();
+    host.set("freeze", Function::new(ctx.clone(), move |value: Value<'js>| known.freeze(&value))?)?;
     let begun = chance.clone();
     host.set("begin", Function::new(ctx.clone(), move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
     let running = chance.clone();
     host.set("turn", Function::new(ctx.clone(), move || running.turn() as u8)?)?;
     let drawn = chance.clone();
     host.set("random", Function::new(ctx.clone(), move || drawn.draw())?)?;
-    let (watching, running) = (watch.clone(), chance.clone());
+    let (watching, running, files) = (watch.clone(), chance.clone(), sources.clone());
     let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
-        prepare_stack(&ctx, &error, sites, (&watching, running.turn()))
+        let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;
+        match stack.as_string().and_then(|stack| files.unbundled(&stack.to_string().ok()?)) {
+            Some(stack) => rquickjs::String::from_str(ctx, &stack).map(rquickjs::String::into_value),
+            None => Ok(stack),
+        }
     };
     host.set("prepareStack", Function::new(ctx.clone(), prepare)?)?;
     let silent = purpose == Purpose::Comparison;

@@ -51,6 +51,7 @@ mod explain;
 mod heap;
 mod host;
 mod json;
+mod line_table;
 mod load;
 mod math;
 mod memory;

@@ -17,6 +17,7 @@ use crate::host::{self, Chance, Purpose};
 use crate::json::quoted;
 use crate::options::Options;
 use crate::place;
+use crate::rules::IMMER_RULES;
 use crate::script::{Script, function, name, over};
 use crate::sources::Sources;
 use crate::tree::Tree;
@@ -48,11 +49,18 @@ pub(crate) fn load_script(
         let message = "it awaits at its top level; a container is loaded synchronously".into();
         return Err(ScriptError::Shape { file: shown(entry), message });
     };
-    if sources.have_mangled_immer() {
-        drafts.hide_from_immer();
-    }
+    drafts.immer.configure(sources.rules() == IMMER_RULES, sources.have_mangled_immer());
     let adopted = adopt(ctx, drafts, (exports, plain, sources.may_have_accessors())).catch(ctx).map_err(threw)?;
-    adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })
+    let (mut script, initial) =
+        adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
+    let Script { places, reducer_place, invariant_place, migrator_place, waker_place, sampler_place, .. } = &mut script;
+    let others = [reducer_place, invariant_place, migrator_place, waker_place, sampler_place];
+    for place in places.iter_mut().chain(others).flatten() {
+        if let Some(original) = sources.unbundled(place) {
+            *place = original;
+        }
+    }
+    Ok((script, initial))
 }
 
 /// Takes what a script exports, whether it is CommonJS, and whether it may make getters. Gives the script and its initial state, or

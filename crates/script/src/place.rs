@@ -3,9 +3,9 @@
 /// The name under which the helper of this crate shows up in stacks.
 pub(crate) const WORLD: &str = "conflux:world";
 
-/// The first place of a stack that is in the user's files.
+/// The first place of a stack that is in the user's files, preferably not in a package.
 pub(crate) fn of_stack(stack: &str) -> Option<String> {
-    stack.lines().find_map(of_frame)
+    stack.lines().filter_map(of_frame).min_by_key(|place| place.starts_with("node_modules/"))
 }
 
 /// Reads `    at append (words.js:3:20)` or `    at words.js:3:20`.

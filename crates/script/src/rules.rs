@@ -7,6 +7,10 @@
 /// 2: what a reducer writes to its state counts, where it threw an error by rules 1.
 pub(crate) const RULES: u32 = 2;
 
+/// The rules of a script that contains Immer: a reducer that returns a state sees an immutable one, as in Redux. Under [`RULES`],
+/// Immer changed the draft in place. A history keeps its rules until its next upgrade.
+pub(crate) const IMMER_RULES: u32 = 3;
+
 #[cfg(test)]
 mod tests {
     use std::fmt::Write as _;

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use conflux_core::{Digest, text};
 
 use crate::accessors;
+use crate::line_table::LineTable;
 use crate::powers;
-use crate::rules::RULES;
+use crate::rules::{IMMER_RULES, RULES};
 use crate::spread;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -26,6 +27,9 @@ pub(crate) struct Sources {
     texts: Mutex<BTreeMap<String, Text>>,
     /// What the engine is given in place of them.
     pub(crate) rewritten: Arc<spread::Texts>,
+    /// Set for a history that an earlier release began, which never has [`IMMER_RULES`].
+    keeps_earlier_rules: bool,
+    lines: OnceLock<Option<LineTable>>,
 }
 
 /// The files of a script, as a history carries them.
@@ -33,6 +37,9 @@ pub(crate) struct Sources {
 struct Edition<T: Ord> {
     entry: T,
     files: BTreeMap<T, T>,
+    /// Left out for [`RULES`], as by the releases that had no others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rules: Option<u32>,
 }
 
 /// The text of a file. Its lines end with a line feed, whatever they end with in the file: so a function's own text is the
@@ -78,12 +85,19 @@ impl Sources {
             return Err("it is a directory; name the JavaScript file in it".into());
         }
         let root = path.parent().map(Path::to_path_buf);
-        Ok(Sources { root, entry, texts: Mutex::default(), rewritten: Arc::default() })
+        Ok(Sources { root, ..Sources::in_memory(&entry, []) })
     }
 
     pub(crate) fn in_memory(entry: &str, texts: impl IntoIterator<Item = (String, Arc<str>)>) -> Sources {
         let texts = texts.into_iter().map(|(name, text)| (name, Text::new(&text))).collect();
-        Sources { root: None, entry: entry.into(), texts: Mutex::new(texts), rewritten: Arc::default() }
+        Sources {
+            root: None,
+            entry: entry.into(),
+            texts: Mutex::new(texts),
+            rewritten: Arc::default(),
+            keeps_earlier_rules: false,
+            lines: OnceLock::new(),
+        }
     }
 
     /// The same files, as they were read.
@@ -93,24 +107,50 @@ impl Sources {
             entry: self.entry.clone(),
             texts: Mutex::new(self.texts().clone()),
             rewritten: self.rewritten.clone(),
+            keeps_earlier_rules: self.keeps_earlier_rules,
+            lines: OnceLock::new(),
         }
+    }
+
+    /// The same files, as earlier releases ran them.
+    pub(crate) fn with_earlier_rules(&self) -> Sources {
+        Sources { keeps_earlier_rules: true, ..self.copy() }
+    }
+
+    /// Returns the rules by which the loaded files run.
+    pub(crate) fn rules(&self) -> u32 {
+        let has_immer = || self.texts().values().any(|text| text.runs.contains("immer-state"));
+        if !self.keeps_earlier_rules && has_immer() { IMMER_RULES } else { RULES }
+    }
+
+    /// Replaces the lines of a bundle in a text by their original files and lines. Returns `None` if the script is not a bundle.
+    pub(crate) fn unbundled(&self, text: &str) -> Option<String> {
+        let lines = self.lines.get_or_init(|| LineTable::of(&self.texts().get(&self.entry)?.runs));
+        Some(lines.as_ref()?.translate(&self.entry, text))
     }
 
     /// The files as JSON: the name of the first, and the texts of all.
     pub(crate) fn to_edition(&self) -> Vec<u8> {
+        let rules = Some(self.rules()).filter(|rules| *rules != RULES);
         let texts = self.texts();
         let files = texts.iter().map(|(name, text)| (&**name, &*text.runs)).collect();
-        serde_json::to_vec(&Edition { entry: &*self.entry, files }).expect("texts are JSON")
+        serde_json::to_vec(&Edition { entry: &*self.entry, files, rules }).expect("texts are JSON")
     }
 
     /// Reads what [`to_edition`](Self::to_edition) wrote.
     pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, String> {
-        let Edition { entry, files } =
+        let Edition { entry, files, rules } =
             serde_json::from_slice::<Edition<String>>(edition).map_err(|error| format!("it is no edition: {error}"))?;
         if !files.contains_key(&entry) {
             return Err(format!("it is no edition: the file {entry:?} is missing"));
         }
-        Ok(Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into()))))
+        if let Some(rules) = rules.filter(|rules| *rules != IMMER_RULES) {
+            return Err(format!(
+                "the script needs rules {rules}, which this release of conflux lacks: start a newer one"
+            ));
+        }
+        let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));
+        Ok(Sources { keeps_earlier_rules: rules.is_none(), ..sources })
     }
 
     pub(crate) fn entry(&self) -> &str {
@@ -125,7 +165,7 @@ impl Sources {
     /// The identity of the script: the rules that it runs by, its first file, and the names and texts of the files that this
     /// one imports, in the order of their names. How the first file is called is nobody's business, and how lines end.
     pub(crate) fn digest(&self) -> Digest {
-        self.digest_by(RULES)
+        self.digest_by(self.rules())
     }
 
     fn digest_by(&self, rules: u32) -> Digest {
@@ -140,11 +180,11 @@ impl Sources {
         hashed.digest()
     }
 
-    /// The digests that earlier releases have of these files. They were by earlier rules, by which no action that they took comes to
-    /// another result. That of d724e57 counted the name of the first file, and how lines end, too.
+    /// The digests that earlier releases have of these files. They were by earlier rules: see
+    /// [`with_earlier_rules`](Self::with_earlier_rules). That of d724e57 counted the name of the first file, and how lines end, too.
     /// The files may have been saved otherwise since, so there is one for each kind of line end.
     pub(crate) fn earlier_digests(&self) -> Vec<Digest> {
-        let by_rules: Vec<_> = (1..RULES).map(|rules| self.digest_by(rules)).collect();
+        let by_rules: Vec<_> = (1..self.rules()).map(|rules| self.digest_by(rules)).collect();
         let texts = self.texts();
         let digest_of = |show: &dyn Fn(&Text) -> Arc<str>| {
             let mut hashed = Hashed::default();
@@ -177,7 +217,7 @@ impl Sources {
         if !specifier.starts_with("./") && !specifier.starts_with("../") {
             return Err(format!(
                 "cannot import {specifier:?} from {base}: only files beside the script can be imported, by ./ or ../; \
-                 bundle packages into one file with: {}",
+                 run conflux from its npm package, or bundle packages into one file with: {}",
                 self.bundling(base)
             ));
         }
@@ -225,7 +265,11 @@ impl Sources {
     /// The first place that has a power of a fraction: see [`powers`].
     pub(crate) fn power_of_a_fraction(&self) -> Option<String> {
         let texts = self.texts();
-        texts.iter().find_map(|(name, text)| Some(format!("{name}:{}", powers::line_of_a_fraction(&text.runs)?)))
+        let place = texts
+            .iter()
+            .find_map(|(name, text)| Some(format!("{name}:{}", powers::line_of_a_fraction(&text.runs)?)))?;
+        drop(texts);
+        Some(self.unbundled(&place).unwrap_or(place))
     }
 
     /// The command that makes one file of many.
@@ -282,7 +326,9 @@ impl Hashed {
 /// Refuses what is not JavaScript yet.
 pub(crate) fn supported(name: &str) -> Result<(), String> {
     match name.rsplit_once('.') {
-        Some((_, "ts" | "mts" | "cts")) => Err("it is TypeScript; make JavaScript of it with".into()),
+        Some((_, "ts" | "mts" | "cts")) => {
+            Err("it is TypeScript; run conflux from its npm package, or make JavaScript of it with".into())
+        }
         Some((_, "tsx" | "jsx")) => Err("it has JSX syntax; make JavaScript of it with".into()),
         _ => Ok(()),
     }

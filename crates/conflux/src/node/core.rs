@@ -77,8 +77,8 @@ pub(crate) struct Core {
     pub(super) batches: Mutex<(u64, Random)>,
     /// What this node was started with. Where the history carries its code, the cluster may run other code.
     pub(crate) started_with: StartedWith,
-    /// The other version of its container, where its program has two: the one before.
-    pub(crate) other: Option<Source>,
+    /// If the program has earlier versions of its container: returns whether a source is one of them.
+    pub(crate) other: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
     /// The digest of the files that it was started with, as this release has it, and they themselves, where the history can carry them.
     pub(super) own_code: Digest,
     pub(crate) own_edition: Option<Arc<[u8]>>,

@@ -90,6 +90,10 @@ impl Core {
         if running.source == self.own_source() {
             return None;
         }
+        // The same files under the rules of an earlier release. Only a deploy or a command changes what they mean.
+        if self.started_with.follows && self.codes.contains(&running.source.code) {
+            return self.heard_of_deploy();
+        }
         if self.has_earlier_files() || !self.is_fresh() {
             let own = if self.has_earlier_files() { EARLIER_FILES } else { OVERTAKEN_FILES };
             return self.heard_of_deploy().or_else(|| Some(own.into()));

@@ -352,9 +352,9 @@ impl Core {
     fn hear(&self, arrival: &Arrival) {
         let Ok(hello) = Hello::decode(&arrival.body) else { return };
         // Members reach an upgrade one after the other, and a new node says the later of its two versions.
-        let has_version = self
-            .other
-            .is_some_and(|old| hello.source == self.started_with.source || (hello.source == old && hello.cluster != 0));
+        let has_version = self.other.as_ref().is_some_and(|is_earlier| {
+            hello.source == self.started_with.source || (hello.cluster != 0 && is_earlier(hello.source))
+        });
         if let Err(refusal) = self.same_source(&arrival.from, hello.source)
             && !has_version
         {

@@ -101,7 +101,10 @@ impl<C: Container> Instance<C> {
             codes.push(container.code());
             (Source { version: container.version(), code: joined.unwrap_or_else(|| container.code()) }, codes)
         };
-        let other = container.other_version().map(|it| Source { version: it.version(), code: it.code() });
+        let other = container.other_version().map(|_| {
+            let container = container.clone();
+            Box::new(move |it: Source| container.for_history(it.version, it.code).is_some()) as _
+        });
         let (stopped, _) = watch::channel(None);
         let core = Arc::new(Core {
             meeting: Meeting::new(founders, Random::new(random.next_u64())),

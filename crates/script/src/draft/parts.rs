@@ -9,6 +9,7 @@ use rquickjs::qjs::{JSAtom, JSClassID};
 
 use super::advice::Advice;
 use super::engine::{Atom, Held};
+use super::immer::Immer;
 use super::lent::Lent;
 use super::origins::{Edit, Origins};
 use super::read::Names;
@@ -31,8 +32,7 @@ pub(crate) struct Drafts {
     pub(super) names: Names,
     /// There may be getters, or properties that do not show: every property is looked at closely.
     pub(crate) closely: AtomicBool,
-    /// Immer could not read what it would be told of our drafts. It takes them for plain objects then, which takes longer.
-    pub(crate) hides_from_immer: AtomicBool,
+    pub(crate) immer: Immer,
     pub(super) advice: Advice,
 }
 

@@ -30,6 +30,9 @@ const READ_ONLY: u32 = qjs::JS_PROP_ENUMERABLE;
 
 const HOLES: &str = "a list in the state cannot have holes: push items, or write null";
 
+/// The largest gap at the end of a list: the engine passes no more arguments to a function.
+const GAP_MAX: usize = 1 << 16;
+
 impl View {
     pub(super) fn new(
         engine: Engine<'_>,
@@ -234,6 +237,12 @@ impl View {
             self.keep(engine, name, value.clone(), true)?;
             return Ok(true);
         }
+        if self.is_list()
+            && self.is_writable()
+            && let Some(nth) = name.index()
+        {
+            self.grow(engine, nth)?;
+        }
         let tree = self.inner.borrow().tree.clone();
         let place = engine.with_key(name, |key| match (key, tree.is_list()) {
             (Key::Symbol, _) => Err("the state cannot have a property with a symbol as its key"),
@@ -276,13 +285,31 @@ impl View {
         let Kind::Number(wanted) = value.kind() else { return refuse("the length of a list is a number") };
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "what was lost is looked at next")]
         let wanted_length = wanted as usize;
-        if engine.number(wanted_length).kind() != value.kind() || wanted_length > length {
+        if engine.number(wanted_length).kind() != value.kind() {
             return refuse(HOLES);
         }
+        self.grow(engine, wanted_length)?;
         if wanted_length < length {
             self.splice(engine, wanted_length, length - wanted_length, &[]);
         }
         Ok(true)
+    }
+
+    /// Extends a list to `length` items with `undefined`, as native `splice` and `unshift` do before they fill the gap. The state
+    /// cannot hold what is left unfilled.
+    fn grow(&self, engine: Engine<'_>, length: usize) -> Result<(), Thrown> {
+        let present = self.inner.borrow().tree.len();
+        let gap = length.saturating_sub(present);
+        if gap > GAP_MAX {
+            return Err(engine.throw(HOLES));
+        }
+        if !self.inner.borrow_mut().account.take(gap * ENTRY_BYTES) {
+            return Err(engine.throw_out_of_memory());
+        }
+        if gap > 0 {
+            self.splice(engine, present, 0, &vec![engine.undefined(); gap]);
+        }
+        Ok(())
     }
 
     /// `list.splice(at, removed, ...items)`, without what it gives.

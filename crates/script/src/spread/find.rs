@@ -219,12 +219,13 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// `Object.assign({}, ...)`.
+    /// `Object.assign({}, ...)`, also with another name for `Object`, as Immer has. The function is checked when it is called.
     fn assign(&mut self, call: Node<'_>) -> Option<()> {
         let (function, arguments) = (call.child_by_field_name("function")?, call.child_by_field_name("arguments")?);
         let (object, name) = (function.child_by_field_name("object")?, function.child_by_field_name("property")?);
         let is_meant = function.kind() == "member_expression"
-            && (self.of(object), self.of(name)) == ("Object", "assign")
+            && object.kind() == "identifier"
+            && self.of(name) == "assign"
             && function.child_by_field_name("optional_chain").is_none()
             && call.child_by_field_name("optional_chain").is_none()
             && arguments.kind() == "arguments";
@@ -232,7 +233,8 @@ impl Finder<'_> {
         if first.kind() != "object" || first.named_child_count() > 0 {
             return None;
         }
-        self.open(call.start_byte()..call.start_byte(), &["assign"], "Object,");
+        let receiver = format!("{},", self.of(object));
+        self.open(call.start_byte()..call.start_byte(), &["assign"], &receiver);
         self.edit(arguments.start_byte()..arguments.start_byte() + 1, ",[");
         self.edit(arguments.end_byte() - 1..arguments.end_byte(), "])");
         Some(())

@@ -5,8 +5,14 @@ const draftState = (draft) => ({
   type_: isArray(draft) ? 1 : 0,
   modified_: true,
   base_: host.original(draft),
+  get copy_() { return host.copy(draft) ?? host.copyList(draft); },
   scope_: { immer_: { useStrictShallowCopy_: false, shouldUseStrictIteration: () => false } },
 });
+
+// Immer freezes what it made, down to what is frozen already: see draft/immer.rs.
+const Object_isFrozen = Object.isFrozen;
+hide(Object, 'isFrozen', { isFrozen: (value) => host.isFrozen(value) ?? Object_isFrozen(value) }.isFrozen);
+hide(Object, 'freeze', { freeze: (value) => (host.freeze(value) ? value : freeze(value)) }.freeze);
 
 // `JSON.stringify` takes only the engine's own lists for lists. While a script calls it, one list gives one and the same, so
 // that it finds cycles.
