@@ -6,6 +6,7 @@ use clap::{Args, Parser, Subcommand};
 
 #[cfg(feature = "bench")]
 use crate::bench::options::{BENCH_EXAMPLES, BenchOptions};
+use crate::dev_http::DevHttpOptions;
 use crate::node::NodeArguments;
 #[cfg(feature = "relay")]
 use crate::relay::RELAY_EXAMPLES;
@@ -40,7 +41,7 @@ pub(crate) enum ProgramCommand {
     /// Run several nodes in this process, with a prompt, or lines from standard input
     #[command(after_help = DEV_EXAMPLES)]
     Dev {
-        /// The container: a JavaScript file
+        /// The container: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         /// Leave out the development check, which runs the first calls again in a second heap, and then as many as fit into
@@ -57,7 +58,7 @@ pub(crate) enum ProgramCommand {
     /// Run one node of a cluster in this process
     #[command(after_help = NODE_EXAMPLES)]
     Node {
-        /// The container: a JavaScript file
+        /// The container: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
         #[command(flatten)]
@@ -66,7 +67,7 @@ pub(crate) enum ProgramCommand {
     /// Start a new cluster from one node's data, after the majority is lost for good
     #[command(after_help = RECOVER_EXAMPLES)]
     Recover {
-        /// The container: a JavaScript file
+        /// The container: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         #[command(flatten)]
@@ -77,7 +78,7 @@ pub(crate) enum ProgramCommand {
     Restore {
         #[command(flatten)]
         options: RestoreOptions,
-        /// The container: a JavaScript file [the one in the backup, which is written to DIR/script]
+        /// The container: a JavaScript file, or with the npm package a TypeScript file [the one in the backup, which is written to DIR/script]
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },
@@ -86,7 +87,7 @@ pub(crate) enum ProgramCommand {
     Replay {
         #[command(flatten)]
         options: ReplayOptions,
-        /// The container: a JavaScript file [the one in the incident]
+        /// The container: a JavaScript file, or with the npm package a TypeScript file [the one in the incident]
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },
@@ -99,7 +100,7 @@ pub(crate) enum ProgramCommand {
     /// List a container's methods, and look for whatever would make nodes differ
     #[command(after_help = CHECK_EXAMPLES)]
     Check {
-        /// The container: a JavaScript file
+        /// The container: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         #[command(flatten)]
@@ -113,6 +114,9 @@ pub(crate) enum ProgramCommand {
         /// Where to write it
         #[arg(value_name = "DIR", default_value = ".")]
         directory: PathBuf,
+        /// Write a web application: a container in TypeScript with Redux Toolkit, and a React page on Vite
+        #[arg(long)]
+        react: bool,
     },
     /// Make certificates, by which nodes recognize each other
     Tls {
@@ -137,7 +141,7 @@ pub(crate) enum ProgramCommand {
     /// Simulate clusters under faults, one for each seed, and check every promise
     #[command(after_help = SIM_HELP)]
     Sim {
-        /// The container: a JavaScript file
+        /// The container: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         #[command(flatten)]
@@ -147,7 +151,7 @@ pub(crate) enum ProgramCommand {
     /// Measure throughput, latency and memory
     #[command(after_help = BENCH_EXAMPLES)]
     Bench {
-        /// The container: a JavaScript file [a counter written in Rust]
+        /// The container: a JavaScript file, or with the npm package a TypeScript file [a counter written in Rust]
         #[arg(value_name = "APP.js", requires = "call")]
         app: Option<PathBuf>,
         /// The line that is performed over and over, as in: 'append "foo"'
@@ -249,6 +253,7 @@ Lines are METHOD [JSON ARGUMENT]... ; `@b METHOD ...` performs at node b; `:help
 Examples:
   conflux dev words.js                              a prompt
   conflux dev words.js --watch                      the same, and edits of words.js are taken up
+  conflux dev words.js --http 127.0.0.1:8001 --www public     nodes at 8001 to 8003, each with the page
   conflux dev words.js --nodes 5 < lines.txt        answers in the order of the lines, a JSON object each
   conflux dev words.js --data ./words-data          goes on where it was when it is started again
   conflux dev words.js --data ./words-data --changed     the same after words.js was edited
@@ -369,6 +374,8 @@ pub(crate) struct DevOptions {
     /// With --changed: continue even if old actions no longer have an effect in the new code
     #[arg(long, requires = "changed")]
     pub(crate) ignore_actions: bool,
+    #[command(flatten)]
+    pub(crate) http: DevHttpOptions,
     #[command(flatten)]
     pub(crate) timing: Timing,
 }

@@ -12,6 +12,7 @@ use futures_util::{StreamExt, future};
 use tokio::time::timeout;
 
 use crate::changed::TakenUp;
+use crate::dev_http::DevHttp;
 use crate::exit::Refusal;
 use crate::ground::{AnyFactory, Ground};
 use crate::names::name_of;
@@ -34,6 +35,7 @@ pub(crate) struct Cluster {
     factory: Box<dyn AnyFactory>,
     ground: Ground,
     seats: Vec<Seat>,
+    http: DevHttp,
     parted: bool,
     /// The development check found something.
     found: AtomicBool,
@@ -60,7 +62,8 @@ impl Cluster {
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
-        let cluster = Cluster { factory, ground, seats, parted: false, found: AtomicBool::new(false) };
+        let cluster =
+            Cluster { factory, ground, seats, http: DevHttp::default(), parted: false, found: AtomicBool::new(false) };
         match refusal {
             None => Ok(cluster),
             Some(refusal) => {
@@ -68,6 +71,26 @@ impl Cluster {
                 Err(refusal)
             }
         }
+    }
+
+    /// Serves the nodes over HTTP from now on, whenever they are up.
+    pub(crate) async fn serve(&mut self, http: DevHttp) -> Result<(), Refusal> {
+        self.http = http;
+        for node in self.seats.iter().filter_map(|seat| seat.node.as_ref()) {
+            self.http.serve(node).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn http(&self) -> &DevHttp {
+        &self.http
+    }
+
+    /// Returns the name of the node that leads in the highest term.
+    pub(crate) fn leader(&self) -> Result<String, Refusal> {
+        let leaders = self.living().filter(|node| node.status().role == Role::Leader);
+        let leader = leaders.max_by_key(|node| node.status().term).map(|node| node.id().to_owned());
+        leader.ok_or_else(|| Refusal::new("no node leads at the moment; see `:status`"))
     }
 
     /// Waits, within bounds, until every node knows a leader.
@@ -135,7 +158,9 @@ impl Cluster {
         let Some(node) = self.seats[position].node.take() else {
             return Err(Refusal::new(format!("node {name:?} is down already")));
         };
-        node.close().await.map_err(|error| Refusal::new(format!("node {name:?} is down, but closed badly: {error}")))
+        let closed = node.close().await;
+        self.http.stop(name).await;
+        closed.map_err(|error| Refusal::new(format!("node {name:?} is down, but closed badly: {error}")))
     }
 
     /// Opens a node again, closing it first if it lives; whether it did.
@@ -150,7 +175,8 @@ impl Cluster {
             self.ground.wipe(&name)?;
             self.seats[position].wiped = true;
         }
-        self.seats[position].node = Some(self.factory.open(&name, &self.ground).await?);
+        let node = self.factory.open(&name, &self.ground).await?;
+        self.http.serve(self.seats[position].node.insert(node)).await?;
         Ok(was_up)
     }
 
@@ -175,6 +201,14 @@ impl Cluster {
             seat.node = opened.map_err(|error| tell!("node {:?} is down: {error}", seat.name)).ok();
         }))
         .await;
+        for Seat { name, node, .. } in &self.seats {
+            self.http.stop(name).await;
+            if let Some(node) = node
+                && let Err(error) = self.http.serve(node).await
+            {
+                tell!("{error}");
+            }
+        }
         taken
     }
 

@@ -12,7 +12,7 @@ pub(crate) const COMMANDS: [(&str, &str); 14] = [
     (":state", "the committed state, and its index"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
     (":status", "the status of each node"),
-    (":kill b", "close a node; its disk stays"),
+    (":kill b", "close a node, or the `leader`; its disk stays"),
     (":restart b [--wiped]", "open it again with its disk, or as a new node with an empty one"),
     (":partition a b | c", "split the nodes into groups without contact; the others are one more group"),
     (":heal", "end the partition"),

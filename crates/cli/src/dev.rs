@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use crate::arguments::DevOptions;
 use crate::changed::{self, Allowed};
 use crate::cluster::Cluster;
+use crate::dev_http::DevHttp;
 use crate::edits::Edits;
 use crate::exit::{Exit, Refusal};
 use crate::factory::Factory;
@@ -33,7 +34,7 @@ const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
 
 /// Runs a cluster until the input ends.
 pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
-    let DevOptions { nodes: size, seed, data, changed, ignore_actions, timing } = options;
+    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, timing } = options;
     let name = factory.name();
     let interrupt = Interrupt::listen();
     if let Some(data) = data.as_deref().filter(|data| data.exists()) {
@@ -47,10 +48,12 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         }
         changed::enough(data, size)?;
     }
+    let http = DevHttp::bind(http, size).await?;
     let deadline = timing.deadline.unwrap_or(DEADLINE);
     let ground = Ground::new(size, NodeOptions { timing, seed, data });
     let opening = async {
-        let cluster = Cluster::open(Box::new(factory), ground, size).await?;
+        let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
+        cluster.serve(http).await?;
         cluster.founded().await;
         Ok(cluster)
     };
@@ -60,6 +63,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     };
     let cluster = cluster?;
     cluster.tell_findings();
+    for (name, address) in cluster.http().addresses() {
+        tell!("node {name} serves http://{address}");
+    }
     let prompted = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let printer = Printer::new(tokio::io::stdout(), deadline, prompted);
     let session = Session::new(cluster, printer, prompted.then(|| interrupt.patience()));
@@ -85,6 +91,8 @@ async fn serve(
 ) -> Exit {
     let mut written = session.printer.written();
     let mut interrupted = interrupt.clone();
+    // Pages still need the nodes when piped input has ended.
+    let outlives_input = progress.is_some() && !session.cluster.http().addresses().is_empty();
     loop {
         let line = tokio::select! {
             biased;
@@ -96,7 +104,10 @@ async fn serve(
                 }
                 continue;
             }
-            line = lines.recv() => line,
+            line = async {
+                let line = lines.recv().await;
+                if line.is_none() && outlives_input { std::future::pending().await } else { line }
+            } => line,
         };
         let Some(line) = line else { break };
         let bytes = line.bytes;

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use conflux_core::{Container, Digest};
-use conflux_script::{Options, ScriptContainer};
+use conflux_script::{Options, ScriptContainer, ScriptError};
 
+use crate::bundle::Bundle;
 use crate::exit::Refusal;
 
 pub(crate) trait Factory: Send + Sync + 'static {
@@ -84,6 +85,8 @@ const OF_THE_DATA_NAME: &str = "the script in the data";
 pub(crate) struct ScriptFactory {
     first: ScriptContainer,
     name: String,
+    /// The files that it was made of.
+    files: Vec<PathBuf>,
     /// It is noticed who copies large parts of the state.
     watches_copies: bool,
     made: Made<ScriptContainer>,
@@ -106,16 +109,33 @@ impl ScriptFactory {
             let told = "it is a pipe or a device, whose bytes have no end that is known; a container is read from a file, and what it imports from beside it";
             return Err(Refusal::new(format!("{}: {told}", path.display())));
         }
-        let first = ScriptContainer::load_with(path, options).map_err(Refusal::new)?;
-        Ok(ScriptFactory { first, name: path.display().to_string(), watches_copies: false, made: Made::new() })
+        let (first, files) = match ScriptContainer::load_with(path, options.clone()) {
+            Ok(first) => {
+                let directory = path.parent().unwrap_or(Path::new(""));
+                let files = first.files().iter().map(|file| directory.join(file)).collect();
+                (first, files)
+            }
+            // Only then: a script that runs as it is keeps its digest.
+            Err(error @ ScriptError::Unsupported { .. }) => {
+                let Bundle { name, text, files } = Bundle::of(path).unwrap_or_else(|| Err(Refusal::new(error)))?;
+                (ScriptContainer::of_bundle(path, &name, &text, options).map_err(Refusal::new)?, files)
+            }
+            Err(error) => return Err(Refusal::new(error)),
+        };
+        Ok(ScriptFactory { first, name: path.display().to_string(), files, watches_copies: false, made: Made::new() })
     }
 
     /// A file; without one, a container that takes up whatever script the data bring along.
     pub(crate) fn named(path: Option<&Path>) -> Result<Self, Refusal> {
         let Some(path) = path else {
             let first = ScriptContainer::from_source("the script in the data", OF_THE_DATA).map_err(Refusal::new)?;
-            let factory =
-                ScriptFactory { first, name: OF_THE_DATA_NAME.into(), watches_copies: false, made: Made::new() };
+            let factory = ScriptFactory {
+                first,
+                name: OF_THE_DATA_NAME.into(),
+                files: Vec::new(),
+                watches_copies: false,
+                made: Made::new(),
+            };
             return factory.with_editions();
         };
         Self::load(path, false)
@@ -144,8 +164,7 @@ impl ScriptFactory {
 
     /// The files that it was made of.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        let directory = Path::new(&self.name).parent().unwrap_or(Path::new(""));
-        self.first.files().iter().map(|file| directory.join(file)).collect()
+        self.files.clone()
     }
 
     /// What tells it from other code.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::exit::{Exit, Refusal};
 use crate::new_file;
 use crate::output::say;
+use crate::shell::quoted_path;
 
 const FILES: [(&str, &str); 4] = [
     ("app.js", include_str!("../templates/app.js")),
@@ -14,18 +15,64 @@ const FILES: [(&str, &str); 4] = [
     ("README.md", include_str!("../templates/README.md")),
 ];
 
+macro_rules! react_files {
+    ($($name:literal),*) => { [$(($name, include_str!(concat!("../templates/react/", $name)))),*] };
+}
+
+/// `gitignore` is written as `.gitignore`.
+const REACT_FILES: [(&str, &str); 12] = react_files!(
+    "src/app.ts",
+    "src/store.ts",
+    "src/Todos.tsx",
+    "src/main.tsx",
+    "src/style.css",
+    "index.html",
+    "dev.js",
+    "package.json",
+    "tsconfig.json",
+    "vite.config.js",
+    "gitignore",
+    "README.md"
+);
+
+/// The version of the npm package in the template's `package.json`.
+const DEPENDENCY: &str = r#""conflux": "^2.0.0""#;
+
 /// How people call this program: npm has put it where only `npx` finds it.
 fn command() -> &'static str {
     if std::env::var_os("npm_command").is_some() { "npx conflux" } else { "conflux" }
 }
 
 /// Writes the application into a directory, which is made.
-pub(crate) fn run(directory: &Path) -> Result<Exit, Refusal> {
-    run_as(command(), directory)
+pub(crate) fn run(directory: &Path, react: bool) -> Result<Exit, Refusal> {
+    if react { run_react(directory) } else { run_as(command(), directory) }
 }
 
 fn run_as(command: &str, directory: &Path) -> Result<Exit, Refusal> {
-    let paths: Vec<PathBuf> = FILES.iter().map(|(name, _)| directory.join(name)).collect();
+    write(directory, &FILES, |content| {
+        ["dev", "check", "sim"].iter().fold(content.to_owned(), |content, verb| {
+            content.replace(&format!("conflux {verb}"), &format!("{command} {verb}"))
+        })
+    })?;
+    say!("now: {command} dev {}", directory.join(FILES[0].0).display())?;
+    Ok(Exit::Good)
+}
+
+fn run_react(directory: &Path) -> Result<Exit, Refusal> {
+    // The npm package sets it if it was installed from a file, and not from a registry.
+    let file = std::env::var("CONFLUX_TGZ").ok();
+    let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));
+    write(directory, &REACT_FILES, |content| content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY)))?;
+    say!("now: cd {} && npm install && npm run dev", quoted_path(directory))?;
+    if file.is_none() {
+        say!("if you have the package conflux as a file, install with: npm install FILE.tgz")?;
+    }
+    Ok(Exit::Good)
+}
+
+fn write(directory: &Path, files: &[(&str, &str)], adapted: impl Fn(&str) -> String) -> Result<(), Refusal> {
+    let paths: Vec<PathBuf> =
+        files.iter().map(|(name, _)| directory.join(name.replace("gitignore", ".gitignore"))).collect();
     // All or none: half an application on top of somebody's own files helps nobody.
     let existing: Vec<String> =
         paths.iter().filter(|path| path.symlink_metadata().is_ok()).map(|path| path.display().to_string()).collect();
@@ -35,19 +82,16 @@ fn run_as(command: &str, directory: &Path) -> Result<Exit, Refusal> {
             "{existing}: already there, and never overwritten; choose another directory"
         )));
     }
-    fs::create_dir_all(directory).map_err(|error| Refusal::of_file(directory, &error))?;
-    for (path, (_, content)) in paths.iter().zip(FILES) {
-        let content = ["dev", "check", "sim"].iter().fold(content.to_owned(), |content, verb| {
-            content.replace(&format!("conflux {verb}"), &format!("{command} {verb}"))
-        });
-        new_file::write(path, &[&content], false)?;
+    for (path, (_, content)) in paths.iter().zip(files) {
+        let parent = path.parent().unwrap_or(directory);
+        fs::create_dir_all(parent).map_err(|error| Refusal::of_file(parent, &error))?;
+        new_file::write(path, &[&adapted(content)], false)?;
     }
     // Only now: an output that nobody reads must not leave half an application.
     for path in &paths {
         say!("wrote {}", path.display())?;
     }
-    say!("now: {command} dev {}", paths[0].display())?;
-    Ok(Exit::Good)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -69,10 +113,10 @@ mod tests {
     fn existing_files_are_named_and_kept() {
         let directory = tempfile::tempdir().expect("there is a directory for temporary files");
         let directory = directory.path();
-        assert_eq!(run(directory), Ok(Exit::Good));
+        assert_eq!(run(directory, false), Ok(Exit::Good));
         fs::remove_file(directory.join("README.md")).expect("it was written");
         fs::write(directory.join("app.js"), "mine").expect("the directory is writable");
-        let refusal = run(directory).expect_err("files are there").to_string();
+        let refusal = run(directory, false).expect_err("files are there").to_string();
         assert!(refusal.contains("app.js, ") && refusal.contains("lines.txt: already there"), "{refusal}");
         assert_eq!(fs::read_to_string(directory.join("app.js")).expect("it is there"), "mine");
         assert!(!directory.join("README.md").exists());

@@ -34,6 +34,7 @@ mod answer;
 mod arguments;
 #[cfg(feature = "bench")]
 mod bench;
+mod bundle;
 mod carried_script;
 mod changed;
 mod channel;
@@ -41,10 +42,12 @@ mod check;
 mod cluster;
 mod command;
 mod dev;
+mod dev_http;
 mod edits;
 mod exit;
 mod factory;
 mod ground;
+mod http_server;
 mod init;
 mod input;
 mod interrupt;
@@ -157,7 +160,7 @@ pub fn program() -> ExitCode {
         // The check here does what the container's own would do, and knows the lines.
         ProgramCommand::Check { app, options } => check::run(&ScriptFactory::advising(&app)?, &options.files),
         ProgramCommand::Remote(command) => remote::run(&name, command),
-        ProgramCommand::Init { directory } => init::run(&directory),
+        ProgramCommand::Init { directory, react } => init::run(&directory, react),
         ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {
             tls::init(&directory, &names, days)
         }

@@ -184,6 +184,7 @@ impl Session {
             Command::Provisional => Report::Provisional { state: self.cluster.choose(at)?.provisional_state().1 },
             Command::Status => Report::Status(Table::of(&self.cluster)),
             Command::Kill { node } => {
+                let node = if node == "leader" { self.cluster.leader()? } else { node };
                 self.cluster.kill(&node).await?;
                 Report::Killed { node }
             }

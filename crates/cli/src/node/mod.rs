@@ -17,10 +17,8 @@ use conflux::disk::DiskError;
 use conflux::status::{NOTICES, Role, Status};
 use conflux::{JsonNode, Node, NodeBuilder, OpenError};
 use conflux_core::Container;
-use conflux_http::{Access, Limits, Opening, Options, ServeError, Tokens, with_pages};
+use conflux_http::{Access, Limits, Options, Tokens};
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use self::ports::Ports;
@@ -30,6 +28,7 @@ use self::signals::{Signals, Told};
 use crate::channel::NodeChannel;
 use crate::exit::{Exit, Refusal};
 use crate::factory::Factory;
+use crate::http_server::{HttpServer, access, check_www};
 use crate::output::{say, tell};
 use crate::recover::disk;
 use crate::values::meet;
@@ -115,7 +114,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     // From the first moment: what is logged while it opens is in its first status.
     crate::log::status_is_told();
     // And whoever asks whether it is alive, or why it is not ready, is answered.
-    let http = http.map(|http| Http::serve(http, settings.www.as_deref()));
+    let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref()));
     let Some(node) = open(&factory, &settings, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http), &mut signals).await;
         return Ok(Exit::Good);
@@ -171,7 +170,7 @@ async fn open<F: Factory>(
     factory: &F,
     settings: &Settings,
     channel: &NodeChannel,
-    http: Option<&Http>,
+    http: Option<&HttpServer>,
     signals: &mut Signals,
 ) -> Result<Option<Node<F::Container>>, Refusal> {
     let id = &settings.id;
@@ -267,17 +266,8 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
         )));
     }
     let limits = Limits { grace: ANSWER_WAIT, ..Limits::default() };
-    if let Some(www) = settings.www.as_ref().filter(|www| !www.is_dir()) {
-        return Err(Refusal::new(format!("--www {} is no directory", www.display())));
-    }
+    check_www(settings.www.as_deref())?;
     Ok(Some((listener, address, Options { access, cors: settings.cors.clone().into(), limits, ..Options::default() })))
-}
-
-fn access(access: &Access) -> &'static str {
-    match access {
-        Access::Tokens(_) => "to those who carry a token",
-        Access::Loopback | Access::Application => "to programs of this machine",
-    }
 }
 
 /// Waits until the node is told to end, and reads its certificates again whenever it is told to.
@@ -291,38 +281,8 @@ async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
     }
 }
 
-struct Http {
-    address: SocketAddr,
-    access: &'static str,
-    opening: Opening,
-    stop: oneshot::Sender<()>,
-    server: JoinHandle<Result<(), ServeError>>,
-}
-
-impl Http {
-    fn serve((listener, address, options): (TcpListener, SocketAddr, Options), www: Option<&Path>) -> Http {
-        let opening = Opening::new(&options);
-        let (access, routes) = (access(&options.access), opening.router());
-        let router = match www {
-            Some(directory) => with_pages(routes, directory),
-            None => routes,
-        };
-        let (stop, stopped) = oneshot::channel::<()>();
-        let shutdown = async { drop(stopped.await) };
-        let server = tokio::spawn(async move { conflux_http::serve(listener, router, &options, shutdown).await });
-        Http { address, access, opening, stop, server }
-    }
-
-    /// Lets requests that are under way be answered.
-    async fn end(self) {
-        // The server may be gone.
-        let _ = self.stop.send(());
-        let _ = self.server.await;
-    }
-}
-
 /// Hands leadership on, lets requests that are under way be answered, and leaves everything clean.
-async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeChannel, http: Option<Http>) {
+async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeChannel, http: Option<HttpServer>) {
     if let Some(node) = node.filter(|node| node.status().role == Role::Leader && node.status().voters.len() > 1) {
         // Before requests are waited for: others serve meanwhile.
         let handing_over = timeout(HAND_OVER_WAIT, node.transfer_leadership(None));

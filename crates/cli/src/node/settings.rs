@@ -11,6 +11,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::exit::Refusal;
+use crate::http_server::check_pages;
 use crate::input;
 use crate::line::{TYPOGRAPHIC_QUOTES, code, invisible};
 use crate::paths::path_from;
@@ -378,18 +379,7 @@ fn merge(
     }
     let www = arguments.www.or(file.www);
     let cors = if arguments.cors.is_empty() { file.cors } else { arguments.cors };
-    for (name, is_given) in [("--www", www.is_some()), ("--cors", !cors.is_empty())] {
-        if is_given && http.is_none() {
-            return Err(Refusal::new(format!(
-                "{name} is about HTTP, and none is served: say where by --http HOST:PORT"
-            )));
-        }
-    }
-    if let Some(wrong) = cors.iter().find(|origin| *origin != "*" && !is_origin(origin)) {
-        return Err(Refusal::new(format!(
-            "--cors {wrong:?} is no origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
-        )));
-    }
+    check_pages(http.is_some(), &cors, www.is_some())?;
     if arguments.moved && data.is_none() {
         return Err(Refusal::new("--moved is about a data directory, and none is named: say which by --data DIR"));
     }
@@ -419,14 +409,6 @@ fn merge(
             heartbeat_interval: flags.heartbeat_interval.or(file.heartbeat_interval.map(|span| span.0)),
             deadline: flags.deadline.or(file.deadline.map(|span| span.0)),
         },
-    })
-}
-
-/// Whether a browser would say this of a page: `https://app.example`, with no path behind it.
-fn is_origin(text: &str) -> bool {
-    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
-    rest.is_some_and(|host| {
-        !host.is_empty() && !host.contains(['/', '?', '#', '@', '*', ' ']) && host.to_lowercase() == host
     })
 }
 

@@ -1,0 +1,83 @@
+//! The HTTP server of one node, and the checks of its options.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use conflux_http::{Access, Opening, Options, ServeError, with_pages};
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::exit::Refusal;
+
+pub(crate) struct HttpServer {
+    pub(crate) address: SocketAddr,
+    pub(crate) access: &'static str,
+    pub(crate) opening: Opening,
+    stop: oneshot::Sender<()>,
+    server: JoinHandle<Result<(), ServeError>>,
+}
+
+impl HttpServer {
+    pub(crate) fn serve(
+        (listener, address, options): (TcpListener, SocketAddr, Options),
+        www: Option<&Path>,
+    ) -> HttpServer {
+        let opening = Opening::new(&options);
+        let (access, routes) = (access(&options.access), opening.router());
+        let router = match www {
+            Some(directory) => with_pages(routes, directory),
+            None => routes,
+        };
+        let (stop, stopped) = oneshot::channel::<()>();
+        let shutdown = async { drop(stopped.await) };
+        let server = tokio::spawn(async move { conflux_http::serve(listener, router, &options, shutdown).await });
+        HttpServer { address, access, opening, stop, server }
+    }
+
+    /// Lets requests that are under way be answered.
+    pub(crate) async fn end(self) {
+        // The server may be gone.
+        let _ = self.stop.send(());
+        let _ = self.server.await;
+    }
+}
+
+pub(crate) fn access(access: &Access) -> &'static str {
+    match access {
+        Access::Tokens(_) => "to those who carry a token",
+        Access::Loopback | Access::Application => "to programs of this machine",
+    }
+}
+
+/// Checks `--cors`, and that it and `--www` come with `--http`.
+pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
+    for (name, is_given) in [("--www", has_www), ("--cors", !cors.is_empty())] {
+        if is_given && !has_http {
+            return Err(Refusal::new(format!(
+                "{name} is about HTTP, and none is served: say where by --http HOST:PORT"
+            )));
+        }
+    }
+    match cors.iter().find(|origin| *origin != "*" && !is_origin(origin)) {
+        Some(wrong) => Err(Refusal::new(format!(
+            "--cors {wrong:?} is no origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn check_www(www: Option<&Path>) -> Result<(), Refusal> {
+    match www.filter(|www| !www.is_dir()) {
+        Some(www) => Err(Refusal::new(format!("--www {} is no directory", www.display()))),
+        None => Ok(()),
+    }
+}
+
+/// Whether a browser would say this of a page: `https://app.example`, with no path behind it.
+fn is_origin(text: &str) -> bool {
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+    rest.is_some_and(|host| {
+        !host.is_empty() && !host.contains(['/', '?', '#', '@', '*', ' ']) && host.to_lowercase() == host
+    })
+}
