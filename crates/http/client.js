@@ -37,6 +37,9 @@ const TOLD_MS_MAX = 240_000
 const FRESH_MS = 120_000
 /** How long a subscription may hear nothing: nodes send a comment every 15 s unless told otherwise. */
 const SILENCE_MS = 60_000
+/** How often a tab without the stream asks the tab that holds it for a sign of life, and after how many misses it opens its own. */
+const PING_MS = 1_000
+const PINGS_MAX = 2
 const BACKOFF_MS_MIN = 100
 const BACKOFF_MS_MAX = 5_000
 
@@ -100,7 +103,9 @@ class Client {
   #asking = null
 
   constructor(addresses, options = {}) {
-    const given = addresses === undefined ? [new URL(/* @vite-ignore */ '.', import.meta.url)] : [addresses].flat()
+    // Not `new URL('.', import.meta.url)`: bundlers take that for an import of a file.
+    const given = [addresses ?? String(import.meta.url).replace(/[?#].*/, '').replace(/[^/]*$/, '')].flat()
+    if (typeof fetch !== 'function') throw new TypeError('conflux: there is no global fetch. Under jest with jsdom, provide that of Node')
     if (given.length === 0) throw new TypeError('conflux: there is no address')
     this.#bases = given.map(base)
     const timeout = checkedTimeout(options.timeout ?? TIMEOUT_MS)
@@ -127,10 +132,22 @@ class Client {
    * @param {string} method
    * @param {any[]} [args]
    * @param {number} [timeout] in milliseconds
+   * @param {{ requestId?: string, firstTry?: string }} [call] to repeat a call, the properties of its `unknown` error
    * @returns {Promise<{ index: number, action: any }>}
    */
-  performWithIndex(method, args = [], timeout = this.#options.timeout) {
-    return this.#track(this.#perform(method, args, timeout))
+  performWithIndex(method, args = [], timeout = this.#options.timeout, call = {}) {
+    return this.#track(this.#perform(method, args, timeout, call))
+  }
+
+  /**
+   * Resolves or rejects as the perform with this request id did. Rejects with `undecided` if the cluster has not decided it.
+   *
+   * @param {string} requestId
+   * @param {AbortSignal} [signal] ends it
+   * @returns {Promise<{ index: number, action: any }>}
+   */
+  outcome(requestId, signal) {
+    return this.#track(this.#read(`outcome/${encodeURIComponent(requestId)}`, signal))
   }
 
   /**
@@ -162,10 +179,11 @@ class Client {
 
   /**
    * Calls back with the committed state and its index, now and whenever it has changed. Only what changed comes by the network. Changes
-   * that follow each other quickly may come as one. The state is frozen. What did not change is the same object as before, unless the whole
-   * state had to come again. `isAnew` says that the cluster was begun anew: its indexes are other ones.
+   * that follow each other quickly may come as one. The state is frozen. What did not change is the same object as before.
+   * `isAnew` says that the cluster was begun anew: its indexes are other ones. The second argument takes an equal frozen state, to which
+   * the next changes are applied instead.
    *
-   * @param {(committed: { index: number, state: any, isAnew: boolean }) => void} callback
+   * @param {(committed: { index: number, state: any, isAnew: boolean }, keep: (state: any) => void) => void} callback
    * @returns {() => void} ends it
    */
   followState(callback) {
@@ -178,14 +196,14 @@ class Client {
     const feed = this.#begin('follow', { lastId: '0.0-0', heard: () => {} })
     const subscriber = {
       callback: ({ type, history, index, state, patch }) => {
-        whole = { history, index, state: type === 'reset' ? frozen(state) : patched(whole.state, patch) }
+        whole = { history, index, state: type === 'reset' ? reusing(told?.state, frozen(state)) : patched(whole.state, patch) }
         const isAnew = told !== null && told.history !== history
         // Another node may be late.
         if (told !== null && !isAnew && index < told.index) return
         if (isAnew) this.#seen = index
         else this.#see(index)
-        told = whole
-        callback({ index, state: whole.state, isAnew })
+        const present = told = whole
+        callback({ index, state: whole.state, isAnew }, (state) => { present.state = state })
       },
     }
     feed.subscribers.add(subscriber)
@@ -231,8 +249,8 @@ class Client {
   }
 
   /** For how many milliseconds the cluster has served: the clock of leases. */
-  getElapsed() {
-    return this.#track(this.#read('time').then(({ elapsed_ms: elapsed }) => elapsed))
+  getElapsed(signal) {
+    return this.#track(this.#read('time', signal).then(({ elapsed_ms: elapsed }) => elapsed))
   }
 
   /** The state with what is not committed yet on top; it may never come to be. */
@@ -263,11 +281,11 @@ class Client {
     if (this.#bases[this.#turn] === from) this.#turn = (this.#turn + 1) % this.#bases.length
   }
 
-  async #perform(method, args, timeout) {
+  async #perform(method, args, timeout, { requestId = randomId(), firstTry: earlierTry } = {}) {
     if (this.#closed) throw closed()
     if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a perform are an array')
     checkedTimeout(timeout)
-    const call = { method, args, request_id: randomId() }
+    const call = { method, args, request_id: requestId }
     // What cannot be written must not be tried again and again.
     JSON.stringify(call)
     const watch = new Watch()
@@ -278,7 +296,7 @@ class Client {
     let isTimeRead = true
     for (;;) {
       // A node judges by it whether the call may have been forgotten: the clocks here may stop in sleep, and be set back.
-      const firstTry = isTimeRead ? await this.#firstTry(left) : undefined
+      const firstTry = earlierTry ?? (isTimeRead ? await this.#firstTry(left) : undefined)
       const rest = () => Math.min(left(), firstTry === undefined ? UNDER_WAY_MS - fate.underWay : TOLD_MS_MAX)
       const describe = (told) => {
         fate.begin()
@@ -294,7 +312,8 @@ class Client {
         this.#see(answer.index)
         return answer
       } catch (error) {
-        if (fate.mayHaveArrived || firstTry === undefined) throw error
+        if (error.code === 'unknown') error.firstTry = firstTry
+        if (fate.mayHaveArrived || firstTry === undefined || earlierTry !== undefined) throw error
         // No try was performed. An older node has no such field, and of the others only the time is too old.
         if (error.code === 'bad_body') isTimeRead = false
         else if (error.code !== 'forgotten' || !(await backoff.pause(left()))) throw error
@@ -527,6 +546,9 @@ class Feed {
   #leads = false
   /** Another tab is as far as this, and this feed has missed something. */
   #missed = null
+  /** The stream of all tabs cannot be had: locks are refused, or its tab does not answer. */
+  #isAlone = false
+  #pings = 0
   #wake = () => {}
 
   constructor({ lastId, ...wires }) {
@@ -591,8 +613,18 @@ class Feed {
     const enough = new AbortController()
     const missed = new Promise((resolve) => (this.#wake = resolve))
     if (this.#missed) this.#wake()
+    const goAlone = () => {
+      this.#isAlone = true
+      this.#wake()
+    }
     const led = this.#tabs.lead(anyOf(signal, enough.signal))
-    const release = await Promise.race([led, missed])
+    this.#pings = 0
+    const pinging = setInterval(() => ((this.#pings += 1) > PINGS_MAX ? goAlone() : this.#tabs.say({ asks: true })), PING_MS)
+    const refused = (error) => {
+      if (signal.aborted || enough.signal.aborted) throw error
+      goAlone()
+    }
+    const release = await Promise.race([led.catch(refused), missed]).finally(() => clearInterval(pinging))
     if (!release) {
       // It may come all the same.
       led.then((release) => release(), () => {})
@@ -613,6 +645,8 @@ class Feed {
       if (this.#leads) this.#tabs.say({ id: this.#lastId })
       return
     }
+    this.#pings = 0
+    this.#isAlone = false
     // What is not known yet is asked for once it is.
     if (this.#leads || this.#lastId === '' || this.#abort.signal.aborted) return
     const missing = missingBetween(this.#lastId, id)
@@ -654,7 +688,7 @@ class Feed {
           this.#take(frame)
         }
         if (signal.aborted) return
-        if (this.#tabs && !this.#leads && !this.#missed) return true
+        if (this.#tabs && !this.#leads && !this.#missed && !this.#isAlone) return true
       }
     } catch (error) {
       // A node that holds the connection and says nothing would hold the next one, too.
@@ -717,8 +751,13 @@ class Tabs {
 
   /** `null` where there are none, or they cannot agree on one: browsers let pages with https do so, and those of this machine. */
   static of(name, hear) {
-    const can = typeof document !== 'undefined' && globalThis.BroadcastChannel && navigator.locks
-    return can ? new Tabs(name, hear) : null
+    const can = typeof document !== 'undefined' && globalThis.BroadcastChannel && globalThis.navigator?.locks
+    try {
+      return can ? new Tabs(name, hear) : null
+    } catch {
+      // Some browsers refuse a channel where site data are blocked.
+      return null
+    }
   }
 
   constructor(name, hear) {
@@ -873,6 +912,26 @@ export function frozen(value) {
   return Object.freeze(value)
 }
 
+/** Returns a frozen value equal to `next` that reuses every equal part of `last`. Both are frozen. The order of keys counts. */
+export function reusing(last, next) {
+  const isObject = (value) => typeof value === 'object' && value !== null
+  if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next)) return next
+  const isList = Array.isArray(next)
+  const [lastNames, names] = isList ? [] : [Object.keys(last), Object.keys(next)]
+  const { length } = names ?? next
+  let isSame = length === (lastNames ?? last).length
+  let copy = null
+  for (let i = 0; i < length; i++) {
+    const name = isList ? i : names[i]
+    const isInPlace = isList || lastNames[i] === name
+    const old = isInPlace || Object.hasOwn(last, name) ? last[name] : undefined
+    const part = reusing(old, next[name])
+    isSame &&= isInPlace && part === old
+    if (part !== next[name]) setMember(copy ??= isList ? [...next] : { ...next }, name, part)
+  }
+  return isSame ? last : copy === null ? next : Object.freeze(copy)
+}
+
 /** What a JSON patch (RFC 6902) makes of a frozen value. What it does not change is shared. */
 function patched(value, patch) {
   /** Copies that were made for this patch, each with the members that come in front of others. */
@@ -881,20 +940,24 @@ function patched(value, patch) {
     const names = path.split('/').slice(1).map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
     value = withPart(value, names, change, own)
   }
-  for (const [object, inFront] of own) if (inFront.size > 0) insert(object, inFront)
-  return frozen(value)
+  for (const [object, inFront] of own) {
+    if (inFront.size > 0) insert(object, inFront)
+    Object.freeze(object)
+  }
+  return value
 }
 
 function withPart(value, [name, ...rest], change, own) {
-  const { op, value: part, before } = change
-  if (name === undefined) return part
+  const { op, before } = change
+  const part = frozen(change.value)
+  if (name === undefined) return reusing(value, part)
   const isList = Array.isArray(value)
   if (!own.has(value)) {
-    value = isList ? value.slice() : { ...value }
+    value = isList ? [...value] : { ...value }
     own.set(value, new Map())
   }
-  if (rest.length > 0) setMember(value, name, withPart(value[name], rest, change, own))
-  else if (isList && op !== 'replace') value.splice(Number(name), op === 'remove' ? 1 : 0, ...(op === 'add' ? [part] : []))
+  if (rest.length > 0 || op === 'replace') setMember(value, name, withPart(value[name], rest, change, own))
+  else if (isList) value.splice(Number(name), op === 'remove' ? 1 : 0, ...(op === 'add' ? [part] : []))
   else if (op === 'remove') delete value[name]
   else if (before === undefined) setMember(value, name, part)
   else own.get(value).set(before, [name, part])

@@ -83,19 +83,75 @@ declare namespace conflux {
     channel: Channel
     /** A directory, in which the node keeps what it must not forget. Without it, that is in memory. */
     disk?: string
+    /** The directory was copied or moved, and the original is gone for good. The node joins as a new one, with its data. */
+    moved?: boolean
+    /** A name for this machine, if its own id changes, as that of a container does. */
+    machine?: string
     /** How long a leader must be silent before another node takes over, in milliseconds: 300 to 500. */
     electionTimeout?: { min: number, max: number }
     /** How often the leader is heard when nothing happens, in milliseconds: 50. */
     heartbeatInterval?: number
     /** How long a perform may take unless it says so itself, in milliseconds: 10,000. */
     timeout?: number
-    /** Tells apart versions of the container whose actions mean different things. */
+    /** The version of the container: 1. It must be higher than that of `previous`. */
     version?: number
     /** A text that is the same where the functions do the same. Their source, unless given. */
     code?: string
-    /** Whether reducers are run again to see that they are pure. Unless NODE_ENV is "production". */
+    /** The container that the cluster has run so far, unedited. The cluster upgrades once all voters run this program. */
+    previous?: Container
+    /** Whether the development check runs. Unless NODE_ENV is "production". */
     check?: boolean
   }
+
+  /** A call that the leader performs by itself once `elapsed` reaches `at`. */
+  interface Wake {
+    at: number
+    method: string
+    args?: readonly unknown[]
+  }
+
+  /** The optional functions of a container. */
+  interface Hooks<State> {
+    /** Returns the call that a state waits for. */
+    wake?: (state: State) => Wake | null | undefined
+    /** Returns `false`, a reason or an `Error` for an invalid state. The development check and upgrades ask it. */
+    invariant?: (state: State) => boolean | string | Error | null | undefined | void
+    /** Converts a state of an earlier version. */
+    migrate?: (state: any, version: number) => unknown
+  }
+
+  /** A container, such as the exports of a module. */
+  interface Container extends Hooks<any>, Pick<NodeOptions, 'version' | 'code' | 'previous'> {
+    initialState?: unknown
+    methods: Functions
+    reduce: (state: any, action: any, world: any) => unknown
+  }
+
+  /** A container, a node's id and its directory. The other options of a node are accepted, too. */
+  interface RecoveryOptions extends Container, Partial<Omit<NodeOptions, 'version' | 'code' | 'previous'>> {
+    id: string
+    disk: string
+    /** Continue with data that other code made. The stored actions are reduced by this code. */
+    changed?: boolean
+  }
+
+  /** The start of a new cluster. */
+  interface Recovered {
+    /** The index up to which it has everything. */
+    index: number
+    /** The term of the last entry. Recover from the node with the highest term, and among those the highest index. */
+    term: number
+    generation: number
+    /** The voters of the old cluster. They vote again once they have joined with empty directories. */
+    voters: string[]
+    /** With `changed`: the types of stored actions that have no effect with this code. */
+    ignored: { type: string, count: number }[]
+  }
+
+  /** Starts a new cluster of one node from a backup, in an empty directory. Open the node afterwards. */
+  function restore(options: RecoveryOptions & { backup: string }): Promise<Recovered>
+  /** Starts a new cluster of one node from its directory, after the majority is lost for good. Open the node afterwards. */
+  function recover(options: RecoveryOptions & { dryRun?: boolean, ignoreActions?: boolean }): Promise<Recovered>
 
   /** An error's `code` is the word for programs. */
   interface ConfluxError extends Error {
@@ -107,6 +163,8 @@ declare namespace conflux {
     data?: Json
     /** Pass it to `outcome` to ask again. */
     requestId?: string
+    /** Of `unknown_method`: the names of the methods. */
+    methods?: string[]
   }
 
   type Change<State, Action> =
@@ -178,6 +236,8 @@ declare namespace conflux {
     /** Every action that is committed after the place `from`, or from now on, each with its state. */
     changes(options?: { from?: number }): AsyncGenerator<Change<State, ActionOf<Methods[keyof Methods]>>, void, void>
     status(): Promise<Status>
+    /** Writes everything that is committed to a new file, for `conflux.restore`. */
+    backup(file: string): Promise<{ index: number }>
     members(): Promise<Member[]>
     /** Gives a node its vote, once it has joined and caught up. */
     addMember(id: string): Promise<void>
@@ -210,7 +270,7 @@ declare namespace conflux {
 /** Opens a node. With `initialState`, methods get a context before their arguments. */
 declare function conflux<
   State, Methods extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>,
->(options: conflux.NodeOptions & {
+>(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
   initialState: State
   methods: Methods
   reduce: (state: State, action: any, world: conflux.World) => Same<State> | void
@@ -220,7 +280,7 @@ declare function conflux<
  * Opens a node. Without `initialState`, `reduce(undefined, null)` gives it, and methods have `this.getProvisionalState()`. Its type is that of
  * the reducer, whose arguments need types for that.
  */
-declare function conflux<State, Methods extends Functions>(options: conflux.NodeOptions & {
+declare function conflux<State, Methods extends Functions>(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
   initialState?: undefined
   methods: Methods & ThisType<conflux.Judging<State>>
   reduce: (state: State | undefined, action: any, world: conflux.World) => State

@@ -27,7 +27,8 @@ pub(crate) fn file() -> String {
 /// Builds the package for this machine: a `.tgz` in the directory of the workspace.
 pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
-    let file = packed(root, "dist", root)?;
+    place_built(root, "dist")?;
+    let file = packed(root, root)?;
     println!("\nmade {}; in another directory: npm install {}", file.display(), file.display());
     Ok(())
 }
@@ -43,10 +44,9 @@ pub(crate) fn pack_parts(root: &Path, others: &[&str]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Puts together what was built in a profile; gives the file.
-fn packed(root: &Path, profile: &str, into: &Path) -> Result<PathBuf, Failure> {
+/// Packs what [`place_built`] has placed, and returns the file.
+fn packed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
     let package = root.join(PACKAGE);
-    place_built(root, profile)?;
     for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
         copy(&root.join(name), &package.join(name))?;
     }
@@ -58,9 +58,8 @@ fn packed(root: &Path, profile: &str, into: &Path) -> Result<PathBuf, Failure> {
 fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
     let place = root.join(PACKAGE).join("native").join(machine()?);
     fs::create_dir_all(&place).map_err(|error| format!("cannot make {}: {error}", place.display()))?;
-    for name in ["client.js", "store.js"] {
-        copy(&root.join("crates/http").join(name), &root.join(PACKAGE).join("browser").join(name))?;
-    }
+    run(&root.join(PACKAGE), "npm ci --no-audit --no-fund", &[])?;
+    run(&root.join(PACKAGE), "npm run --silent build", &[])?;
     BUILT.iter().try_for_each(|(from, to)| copy(&target(root).join(profile).join(from), &place.join(to)))
 }
 
@@ -68,12 +67,11 @@ fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
-    run(&package, "npm ci --no-audit --no-fund", &[])?;
     run(&package, "npm run --silent check", &[])?;
     run(&package, "npm run --silent test", &[])?;
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
     fs::create_dir_all(&elsewhere).map_err(|error| format!("cannot make {}: {error}", elsewhere.display()))?;
-    let checked = packed(root, "debug", &elsewhere).and_then(|file| {
+    let checked = packed(root, &elsewhere).and_then(|file| {
         installed(root, &elsewhere, &file)?;
         installed_in_parts(&elsewhere, &file)
     });

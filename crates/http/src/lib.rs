@@ -123,4 +123,4 @@ pub const OPENAPI: &str = include_str!("../openapi.json");
 pub const CLIENT_JS: &str = include_str!("../client.js");
 
 /// A Redux store that follows a cluster: an ES module that needs only the client beside it.
-pub const STORE_JS: &str = include_str!("../store.js");
+pub const STORE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/store.js"));

@@ -2,45 +2,29 @@
 
 use std::fmt::Write as _;
 use std::io::Read;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conflux::{
     BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Index, Origin, Payload,
-    PayloadError, Random, Reduction, Reject, long,
+    PayloadError, Random, Reduction, Reject, Wake, long,
 };
 use conflux_script::{Action, Method};
 use serde_json::Value;
 
-use crate::queue::{Ended, Queue};
+use crate::program::{Edition, Program};
+use crate::queue::Ended;
 use crate::state::JsState;
 
-/// A container whose functions are closures of the application.
+/// One edition of a container whose functions are closures of the application.
 pub(crate) struct JsContainer {
-    queue: Arc<Queue>,
-    /// The number of the node in its thread.
-    node: u32,
-    methods: Vec<String>,
-    initial: JsState,
-    version: u32,
-    code: Digest,
-    /// Why the reducer failed on what passed on the leader.
-    failed: Arc<Failed>,
+    program: Arc<Program>,
+    /// An index into the program's editions.
+    edition: usize,
 }
 
-/// Set by the thread of JavaScript, which reduces later than it is asked to.
-#[derive(Default)]
-pub(crate) struct Failed(Mutex<Option<Failure>>);
-
-impl Failed {
-    pub(crate) fn set(&self, failure: Failure) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(failure);
-    }
-
-    fn get(&self) -> Option<Failure> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
+/// The number of spaces and tabs by which `changes.js` records the effect of an action behind its JSON.
+const EFFECT_BITS: usize = 16;
 
 /// A text as JSON.
 pub(crate) fn quoted(text: &str) -> String {
@@ -48,28 +32,58 @@ pub(crate) fn quoted(text: &str) -> String {
 }
 
 impl JsContainer {
-    pub(crate) fn new(
-        (queue, node): (&Arc<Queue>, u32),
-        methods: Vec<String>,
-        (version, code): (u32, Digest),
-        failed: Arc<Failed>,
-    ) -> JsContainer {
-        let initial = JsState::to_come(queue);
-        queue.post(|jobs| jobs.push_str(&format!("[\"initial\",{node},{}]", initial.number())));
-        JsContainer { queue: queue.clone(), node, methods, initial, version, code, failed }
+    /// Returns the application's own edition.
+    pub(crate) fn new(program: Arc<Program>) -> JsContainer {
+        JsContainer { program, edition: 0 }
     }
 
-    /// The clocks and the seed of a batch.
-    fn batch(&self, batch: &BatchContext) -> String {
-        let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
-        format!("{time},{elapsed},\"{}\"", batch.seed)
+    fn about(&self) -> &Edition {
+        &self.program.editions[self.edition]
+    }
+
+    fn find(&self, is_it: impl Fn(&Edition) -> bool) -> Option<JsContainer> {
+        Some(JsContainer { program: self.program.clone(), edition: self.program.editions.iter().position(is_it)? })
+    }
+
+    /// Runs a job of this edition, and waits for its answer. `arguments` are items of a JSON array.
+    fn ask(&self, job: &str, arguments: std::fmt::Arguments<'_>) -> Result<String, Ended> {
+        self.program.queue.ask(|jobs, ticket| {
+            let _ = write!(jobs, "[\"{job}\",{},{},{ticket},{arguments}]", self.program.node, self.edition);
+        })
+    }
+
+    /// Like [`ask`](Self::ask), for a job whose answer is empty or says what is wrong.
+    fn attempt(&self, job: &str, arguments: std::fmt::Arguments<'_>) -> Result<(), Failure> {
+        let message = self.ask(job, arguments).unwrap_or_else(|Ended| "the thread of JavaScript has ended".into());
+        if message.is_empty() { Ok(()) } else { Err(Failure { message, at: None }) }
+    }
+
+    /// Converts a state of another version. `from` is the index of its edition, or -1 if the program lacks that.
+    fn convert(&self, from: isize, version: u32, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
+        let next = JsState::to_come(&self.program.queue);
+        self.attempt("migrate", format_args!("{},{},{from},{version},{is_trial}", state.number(), next.number()))?;
+        *state = next;
+        Ok(())
     }
 }
 
-/// JavaScript forgets its functions.
-impl Drop for JsContainer {
-    fn drop(&mut self) {
-        self.queue.post(|jobs| jobs.push_str(&format!("[\"gone\",{}]", self.node)));
+/// The clocks and the seed of a batch.
+fn clocks(batch: &BatchContext) -> String {
+    let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
+    format!("{time},{elapsed},\"{}\"", batch.seed)
+}
+
+/// Writes the index, the position in the batch, the origin, the recorded effect or -1, and the JSON of each action.
+fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
+    for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
+        let json = action.json().trim_end();
+        let bits = &action.json().as_bytes()[json.len()..];
+        let effect = match bits.len() {
+            EFFECT_BITS => bits.iter().fold(0, |effect, bit| effect << 1 | i32::from(*bit == b'\t')),
+            _ => -1,
+        };
+        let comma = if place == 0 { "" } else { "," };
+        let _ = write!(jobs, "{comma}{index},{nth},{},{effect},{json}", quoted(&session.node));
     }
 }
 
@@ -83,7 +97,10 @@ impl Container for JsContainer {
     type Rejection = Reject;
 
     fn initial(&self) -> JsState {
-        self.initial.clone()
+        let (Program { queue, node, .. }, edition) = (&*self.program, self.edition);
+        let state = JsState::to_come(queue);
+        queue.post(|jobs| jobs.push_str(&format!("[\"initial\",{node},{edition},{}]", state.number())));
+        state
     }
 
     /// # Panics
@@ -117,11 +134,58 @@ impl Container for JsContainer {
     }
 
     fn version(&self) -> u32 {
-        self.version
+        self.about().version
     }
 
     fn code(&self) -> Digest {
-        self.code
+        self.about().code
+    }
+
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        (!self.about().is_legacy).then(|| self.about().name().into())
+    }
+
+    fn of_edition(&self, name: &[u8]) -> Result<JsContainer, String> {
+        self.find(|edition| edition.name() == name).ok_or_else(|| {
+            let name = String::from_utf8_lossy(&name[..name.len().min(80)]);
+            format!("this program lacks the code {name:?}: start it with the same source")
+        })
+    }
+
+    fn other_version(&self) -> Option<JsContainer> {
+        self.find(|edition| edition.code != self.code())
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<JsContainer> {
+        self.find(|edition| (edition.version, edition.code) == (version, code)).filter(|it| it.edition != self.edition)
+    }
+
+    /// # Panics
+    /// When the application's `migrate` fails.
+    fn migrate(&self, from_version: u32, state: &mut JsState) {
+        self.convert(-1, from_version, state, true).unwrap_or_else(|failure| std::panic::panic_any(failure));
+    }
+
+    fn take_over(&self, before: &JsContainer, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
+        self.convert(before.edition.cast_signed(), before.version(), state, is_trial)
+    }
+
+    /// # Panics
+    /// When the application's `wake` fails.
+    fn wake(&self, state: &JsState) -> Option<Wake<Method>> {
+        if !self.about().has_wake {
+            return None;
+        }
+        let answer = self.ask("wake", format_args!("{}", state.number())).ok().filter(|answer| !answer.is_empty())?;
+        let wake = answer.strip_prefix('W').and_then(|wake| {
+            let (at, call) = wake.split_once(' ')?;
+            Some(Wake { at: Duration::from_millis(at.parse().ok()?), method: Method::decode(call.as_bytes()).ok()? })
+        });
+        wake.or_else(|| std::panic::panic_any(failure(answer.trim_start_matches('F'))))
+    }
+
+    fn invariant(&self, state: &JsState) -> Result<(), String> {
+        self.attempt("invariant", format_args!("{}", state.number())).map_err(|failure| failure.message)
     }
 
     fn may_take_long(&self) -> bool {
@@ -137,14 +201,14 @@ impl Container for JsContainer {
     }
 
     fn methods(&self) -> Vec<String> {
-        self.methods.clone()
+        self.program.methods.clone()
     }
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Method, CallError> {
-        if self.methods.iter().any(|method| method == name) {
+        if self.program.methods.iter().any(|method| method == name) {
             return Method::from_call(name, arguments);
         }
-        Err(CallError::unknown_method(name, self.methods.clone()))
+        Err(CallError::unknown_method(name, self.methods()))
     }
 
     fn sample(&self, _: &mut Random) -> Result<Option<Method>, String> {
@@ -154,20 +218,13 @@ impl Container for JsContainer {
     fn restore(&self, input: &mut dyn Read) -> Result<JsState, PayloadError> {
         let mut text = String::new();
         input.read_to_string(&mut text).map_err(PayloadError::new)?;
-        let state = JsState::to_come(&self.queue);
-        let (node, number) = (self.node, state.number());
-        let said = self.queue.ask(|jobs, ticket| {
-            let _ = write!(jobs, "[\"restore\",{node},{ticket},{number},{}]", quoted(&text));
-        });
-        match said {
-            Ok(wrong) if wrong.is_empty() => Ok(state),
-            Ok(wrong) => Err(PayloadError::new(wrong)),
-            Err(Ended) => Err(PayloadError::new("the thread of JavaScript has ended")),
-        }
+        let state = JsState::to_come(&self.program.queue);
+        let restored = self.attempt("restore", format_args!("{},{}", state.number(), quoted(&text)));
+        restored.map(|()| state).map_err(PayloadError::new)
     }
 
     fn decide_batch(&self, state: &mut JsState, batch: &BatchContext, calls: Vec<Call<Method>>) -> Decided<Self> {
-        let next = JsState::to_come(&self.queue);
+        let next = JsState::to_come(&self.program.queue);
         let mut written = Vec::new();
         for Call { method, origin } in &calls {
             if !written.is_empty() {
@@ -178,11 +235,8 @@ impl Container for JsContainer {
             method.encode(&mut written).expect("its text is there");
         }
         let written = String::from_utf8(written).expect("it is made of texts");
-        let said = self.queue.ask(|jobs, ticket| {
-            let (node, from, to, base) = (self.node, state.number(), next.number(), batch.base.0);
-            let batch = self.batch(batch);
-            let _ = write!(jobs, "[\"decide\",{node},{ticket},{from},{to},{base},{batch},[{written}]]");
-        });
+        let (from, to, base) = (state.number(), next.number(), batch.base.0);
+        let said = self.ask("decide", format_args!("{from},{to},{base},{},[{written}]", clocks(batch)));
         let Ok(said) = said else {
             // Nothing is decided: whatever was said now would be committed as what the application's functions say.
             long::goes_on();
@@ -203,22 +257,37 @@ impl Container for JsContainer {
         batch: &BatchContext,
         actions: &[Reduction<'_, Action>],
     ) -> Result<(), Failure> {
-        if let Some(failure) = self.failed.get() {
+        if let Some(failure) = self.program.failed.get() {
             return Err(failure);
         }
-        let next = JsState::to_come(&self.queue);
-        self.queue.post_for_later(|jobs| {
-            let (node, from, to) = (self.node, state.number(), next.number());
-            let _ = write!(jobs, "[\"reduce\",{node},{from},{to},{},[", self.batch(batch));
-            for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
-                let comma = if place == 0 { "" } else { "," };
-                let _ = write!(jobs, "{comma}{index},{nth},{},{}", quoted(&session.node), action.json());
-            }
+        let next = JsState::to_come(&self.program.queue);
+        self.program.queue.post_for_later(|jobs| {
+            let (node, from, to) = (self.program.node, state.number(), next.number());
+            let _ = write!(jobs, "[\"reduce\",{node},{},{from},{to},{},[", self.edition, clocks(batch));
+            write_actions(jobs, actions);
             jobs.push_str("]]");
         });
         *state = next;
         Ok(())
     }
+
+    fn try_reduce(
+        &self,
+        state: &mut JsState,
+        batch: &BatchContext,
+        action: &Reduction<'_, Action>,
+    ) -> Result<(), Failure> {
+        let (next, mut written) = (JsState::to_come(&self.program.queue), String::new());
+        write_actions(&mut written, std::slice::from_ref(action));
+        self.attempt("try", format_args!("{},{},{},[{written}]", state.number(), next.number(), clocks(batch)))?;
+        *state = next;
+        Ok(())
+    }
+}
+
+fn failure(json: &str) -> Failure {
+    serde_json::from_str(json)
+        .unwrap_or_else(|error| Failure { message: format!("a failure cannot be read: {error}"), at: None })
 }
 
 /// Reads a decision as `container.js` writes it: a letter for what it is, and JSON.
@@ -235,10 +304,7 @@ fn decision(line: &str) -> Decision<Action, Reject> {
             Ok(rejection) => Decision::Rejected(rejection),
             Err(error) => failed(format!("the rejection cannot be read back as it was written: {error}")),
         },
-        "F" => match serde_json::from_str(json) {
-            Ok(failure) => Decision::Failed(failure),
-            Err(error) => failed(format!("a failure cannot be read: {error}")),
-        },
+        "F" => Decision::Failed(failure(json)),
         _ => failed(format!("no decision begins like {:?}", line.get(..20).unwrap_or(line))),
     }
 }

@@ -9,25 +9,29 @@ use conflux::channel::redis::{RedisChannel, RedisOptions};
 use conflux::channel::shared::ClusterKey;
 use conflux::channel::tcp::{TcpChannel, TcpOptions, TlsFiles};
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
-use conflux::{Digest, FileDisk, MemoryChannel, Node, NodeBuilder, OpenError};
+use conflux::{Container, Digest, FileDisk, MemoryChannel, Node, NodeBuilder, OpenError};
 use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
-use crate::container::{Failed, JsContainer};
+use crate::container::JsContainer;
+use crate::program::{Failed, Program, ProgramOptions};
 use crate::queue::Queue;
+
+/// The longest time for which a cluster of one delays its opening for an upgrade.
+const UPGRADE_WAIT: Duration = Duration::from_secs(10);
 
 /// The options of `conflux(...)`, as `options.js` has looked at them.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Description {
     id: String,
-    methods: Vec<String>,
-    /// The text of the functions.
-    code: String,
-    version: u32,
+    program: ProgramOptions,
     cluster_size: Option<usize>,
     founders: Option<Vec<String>>,
     channel: ChannelOptions,
     disk: Option<String>,
+    moved: bool,
+    machine: Option<String>,
     election_timeout: Option<Range>,
     heartbeat_interval: Option<f64>,
     timeout: Option<f64>,
@@ -92,6 +96,10 @@ fn memory_channel(name: String) -> MemoryChannel {
 
 fn cluster_key(key: Option<String>) -> Result<Option<ClusterKey>, String> {
     key.map(|key| ClusterKey::new(key).map_err(|error| format!("clusterKey: {error}"))).transpose()
+}
+
+pub(crate) fn file_disk(directory: &str, moved: bool, machine: Option<String>) -> FileDisk {
+    machine.into_iter().fold(FileDisk::new(directory).moved(moved), FileDisk::machine)
 }
 
 type Builder = NodeBuilder<JsContainer>;
@@ -160,8 +168,8 @@ pub(crate) async fn open(
     failed: Arc<Failed>,
 ) -> Result<Node<JsContainer>, NotOpened> {
     let described: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
-    let code = Digest::of_bytes(described.code.as_bytes());
-    let container = JsContainer::new((queue, node), described.methods, (described.version, code), failed);
+    let container = JsContainer::new(Program::new((queue, node), described.program, failed.clone())?);
+    let own = (container.version(), container.code());
     let mut builder = Node::builder(container, described.id);
     if let Some(size) = described.cluster_size {
         builder = builder.cluster_size(size);
@@ -180,11 +188,26 @@ pub(crate) async fn open(
         builder = builder.default_deadline(milliseconds("timeout", timeout)?);
     }
     if let Some(directory) = described.disk {
-        builder = builder.disk(FileDisk::new(directory));
+        builder = builder.disk(file_disk(&directory, described.moved, described.machine));
     }
     let builder = described.channel.open(builder).await?;
-    builder.open().await.map_err(|error| match error {
+    let node = builder.open().await.map_err(|error| match error {
         OpenError::Channel(ChannelError::Unreachable { reason }) => NotOpened::Unreachable(reason),
         error => NotOpened::Wrong(error.to_string()),
-    })
+    })?;
+    // Reduces the end of the log, too, which is not known to be committed yet: code that cannot continue it must not open.
+    drop(node.provisional_state());
+    // The only voter upgrades at once, so its first calls can wait for the new code.
+    let deadline = Instant::now() + UPGRADE_WAIT;
+    while is_about_to_upgrade(&node, own) && failed.get().is_none() && Instant::now() < deadline {
+        sleep(Duration::from_millis(10)).await;
+    }
+    Ok(node)
+}
+
+fn is_about_to_upgrade(node: &Node<JsContainer>, own: (u32, Digest)) -> bool {
+    let status = node.status();
+    let is_refused = status.notice.is_some_and(|notice| notice.contains("all voters were started with"));
+    let runs_earlier = node.editions().last().is_some_and(|edition| (edition.version, edition.code) != own);
+    runs_earlier && status.voters == [status.id] && status.stopped.is_none() && !is_refused
 }

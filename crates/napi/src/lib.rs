@@ -10,8 +10,10 @@
 //! |-|-|
 //! | `queue` | the jobs for the thread of JavaScript, in order |
 //! | `state` | a state, by the number that it has there |
+//! | `program` | the editions of the container that a node can run |
 //! | `container` | the container: each function is a job for that thread |
 //! | `description` | what a node is described by |
+//! | `recovery` | backups, restore and recovery |
 //! | `calls`, `outcome` | performs, and what they came to |
 //! | `questions` | what else a node is asked |
 //! | `teller` | notifies JavaScript of states and answers |
@@ -21,8 +23,10 @@ mod calls;
 mod container;
 mod description;
 mod outcome;
+mod program;
 mod questions;
 mod queue;
 mod realm;
+mod recovery;
 mod state;
 mod teller;

@@ -11,15 +11,16 @@ use futures_util::FutureExt;
 use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::container::JsContainer;
 use crate::outcome;
+use crate::recovery::write_backup;
 use crate::state::JsState;
 use crate::teller::Teller;
 
-/// The most changes in one answer.
-const CHANGES_MAX: usize = 256;
+/// The most changes in one answer. JavaScript holds a state for each.
+const CHANGES_MAX: usize = 32;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
@@ -30,6 +31,9 @@ pub(crate) enum Question {
     Outcome(String),
     Status,
     Members,
+    /// Writes a backup to this file.
+    Backup(String),
+    Compact,
     AddMember(String),
     DemoteMember(String),
     RemoveMember(String),
@@ -106,6 +110,13 @@ impl Asked {
             Question::Outcome(id) => self.outcome(&RequestId::parse(&id)).await,
             Question::Status => json(&StatusReport::from(node.status())),
             Question::Members => json(&node.members().into_iter().map(MemberReport::from).collect::<Vec<_>>()),
+            Question::Backup(file) => {
+                let backup = node.backup().await.map_err(|error| error.to_string())?;
+                let index = backup.index;
+                spawn_blocking(move || write_backup(&backup, &file)).await.map_err(|error| error.to_string())??;
+                Ok(format!("{{\"index\":{index}}}"))
+            }
+            Question::Compact => node.compact().await.map(|_| "null".into()).map_err(|error| error.to_string()),
             Question::AddMember(name) => done(node.add_member(&name).await),
             Question::DemoteMember(name) => done(node.demote_member(&name).await),
             Question::RemoveMember(name) => done(node.remove_member(&name).await),

@@ -1,7 +1,6 @@
 //! The jobs for the thread of JavaScript, in order.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -66,6 +65,14 @@ impl Waiting {
             self.jobs.push(',');
         }
         job(&mut self.jobs);
+    }
+
+    /// Adds a job that releases the states that Rust has dropped.
+    fn add_releases(&mut self) {
+        let released = std::mem::take(&mut self.released);
+        if !released.is_empty() {
+            self.add(|jobs| jobs.push_str(&format!("[\"release\",{released:?}]")));
+        }
     }
 }
 
@@ -133,6 +140,8 @@ impl Queue {
         if waiting.has_ended {
             return;
         }
+        // In order: otherwise a long replay would hold the state after each of its batches.
+        waiting.add_releases();
         waiting.add(job);
         if waiting.jobs.len() > LATER_BYTES_MAX {
             self.wake(waiting);
@@ -188,20 +197,14 @@ impl Queue {
     /// All jobs, as a JSON array; `None` where there are none: then the thread is woken for the next.
     pub(crate) fn take(&self) -> Option<String> {
         let mut waiting = self.waiting();
-        if waiting.jobs.is_empty() && waiting.released.is_empty() {
+        waiting.add_releases();
+        if waiting.jobs.is_empty() {
             waiting.is_woken = false;
             return None;
         }
         // The next jobs are about as many.
         let room = String::with_capacity(waiting.jobs.len());
         let mut jobs = std::mem::replace(&mut waiting.jobs, room);
-        if !waiting.released.is_empty() {
-            if !jobs.is_empty() {
-                jobs.push(',');
-            }
-            let _ = write!(jobs, "[\"release\",{:?}]", waiting.released);
-            waiting.released.clear();
-        }
         let sleepers = waiting.sleepers;
         drop(waiting);
         if sleepers > 0 {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use conflux::channel::websocket::{Relay, RelayOptions};
 use conflux::{Failure, Node};
+use futures_util::future::join_all;
 use napi::bindgen_prelude::{Env, Function};
 use napi_derive::napi;
 use tokio::runtime::Runtime;
@@ -13,12 +14,13 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{sleep, timeout};
 
-use crate::container::{Failed, JsContainer, quoted};
+use crate::container::{JsContainer, quoted};
 use crate::description::NotOpened;
+use crate::program::Failed;
 use crate::questions::{Asked, Question};
 use crate::queue::Queue;
 use crate::teller::Teller;
-use crate::{calls, description};
+use crate::{calls, description, recovery};
 
 /// How long the thread waits for a provisional state.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -82,6 +84,16 @@ async fn close(queue: Arc<Queue>, node: u32, opened: Opened) {
     queue.post(|jobs| jobs.push_str(&format!("[\"closed\",{node}]")));
 }
 
+/// Posts the JSON of an answer, or an error.
+fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
+    queue.post(|jobs| {
+        jobs.push_str(&match answer {
+            Ok(json) => format!("[\"told\",{ticket},null,{json}]"),
+            Err(error) => format!("[\"told\",{ticket},{}]", quoted(error)),
+        });
+    });
+}
+
 /// Tells when a node stops by itself, and why.
 async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
     let why = node.stopped().await;
@@ -102,9 +114,10 @@ impl Realm {
         let open = nodes.clone();
         env.add_env_cleanup_hook((), move |()| {
             ending.end();
-            for (_, opened) in lock(&open).drain() {
-                RUNTIME.spawn(opened.close());
-            }
+            // No caller is left to answer. Waiting here frees the disks before the next thread can open them.
+            let closing: Vec<_> = lock(&open).drain().map(|(_, opened)| opened.asked).collect();
+            let closed = join_all(closing.iter().map(|asked| asked.close()));
+            let _ = RUNTIME.block_on(async { timeout(ANSWER_MAX, closed).await });
         })?;
         Ok(Realm { queue, nodes, failed: Arc::default(), relays: Arc::default() })
     }
@@ -230,14 +243,16 @@ impl Realm {
                 Some(asked) => asked.answer(question).await,
                 None => Err("the node is not open".into()),
             };
-            queue.post(|jobs| {
-                jobs.push_str(&match &answer {
-                    Ok((json, _)) => format!("[\"told\",{ticket},null,{json}]"),
-                    Err(error) => format!("[\"told\",{ticket},{}]", quoted(error)),
-                });
-            });
+            post_answer(&queue, ticket, answer.as_ref().map(|(json, _)| json));
         });
         Ok(())
+    }
+
+    /// Starts a new cluster from a backup or from a disk; the job `told` has the result.
+    #[napi]
+    pub fn recover(&self, node: u32, ticket: u32, request: String) {
+        let queue = self.queue.clone();
+        RUNTIME.spawn_blocking(move || post_answer(&queue, ticket, recovery::run((&queue, node), &request).as_ref()));
     }
 
     /// Starts a relay, to which a server of this process forwards connections; the job `told` has its port. Each room has
@@ -252,11 +267,11 @@ impl Realm {
                 Ok(relay) => {
                     let port = relay.local_address().port();
                     lock(&relays).insert(port, relay);
-                    format!("[\"told\",{ticket},null,{port}]")
+                    Ok(port.to_string())
                 }
-                Err(error) => format!("[\"told\",{ticket},{}]", quoted(&error.to_string())),
+                Err(error) => Err(error.to_string()),
             };
-            queue.post(|jobs| jobs.push_str(&answer));
+            post_answer(&queue, ticket, answer.as_ref());
         });
     }
 

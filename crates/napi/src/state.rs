@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use conflux::json_patch::PATCH_BYTES_MAX;
 use conflux::{CallError, Digest, Payload, PayloadError};
 use serde_json::Value;
 
@@ -33,10 +34,10 @@ impl JsState {
         self.0.number
     }
 
-    /// Its JSON text.
-    fn text(&self) -> Result<String, PayloadError> {
+    /// Returns its JSON text. With `is_shown`, a state of an earlier edition is converted, as readers see it.
+    fn text(&self, is_shown: bool) -> Result<String, PayloadError> {
         let Held { queue, number } = &*self.0;
-        let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number}]")));
+        let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown}]")));
         let said = said.map_err(|_| PayloadError::new("the thread of JavaScript has ended"))?;
         // Where it is not there, its reducer failed.
         if said.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(said) }
@@ -46,12 +47,12 @@ impl JsState {
 /// Bytes: its JSON text.
 impl Payload for JsState {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        bytes.extend_from_slice(self.text()?.as_bytes());
+        bytes.extend_from_slice(self.text(false)?.as_bytes());
         Ok(())
     }
 
     fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
-        let text = self.text()?;
+        let text = self.text(false)?;
         output.write_all(text.as_bytes()).map_err(PayloadError::new)?;
         Ok(Digest::of_bytes(text.as_bytes()))
     }
@@ -61,11 +62,21 @@ impl Payload for JsState {
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
-        serde_json::from_str(&self.text()?).map_err(PayloadError::new)
+        serde_json::from_str(&self.text(true)?).map_err(PayloadError::new)
     }
 
     fn digest(&self) -> Result<Digest, PayloadError> {
-        Ok(Digest::of_bytes(self.text()?.as_bytes()))
+        Ok(Digest::of_bytes(self.text(false)?.as_bytes()))
+    }
+
+    fn shares_parts() -> bool {
+        true
+    }
+
+    fn patch_from(&self, earlier: &JsState) -> Option<Vec<u8>> {
+        let (from, to) = (earlier.number(), self.number());
+        let patch = self.0.queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"patch\",{ticket},{from},{to}]")));
+        patch.ok().filter(|patch| (1..=PATCH_BYTES_MAX).contains(&patch.len())).map(String::into_bytes)
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

@@ -1,22 +1,46 @@
 #!/usr/bin/env node
 'use strict'
-// The program `conflux`: this one only starts it, and ends as it does.
+// Starts the program `conflux` with the package's bundler, and ends as the program does.
 
-const { spawn } = require('node:child_process')
-const { built } = require('../lib/native')
+const { spawn, spawnSync } = require('node:child_process')
+const fs = require('node:fs')
+const path = require('node:path')
+const { isatty } = require('node:tty')
+const { built, oldLibc } = require('../lib/native')
 
-const program = spawn(built(process.platform === 'win32' ? 'conflux.exe' : 'conflux'), process.argv.slice(2), { stdio: 'inherit' })
+/** Returns the .tgz from which the nearest project installed this package, if it did. `init` refers to the same file. */
+function installedFile() {
+  const project = path.join(__dirname, '..', '..', '..')
+  try {
+    const { dependencies, devDependencies } = JSON.parse(fs.readFileSync(path.join(project, 'package.json'), 'utf8'))
+    const file = /^file:(.+)$/.exec({ ...devDependencies, ...dependencies }.conflux)?.[1]
+    return file && path.resolve(project, file)
+  } catch {
+    return undefined
+  }
+}
 
-// A terminal sends Ctrl+C to both, and it is the program that knows what to do.
-process.on('SIGINT', () => {})
-for (const signal of /** @type {const} */ (['SIGTERM', 'SIGHUP'])) process.on(signal, () => program.kill(signal))
+/** @param {string} file @param {string[]} args */
+function run(file, args) {
+  const env = { ...process.env, CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: path.join(__dirname, 'bundle.js'), CONFLUX_TGZ: installedFile() }
+  const program = spawn(file, args, { stdio: 'inherit', env })
+  // A terminal sends Ctrl+C to both processes, and the program would take a second one for impatience.
+  process.on('SIGINT', () => [0, 1, 2].some(isatty) || program.kill('SIGINT'))
+  for (const signal of /** @type {const} */ (['SIGTERM', 'SIGHUP'])) process.on(signal, () => program.kill(signal))
+  program.on('error', (error) => {
+    console.error(`conflux: ${error.message}`)
+    process.exit(1)
+  })
+  program.on('exit', (code, signal) => {
+    // The system's loader exits with 1, too.
+    const explanation = code === 1 ? oldLibc(spawnSync(file, ['--version'], { encoding: 'utf8' }).stderr ?? '') : null
+    if (explanation !== null) console.error(explanation)
+    if (signal === null) process.exit(code ?? 1)
+    process.removeAllListeners(signal)
+    process.kill(process.pid, signal)
+  })
+}
 
-program.on('error', (error) => {
-  console.error(`conflux: ${error.message}`)
-  process.exit(1)
-})
-program.on('exit', (code, signal) => {
-  if (signal === null) process.exit(code ?? 1)
-  process.removeAllListeners(signal)
-  process.kill(process.pid, signal)
-})
+const given = process.argv.slice(2)
+if (given.length === 1 && ['--version', '-V'].includes(given[0])) process.stdout.write(`npm package ${require('../package.json').version}, program `)
+run(built(process.platform === 'win32' ? 'conflux.exe' : 'conflux'), given)

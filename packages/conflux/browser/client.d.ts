@@ -5,6 +5,7 @@ export class ConfluxError extends Error {
   status?: number
   index?: number
   requestId?: string
+  firstTry?: string
   rejection?: { message: string, data?: unknown }
 }
 
@@ -21,18 +22,22 @@ export interface ClientOptions {
 
 export interface Client {
   perform(method: string, args?: any[], timeout?: number): Promise<any>
-  performWithIndex(method: string, args?: any[], timeout?: number): Promise<{ index: number, action: any }>
+  performWithIndex(method: string, args?: any[], timeout?: number, call?: { requestId?: string, firstTry?: string }): Promise<{ index: number, action: any }>
+  outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number, action: any }>
   subscribe(callback: (event: ClientEvent) => void, options?: { from?: number | string }): () => void
-  followState(callback: (committed: { index: number, state: any, isAnew: boolean }) => void): () => void
+  followState(callback: (committed: { index: number, state: any, isAnew: boolean }, keep: (state: any) => void) => void): () => void
   getState(): Promise<any>
   getStateWithIndex(signal?: AbortSignal): Promise<{ index: number, state: any }>
   getProvisionalState(): Promise<any>
-  getElapsed(): Promise<number>
+  getElapsed(signal?: AbortSignal): Promise<number>
   close(): Promise<void>
 }
 
 /** Freezes a value of JSON, with all that is in it. */
 export function frozen<Value>(value: Value): Value
+
+/** Returns a frozen value equal to `next` that reuses every equal part of `last`. */
+export function reusing<Value>(last: unknown, next: Value): Value
 
 /** A client of one cluster. */
 export default function conflux(addresses?: string | URL | (string | URL)[], options?: ClientOptions): Client

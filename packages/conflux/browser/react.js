@@ -1,3 +1,4 @@
+'use client'
 /**
  * A conflux store in React.
  *
@@ -5,7 +6,7 @@
  *     const words = useConflux((state) => state.words)
  *     const perform = usePerform()
  */
-import { createContext, createElement, useCallback, useContext, useRef, useSyncExternalStore } from 'react'
+import { createContext, createElement, useContext, useMemo, useRef, useSyncExternalStore } from 'react'
 
 /** @typedef {ReturnType<typeof import('./store.js').connect>} Store */
 
@@ -26,8 +27,8 @@ export function useStore() {
 }
 
 /**
- * A part of the state. The component is drawn again when it is another one; lists and objects that a selector makes anew are compared by
- * what is in them.
+ * Returns a part of the state, and renders again when that changes. Arrays and plain objects that a selector creates are compared by
+ * their items.
  *
  * @template T
  * @param {(state: any) => T} [selector] the whole state, unless given
@@ -36,26 +37,34 @@ export function useStore() {
 export function useConflux(selector = (state) => state) {
   const store = useStore()
   const last = useRef(/** @type {{ state: any, selector: any, selected: T } | null} */ (null))
-  const select = useCallback(() => {
-    const state = store.getState()
-    const before = last.current
-    if (before !== null && before.state === state && before.selector === selector) return before.selected
-    const selected = selector(state)
-    const kept = before !== null && isAlike(before.selected, selected) ? before.selected : selected
-    last.current = { state, selector, selected: kept }
-    return kept
+  const [select, selectForServer] = useMemo(() => {
+    const from = (/** @type {any} */ state) => {
+      const before = last.current
+      if (before !== null && before.state === state && before.selector === selector) return before.selected
+      const selected = selector(state)
+      const kept = before !== null && isAlike(before.selected, selected) ? before.selected : selected
+      last.current = { state, selector, selected: kept }
+      return kept
+    }
+    /** @type {{ selected: T } | undefined} */
+    let first
+    // Hydration must see what the server rendered, even if the cluster's state has arrived since.
+    return [() => from(store.getState()), () => (first ??= { selected: from((store.getInitialState ?? store.getState)()) }).selected]
   }, [store, selector])
-  return useSyncExternalStore(store.subscribe, select, select)
+  return useSyncExternalStore(store.subscribe, select, selectForServer)
 }
 
 /** `perform(name, args)` of the store. */
 export const usePerform = () => useStore().perform
 
+/** @param {any} value */
+const isPlain = (value) => typeof value === 'object' && value !== null && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null
+
 /** @param {any} one @param {any} other */
 function isAlike(one, other) {
   if (Object.is(one, other)) return true
-  if (typeof one !== 'object' || typeof other !== 'object' || one === null || other === null) return false
-  if (Array.isArray(one) !== Array.isArray(other)) return false
-  const names = Object.keys(one)
-  return names.length === Object.keys(other).length && names.every((name) => Object.is(one[name], other[name]))
+  if (Array.isArray(one) && Array.isArray(other)) return one.length === other.length && one.every((item, i) => Object.is(item, other[i]))
+  if (!isPlain(one) || !isPlain(other)) return false
+  const [names, otherNames] = [Object.keys(one), Object.keys(other)]
+  return names.length === otherNames.length && names.every((name, i) => name === otherNames[i] && Object.is(one[name], other[name]))
 }

@@ -3,13 +3,21 @@
 
 const { types } = require('node:util')
 const { produce } = require('immer')
+const { frozen } = require('../cjs/client')
+const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
+const { Unfit, copied, isObject, settled } = require('../cjs/values')
+const { noteChange } = require('./changes')
 const { DECIDE, REDUCE, randomOf } = require('./random')
-const { Unfit, copied, difference, settled } = require('./values')
 
 /** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
 const LENGTH_MAX = 1 << 20
 
 const MESSAGE_MAX = 4096
+
+/** The latest time that `wake` can name, in milliseconds, as in scripts. */
+const ELAPSED_MAX = 1.8e13
+
+const DRAFT_OPTIONS = { produce, onChange: noteChange }
 
 /**
  * @typedef {object} Batch what the calls of one batch share
@@ -37,7 +45,8 @@ class Rejected extends Error {
 
 /** @param {any} message @param {unknown} [data] @returns {never} */
 function reject(message, data) {
-  throw new Rejected(message === undefined ? 'rejected' : String(message?.message ?? message), data)
+  const text = isError(message) ? message.message : isObject(message) ? JSON.stringify(message) : String(message)
+  throw new Rejected(message === undefined ? 'rejected' : text, data)
 }
 
 /** @param {unknown} value @returns {value is Error} */
@@ -68,10 +77,10 @@ function thrownText(error) {
   return `threw ${said}, which is no Error; throw an Error instead`
 }
 
-/** The file and line that threw, but for those of Immer. @param {unknown} error */
+/** The file and line that threw, but for those of Immer and of drafts. @param {unknown} error */
 function placeOf(error) {
   const lines = textOf(error, 'stack').split('\n')
-  const own = lines.find((line) => /^\s+at /.test(line) && !/[\\/]node_modules[\\/]immer[\\/]/.test(line))
+  const own = lines.find((line) => /^\s+at /.test(line) && !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js)|<anonymous>\)$/.test(line))
   return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
 }
 
@@ -87,9 +96,40 @@ function failed(message, error) {
 /** Why a reducer did not lead to a state. */
 class Broken extends Error {}
 
+/** @param {unknown} value */
+const ifFunction = (value) => (typeof value === 'function' ? value : undefined)
+
+/** @param {any} value */
+const isRecord = (value) => isObject(value) && !Array.isArray(value)
+
+/** Describes why a function that was given a draft did not lead to a state. @param {string} name @param {unknown} error */
+function broken(name, error) {
+  if (error instanceof Unfit) return new Broken(`${name} returned ${error.message}`)
+  if (error instanceof ChangeIsLost || /^\[Immer\].*(?:modified its draft|error nr: 4\b)/.test(textOf(error, 'message'))) {
+    return new Broken(`${name} changed the state and returned another value: write braces around what changes it, as in => { state.list.push(1) }`)
+  }
+  const place = placeOf(error)
+  return new Broken(`${name}: ${thrownText(error)}${place === undefined ? '' : ` at ${place}`}`)
+}
+
+/**
+ * @typedef {object} Definition the options that make a container
+ * @property {Record<string, Function>} methods
+ * @property {Reducer} reduce
+ * @property {any} [initialState]
+ * @property {string} [code]
+ * @property {number} [version]
+ * @property {any} [wake]
+ * @property {any} [invariant]
+ * @property {any} [migrate]
+ */
+
 class Container {
-  /** A text that must be the same on all nodes: the functions, and the first state. */
+  /** A text that stands for the functions, and must be the same on all nodes. Indentation and line ends do not count. */
   code
+  /** The same as the package's first release wrote it. */
+  legacyCode
+  version
   initial
 
   /** Methods get a context before their arguments. */
@@ -98,17 +138,26 @@ class Container {
   #methods
   /** @type {Reducer} */
   #reduce
-  /** @param {{ methods: Record<string, Function>, reduce: Reducer, initialState?: any, code?: string }} options */
-  constructor({ methods, reduce, initialState, code }) {
+  /** @type {Record<'wake' | 'invariant' | 'migrate', Function | undefined>} */
+  #hooks
+
+  /** @param {Definition} definition */
+  constructor({ methods, reduce, initialState, code, version = 1, wake, invariant, migrate }) {
     this.#methods = new Map(Object.entries(methods))
     this.#reduce = reduce
     this.#withContext = initialState !== undefined
+    this.#hooks = { wake: ifFunction(wake), invariant: ifFunction(invariant), migrate: ifFunction(migrate) }
+    this.version = version
     for (const [name, written] of [...this.#methods, /** @type {const} */ (['reduce', reduce])]) {
       if (hasLabel(written)) process.emitWarning(`conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`)
     }
     this.initial = settled(initialState === undefined ? this.#askForInitial() : initialState, undefined, 'initialState')
-    const functions = code ?? [...this.#methods].map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n')
-    this.code = `${functions}\n${JSON.stringify(this.initial)}`
+    this.legacyCode = String(code ?? [...this.#methods].map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n'))
+    this.code = `drafts, version ${version}\n${this.legacyCode.replace(/\s*\n\s*/g, '\n')}`
+  }
+
+  get hasWake() {
+    return this.#hooks.wake !== undefined
   }
 
   get names() {
@@ -194,19 +243,20 @@ class Container {
   }
 
   /**
-   * For the development check: calls a method on a copy of the state that it can change, and describes what it changed there.
+   * For the development check: calls a method on a draft, and returns the state that it leaves there.
    *
    * @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  changeBy(state, origin, [name, ...args], index, { time, elapsed, seed }, nth) {
-    const copy = structuredClone(state)
+  stateAfterMethod(state, origin, [name, ...args], index, { time, elapsed, seed }, nth) {
+    const method = /** @type {Function} */ (this.#methods.get(name))
     try {
-      const method = /** @type {Function} */ (this.#methods.get(name))
-      this.#call(method, copy, args, { time, elapsed, index, origin, random: randomOf(seed, nth, DECIDE), reject })
+      return reduced(state, (draft) => {
+        this.#call(method, draft, args, { time, elapsed, index, origin, random: randomOf(seed, nth, DECIDE), reject })
+        return draft
+      })
     } catch {
-      // It may have changed something before.
+      return state
     }
-    return difference(state, copy, 'state')
   }
 
   /** @param {string} name @param {unknown} error */
@@ -229,60 +279,85 @@ class Container {
   }
 
   /**
-   * The state that an action leads to. Throws [Broken] where there is none.
-   *
-   * @param {any} state
-   * @param {any} action
-   * @param {string} origin
-   * @param {number} index
-   * @param {Batch} batch
-   * @param {number} nth
-   */
-  next(state, action, origin, index, { time, elapsed, seed }, nth) {
-    const context = { index, time, elapsed, origin, random: randomOf(seed, nth, REDUCE) }
-    try {
-      const said = this.#run(state, action, context)
-      // It has nothing to say of this action, as in scripts.
-      if (said === undefined && typeof state === 'object' && state !== null) return state
-      if (said === undefined) throw new Unfit('undefined: return the state, unchanged when the action is unknown')
-      if (types.isPromise(said)) throw new Unfit('a Promise; a reducer is synchronous')
-      return settled(said, state, 'state')
-    } catch (error) {
-      if (error instanceof Unfit) throw new Broken(`reduce returned ${error.message}`)
-      const place = placeOf(error)
-      if (/^\[Immer\].*modified its draft/.test(textOf(error, 'message'))) {
-        throw new Broken(`reduce changed the state and returned another value: write braces around what changes it, as in => { state.list.push(1) }`)
-      }
-      throw new Broken(`reduce: ${thrownText(error)}${place === undefined ? '' : ` at ${place}`}`)
-    }
-  }
-
-  /**
-   * Calls the reducer on a state that it may change, for the development check.
+   * Returns the state to which an action leads. Throws `Broken` if there is none.
    *
    * @param {any} state @param {any} action @param {string} origin @param {number} index @param {Batch} batch @param {number} nth
+   * @param {boolean} isLegacy
    */
-  again(state, action, origin, index, { time, elapsed, seed }, nth) {
-    return this.#reduce(state, action, { index, time, elapsed, origin, random: randomOf(seed, nth, REDUCE) })
+  next(state, action, origin, index, { time, elapsed, seed }, nth, isLegacy) {
+    const context = () => ({ index, time, elapsed, origin, random: randomOf(seed, nth, REDUCE) })
+    try {
+      if (isLegacy) return this.#legacyNext(state, action, context())
+      frozen(action)
+      return reduced(state, (draft) => this.#reduce(draft, action, context()), DRAFT_OPTIONS)
+    } catch (error) {
+      throw broken('reduce', error)
+    }
   }
 
   /**
-   * Calls the reducer. If it fails because the state is frozen, it gets a draft. Each action begins with the frozen state: otherwise the
-   * result would depend on the actions that this process has seen.
+   * Reduces as the package's first release did, for its logs: on the frozen state, and if a write to that throws, on a draft of Immer.
+   * The second run continues the random numbers of the first.
    *
-   * @param {any} state
-   * @param {any} action
-   * @param {object} context
+   * @param {any} state @param {any} action @param {object} context
    */
-  #run(state, action, context) {
+  #legacyNext(state, action, context) {
+    let returned
     try {
-      return this.#reduce(state, action, context)
+      returned = this.#reduce(state, action, context)
     } catch (error) {
-      const isOfFrozen = typeof state === 'object' && state !== null && /read.only|not extensible|Cannot delete property/.test(textOf(error, 'message'))
-      if (!isOfFrozen) throw error
+      if (!isObject(state) || !/read.only|not extensible|Cannot delete property/.test(textOf(error, 'message'))) throw error
+      returned = produce(state, (/** @type {any} */ draft) => this.#reduce(draft, action, context))
     }
-    return produce(state, (/** @type {any} */ draft) => this.#reduce(draft, action, context))
+    return returned === undefined && isObject(state) ? state : returnedState(returned, state)
+  }
+
+  /** Returns the state that `migrate` makes of one of another version. Throws `Broken` if it fails. @param {any} state @param {number} version */
+  migrated(state, version) {
+    const { migrate } = this.#hooks
+    if (migrate === undefined) return state
+    try {
+      let returned
+      const next = reduced(state, (draft) => returned = migrate(draft, version), DRAFT_OPTIONS)
+      if (returned === undefined && next === state) throw new Unfit('undefined: return the state')
+      if (next === null && state !== null && this.initial !== null) throw new Unfit('null, which would delete everything: return the state')
+      return next
+    } catch (error) {
+      throw broken('migrate', error)
+    }
+  }
+
+  /** Returns why a state breaks the invariant, or '' if it does not. @param {any} state @returns {string} */
+  violation(state) {
+    let result
+    try {
+      result = this.#hooks.invariant?.(state)
+    } catch (error) {
+      if (isBug(error)) return thrownText(error)
+      result = error
+    }
+    if (result === undefined || result === null || result === true) return ''
+    if (isError(result)) return textOf(result, 'message') || 'it is an Error without a message'
+    if (typeof result === 'string') return result
+    return result === false ? 'it is false' : 'it returned a value that is not true, false, a string or an Error'
+  }
+
+  /** Returns the call that a state waits for, as `container.rs` reads it; '' if there is none. @param {any} state */
+  nextWake(state) {
+    try {
+      const wake = this.#hooks.wake?.(state)
+      if (wake === null || wake === undefined) return ''
+      const { at, method, args = [] } = Object(wake)
+      if (!(typeof at === 'number' && at >= 0 && at <= ELAPSED_MAX && typeof method === 'string' && Array.isArray(args))) {
+        const expected = 'it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and an array'
+        return failed(`wake returned ${JSON.stringify(wake) ?? String(wake)}; ${expected}`).line
+      }
+      if (!this.has(method)) return failed(`wake names the unknown method "${method}"; the methods are ${this.names.join(', ')}`).line
+      return `W${Math.ceil(at)} ${JSON.stringify([method, ...copied(args, 'args')])}`
+    } catch (error) {
+      return failed(error instanceof Unfit ? `wake returned ${error.message}` : `wake: ${thrownText(error)}`, error).line
+    }
   }
 }
 
-module.exports = { Broken, Container, failed }
+module.exports = { Broken, Container, failed, isRecord }

@@ -6,7 +6,7 @@
  *
  * @param {string} code
  * @param {string} message
- * @param {{ index?: number, data?: unknown, requestId?: string }} [more]
+ * @param {{ index?: number, data?: unknown, requestId?: string, methods?: string[] }} [more]
  */
 const failure = (code, message, more = {}) => Object.assign(new Error(message), { code }, more)
 

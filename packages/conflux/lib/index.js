@@ -2,6 +2,7 @@
 'use strict'
 
 const { ConfluxNode } = require('./node')
+const { recover, restore } = require('./recovery')
 const { attachRelay } = require('./relay')
 
 /** Opens a node. @param {any} options */
@@ -24,4 +25,6 @@ module.exports = conflux
 module.exports.conflux = conflux
 module.exports.default = conflux
 module.exports.attachRelay = attachRelay
+module.exports.recover = recover
+module.exports.restore = restore
 module.exports.enhanceServerForSocketIOChannel = enhanceServerForSocketIOChannel

@@ -15,6 +15,7 @@ const path = require('node:path')
  * @property {(node: number, ticket: number) => void} provisional
  * @property {(node: number) => void} close
  * @property {(node: number, ticket: number, question: string) => void} ask
+ * @property {(node: number, ticket: number, request: string) => void} recover
  * @property {(ticket: number, rooms: Record<string, string>) => void} relay
  * @property {(port: number) => void} endRelay
  */
@@ -22,8 +23,12 @@ const path = require('node:path')
 /** Linux has two C libraries, and a program is for one of them. */
 function libc() {
   if (process.platform !== 'linux') return ''
-  const report = /** @type {{ header: { glibcVersionRuntime?: string } }} */ (process.report.getReport())
-  return report.header.glibcVersionRuntime === undefined ? '-musl' : '-gnu'
+  // Not `process.report`: it looks up the names of all open sockets.
+  try {
+    return /\/ld-musl-|\/libc\.musl-/.test(fs.readFileSync('/proc/self/maps', 'latin1')) ? '-musl' : '-gnu'
+  } catch {
+    return fs.existsSync('/etc/alpine-release') ? '-musl' : '-gnu'
+  }
 }
 
 /** This machine, as packages call it. */
@@ -38,13 +43,33 @@ function built(name) {
   } catch {
     // npm has none for this platform.
   }
-  throw new Error(
-    `conflux: this package was not built for ${target}. Clone the repository on such a machine, run \`cargo xtask npm\`, and `
-    + 'install the .tgz that it names.',
-  )
+  if (!fs.existsSync(path.join(__dirname, '..', 'lib', 'native.js'))) {
+    throw new Error(
+      'conflux: a bundler has copied this package without its native part. Keep conflux external: --external:conflux for esbuild, '
+      + "externals for webpack, serverExternalPackages: ['conflux'] for Next.js.",
+    )
+  }
+  throw new Error(`conflux: this package was not built for ${target}. ${REBUILD}`)
+}
+
+const REBUILD = 'Clone the repository on such a machine, run `cargo xtask npm`, and install the .tgz that it names.'
+
+/** Explains a message of the system's loader about a C library that is too old. Returns `null` for others. @param {string} message */
+function oldLibc(message) {
+  const needed = [...message.matchAll(/GLIBC_2\.(\d+)[.\d]*' not found/g)].map(([, minor]) => Number(minor))
+  if (needed.length === 0) return null
+  return `conflux: this build needs glibc 2.${Math.max(...needed)} or later, and this system has an older one. ${REBUILD}`
 }
 
 /** @returns {{ Realm: new (wake: () => void) => NativeRealm }} */
-const load = () => require(built('conflux.node'))
+function load() {
+  const file = built('conflux.node')
+  try {
+    return require(file)
+  } catch (cause) {
+    const explanation = oldLibc(String(cause))
+    throw explanation === null ? cause : new Error(explanation, { cause })
+  }
+}
 
-module.exports = { built, load }
+module.exports = { built, load, oldLibc }

@@ -1,41 +1,31 @@
 'use strict'
 // A node, as the application sees it.
 
+// Not the globals: test runners replace or remove those.
+const { setImmediate, setTimeout } = require('node:timers')
 const { types } = require('node:util')
-const { impurity } = require('./check')
-const { Broken, Container, failed } = require('./container')
+const { Unfit, copied } = require('../cjs/values')
+const { Editions } = require('./editions')
 const { failure } = require('./error')
 const { checkNames, checked, described, named } = require('./options')
 const { realm } = require('./realm')
-const { Unfit, copied, frozen } = require('./values')
+const { Replica } = require('./replica')
 
-/** @typedef {import('./realm').Moment} Moment */
-/** @typedef {import('./container').Batch} Batch */
+/** @typedef {import('./replica').Moment} Moment */
 /** @typedef {{ resolve: (value: any) => void, reject: (error: Error) => void }} Waiting */
 
-/** A batch takes about so many milliseconds; the calls behind it come with the next. */
-const BATCH_MS = 5
-
-/** A batch has about so many characters at most: larger ones would hold up heartbeats. */
-const BATCH_LENGTH_MAX = 1 << 20
+/** The log is compacted this long after the last action that had another effect here than on the leader. */
+const COMPACT_MS = 1000
 
 /** How long a perform may take, unless the node's options or the call say more. */
 const TIMEOUT_MS = 10_000
-
-/** The development check takes so much of the time at most, after so many milliseconds in which it looks at everything. */
-const CHECK_SHARE = 0.25
-const CHECK_MS_MIN = 50
 
 const TIMEOUT_MS_MAX = 2 ** 32 - 1
 
 class ConfluxNode {
   /** @readonly */
   id
-  /** @readonly */
-  container
-
-  /** The committed state. @type {Moment} */
-  moment
+  #replica
   #number
   /** @type {'opening' | 'open' | 'closing' | 'closed'} */
   #phase = 'opening'
@@ -59,20 +49,19 @@ class ConfluxNode {
   /** How long a perform may take unless it says so itself, in milliseconds. */
   #timeout
 
-  /** How long reducers took, and how long it took to check them. */
   #checks
-  #reducedMs = 0
-  #checkedMs = 0
 
   /** @param {any} given */
   constructor(given) {
     const options = checked(given)
     this.id = options.id
-    this.container = new Container(options)
-    this.moment = { state: this.container.initial, index: 0, action: null, previous: null }
     this.#timeout = options.timeout ?? TIMEOUT_MS
     this.#checks = options.check ?? process.env.NODE_ENV !== 'production'
-    this.#number = realm.open(this, described(options, this.container))
+    const editions = new Editions(options)
+    this.#replica = new Replica(editions, {
+      id: this.id, checks: this.#checks, onFailure: (why) => this.#broke(why), onDivergence: (why) => this.#diverged(why),
+    })
+    this.#number = realm.open(this, this.#replica, described(options, editions.described()))
   }
 
   /** Resolves once the node has opened: its disk is read, and its channel has taken it. */
@@ -83,18 +72,16 @@ class ConfluxNode {
 
   /** The committed state on this node. */
   getState() {
-    return this.moment.state
+    return this.#replica.shown(this.#replica.committed)
   }
 
   /** The committed state with every action on top that this node knows and that is not committed. */
   getProvisionalState() {
+    const { committed, judged } = this.#replica
     // A method that asks the node is judged on this state.
-    if (this.#judged !== null) return this.#judged.state
-    return this.#phase === 'open' ? realm.provisional(this.#number, this.moment) : this.moment.state
+    if (judged !== undefined) return judged
+    return this.#replica.shown(this.#phase === 'open' ? realm.provisional(this.#number, committed) : committed)
   }
-
-  /** The state on which a method validates a call, while it runs. @type {Moment | null} */
-  #judged = null
 
   /**
    * Has a method performed on the leader. Resolves with its action once that is committed, and this node's state has it.
@@ -119,7 +106,7 @@ class ConfluxNode {
         setTimeout(() => this.#tooEarly(number), typeof given.timeout === 'number' ? given.timeout : this.#timeout).unref()
         return
       }
-      if (this.#written === '') queueMicrotask(() => this.#send())
+      if (this.#written === '') Promise.resolve().then(() => this.#send())
       this.#written += `${number} ${call}\n`
     })
     return called(promise, /** @type {any} */ (last))
@@ -147,9 +134,8 @@ class ConfluxNode {
   /** @param {any} name @param {any} args @param {any} options */
   #describedCall(name, args, { timeout, requestId }) {
     if (typeof name !== 'string') throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
-    if (!this.container.has(name)) {
-      throw failure('unknown_method', `${name} is not a registered method; the methods are ${this.container.names.join(', ')}`)
-    }
+    const { own } = this.#replica.editions
+    if (!own.has(name)) throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
     if (!Array.isArray(args) && !types.isArgumentsObject(args)) {
       throw failure('invalid', `the arguments of ${name} must be an array: perform('${name}', [...])`)
     }
@@ -189,12 +175,14 @@ class ConfluxNode {
    */
   subscribe(callback) {
     if (typeof callback !== 'function') throw new TypeError('conflux: subscribe takes a function')
-    const known = this.moment.index
+    const known = this.#replica.index
     // Notifications of earlier actions may be waiting.
     const subscriber = (/** @type {any} */ event) => (event.index > known || event.reset ? callback(event) : undefined)
     this.#subscribers.add(subscriber)
+    this.#replica.keepsStates = true
     return () => {
       this.#subscribers.delete(subscriber)
+      this.#replica.keepsStates = this.#subscribers.size > 0
     }
   }
 
@@ -238,8 +226,9 @@ class ConfluxNode {
 
   /** A committed state at least as new as any that a caller saw before this call. */
   async linearizableState() {
-    await this.#ask('linearize')
-    return this.moment.state
+    await this.#ask('linearize').catch((error) => { if (this.#failure === null) throw error })
+    if (this.#failure !== null) throw failure('closed', `the node has stopped: ${this.#failure}`)
+    return this.getState()
   }
 
   /**
@@ -257,11 +246,18 @@ class ConfluxNode {
 
   /** How the node is: its role, its leader, the place of its state, and what it waits for. */
   async status() {
-    if (this.#phase !== 'opening' || this.#waitsFor === '') return this.#ask('status')
+    if (this.#phase !== 'opening' || this.#waitsFor === '') {
+      return this.#ask('status', (status) => ({ ...status, notice: status.notice && named(status.notice) }))
+    }
     return {
       id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
       incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
     }
+  }
+
+  /** Writes everything that is committed to a new file, for `conflux.restore`. @param {string} file @returns {Promise<{ index: number }>} */
+  async backup(file) {
+    return this.#ask({ backup: text('backup', 'the path of a file', file) })
   }
 
   /** The members of the cluster. */
@@ -317,98 +313,14 @@ class ConfluxNode {
     return called(this.#closing.promise, callback)
   }
 
-  /** @param {Moment} moment @param {number} base @param {Batch} batch @param {any[]} calls origin and call, one after the other */
-  judge(moment, base, batch, calls) {
-    const lines = []
-    let length = 0
-    const until = performance.now() + BATCH_MS
-    for (let nth = 0; 2 * nth < calls.length; nth++) {
-      const origin = calls[2 * nth]
-      const index = (moment.index < 0 ? base : moment.index) + 1
-      this.#judged = moment
-      const call = calls[2 * nth + 1]
-      let { line, action, isSilent } = this.container.judge(moment.state, origin, call, index, batch, nth)
-      if (isSilent && this.#checks) {
-        const change = this.#checked(() => this.container.changeBy(moment.state, origin, call, index, batch, nth))
-        if (change !== null) {
-          line = failed(`${call[0]} changed the state, which is frozen (${change}): return an action, and change the state in reduce`).line
-        }
-      } else if (action !== undefined) {
-        try {
-          const state = this.#next(moment.state, action, origin, index, batch, nth)
-          moment = { state, index, action, previous: moment }
-        } catch (error) {
-          if (!(error instanceof Broken)) throw error
-          line = failed(error.message).line
-        }
-      }
-      lines.push(line)
-      length += line.length
-      if (length > BATCH_LENGTH_MAX || performance.now() > until) break
-    }
-    this.#judged = null
-    return { moment, lines }
-  }
-
-  /** @param {any} state @param {any} action @param {string} origin @param {number} index @param {Batch} batch @param {number} nth */
-  #next(state, action, origin, index, batch, nth) {
-    if (!this.#checks) return this.container.next(state, action, origin, index, batch, nth)
-    const begun = performance.now()
-    frozen(action)
-    const next = this.container.next(state, action, origin, index, batch, nth)
-    const reduced = performance.now()
-    this.#reducedMs += reduced - begun
-    this.#checkKind(state, next)
-    const wrong = this.#checked(() => impurity((copy) => this.container.again(copy, action, origin, index, batch, nth), state, next))
-    if (wrong !== null) throw new Broken(wrong)
-    return next
-  }
-
-  #hasWarned = false
-
-  /** `(state) => state.list.sort()` would make a state of its list. @param {any} state @param {any} next */
-  #checkKind(state, next) {
-    const [before, after] = [kindOf(state), kindOf(next)]
-    if (before === after || before === 'null' || after === 'null' || this.#hasWarned) return
-    this.#hasWarned = true
-    process.emitWarning(`conflux: the state of node ${this.id} was ${before}, and reduce made ${after} of it. Does it return a part of the state?`)
-  }
-
-  /** Looks for something wrong, unless that has taken too much time. @param {() => string | null} look */
-  #checked(look) {
-    if (this.#checkedMs > CHECK_MS_MIN + this.#reducedMs * CHECK_SHARE) return null
-    const begun = performance.now()
-    const wrong = look()
-    this.#checkedMs += performance.now() - begun
-    return wrong
-  }
-
-  /** A state is committed. @param {Moment} moment @param {(tell: () => void) => void} later */
-  committed(moment, later) {
-    if (moment === this.moment || this.#isBroken) return
-    if (this.#phase === 'opening') {
-      moment.previous = null
-      this.moment = moment
-      return
-    }
-    const { index: known } = this.moment
-    const news = []
-    /** @type {Moment | null} */
-    let at = moment
-    for (; at !== null && at.index > known; at = at.previous) news.push(at)
-    const isWhole = at !== null && at.index === known
-    this.moment = moment
-    if (at !== null) at.previous = null
-    if (this.#subscribers.size === 0) {
-      for (const told of news) told.previous = null
-      return
-    }
-    const events = isWhole
-      ? news.toReversed().map(({ index, action, state }) => ({ index, action, state }))
-      : [{ index: moment.index, state: moment.state, reset: true }]
-    // Subscribers need the states before these no longer.
-    for (const told of news) told.previous = null
-    later(() => events.forEach((event) => this.#tell(event)))
+  /** A state is committed. @param {Moment} moment @param {number} index @param {(tell: () => void) => void} later */
+  committed(moment, index, later) {
+    if (this.#failure !== null) return
+    const events = this.#replica.commit(moment, index)
+    if (this.#phase === 'opening' || this.#subscribers.size === 0) return
+    later(() => {
+      for (const event of events) this.#tell(event)
+    })
   }
 
   /** @param {object} event */
@@ -429,10 +341,13 @@ class ConfluxNode {
       const [call, index] = [answers[i], answers[i + 1]]
       const waiting = this.#calls.get(call)
       this.#calls.delete(call)
-      if (typeof index === 'number' && this.#isBroken) {
+      if (typeof index === 'number' && this.#failure !== null) {
         waiting?.reject(failure('not_visible', 'it is committed, and this node has stopped before it came so far', { index }))
       } else if (typeof index === 'number') waiting?.resolve(answers[i + 2])
-      else waiting?.reject(failure(index.code, index.message, index))
+      else {
+        const { code, message, ...more } = index
+        waiting?.reject(failure(code, code === 'rejected' || code === 'failed' ? message : named(message) + this.#becauseStopped(), more))
+      }
     }
   }
 
@@ -444,15 +359,33 @@ class ConfluxNode {
     return this.#stopping.promise
   }
 
-  /** The reducer failed here on what passed on the leader. */
-  #isBroken = false
+  /** Why the reducer cannot continue the committed log. @type {string | null} */
+  #failure = null
+  /** @type {NodeJS.Timeout | null} */
+  #compacting = null
+
+  #becauseStopped() {
+    return this.#failure === null ? '' : `: ${this.#failure}`
+  }
 
   /** @param {string} why */
-  broke(why) {
-    if (this.#isBroken) return
-    this.#isBroken = true
-    this.stoppedBy(`the reducer failed on an action that passed on the leader, so it depends on more than its arguments: ${why}`)
+  #broke(why) {
+    this.#failure = why
+    if (this.#phase === 'opening') {
+      if (!this.#isAwaited && this.#calls.size === 0) console.error(`conflux: node ${this.id} cannot open: ${why}`)
+      this.#stopping.resolve(why)
+    } else this.stoppedBy(why)
     this.close()
+  }
+
+  /** The nodes will compare their states. A restart must not meet this action again, as it would refuse the log. @param {string} why */
+  #diverged(why) {
+    if (this.#compacting !== null) {
+      this.#compacting.refresh()
+      return
+    }
+    console.error(`conflux: node ${this.id}: ${why}`)
+    this.#compacting = setTimeout(() => this.#ask('compact').catch(() => {}), COMPACT_MS).unref()
   }
 
   /** @param {string} why */
@@ -464,12 +397,14 @@ class ConfluxNode {
   /** @param {string | null} error */
   opened(error) {
     if (error !== null) {
-      const why = failure('invalid', `the node cannot open: ${named(error)}`)
+      const why = failure('invalid', `the node cannot open: ${this.#failure ?? named(error)}`)
       if (!this.#isAwaited && this.#calls.size === 0) console.error(`conflux: ${why.message}`)
       this.#opening.reject(why)
       this.#end(why)
       return
     }
+    if (this.#failure !== null) return
+    this.#replica.opened()
     this.#opening.resolve()
     // It may have been closed meanwhile.
     if (this.#phase !== 'opening') return
@@ -481,7 +416,9 @@ class ConfluxNode {
 
   /** The node has closed. */
   ended() {
-    this.#end(failure('closed', 'the node was closed'))
+    // Only now is the disk free, so an application that catches the error can open it with other code.
+    if (this.#failure !== null) this.#opening.reject(failure('invalid', `the node cannot open: ${this.#failure}`))
+    this.#end(failure('closed', `the node was closed${this.#becauseStopped()}`))
   }
 
   /** @param {Error} why */
@@ -516,9 +453,6 @@ function text(name, what, given) {
   if (typeof given === 'string' && given !== '') return given
   throw failure('invalid', `${name} takes ${what}, which is a string, not ${JSON.stringify(given) ?? String(given)}`)
 }
-
-/** @param {any} state */
-const kindOf = (state) => (Array.isArray(state) ? 'an array' : state === null ? 'null' : typeof state === 'object' ? 'an object' : `a ${typeof state}`)
 
 /** @param {unknown} value */
 const isFunction = (value) => typeof value === 'function'

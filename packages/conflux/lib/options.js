@@ -1,9 +1,13 @@
 'use strict'
 // Checks the options of `conflux(...)`, and describes them for Rust.
 
-const KNOWN = [
-  'id', 'clusterSize', 'founders', 'channel', 'methods', 'reduce', 'initialState', 'disk', 'electionTimeout', 'heartbeatInterval',
-  'timeout', 'version', 'code', 'check',
+const { URL } = require('node:url')
+
+/** `sample` is for `conflux sim`, which runs the same module. */
+const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample']
+
+const OF_NODE = [
+  'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
 ]
 
 /** @param {string} name @param {string} what @returns {never} */
@@ -48,34 +52,71 @@ function checkTimes({ timeout, heartbeatInterval, electionTimeout }) {
   }
 }
 
+/**
+ * Warns of unknown options. They are not refused, because a module that is spread into the options may export helpers.
+ *
+ * @param {object} options @param {string[]} known @param {string} prefix
+ */
+function checkUnknown(options, known, prefix) {
+  for (const name of Object.keys(options)) {
+    if (known.includes(name) || name === '__esModule') continue
+    const meant = known.find((other) => spoken(other) === spoken(name))
+    if (meant !== undefined) wrong(prefix + name, `is no option; did you mean "${meant}"?`)
+    const near = known.find((other) => isNear(other, name))
+    warnOnce(`"${prefix}${name}" is no option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
+  }
+}
+
+/** @type {Set<string>} */
+const warned = new Set()
+
+/** Several nodes of one process would repeat each warning. @param {string} text */
+function warnOnce(text) {
+  if (!warned.has(text)) process.emitWarning(`conflux: ${text}`)
+  warned.add(text)
+}
+
+/** Checks the options that make a container. @param {any} options @param {string[]} others the other known options @param {string} [prefix] */
+function checkContainer(options, others, prefix = '') {
+  checkUnknown(options, [...OF_CONTAINER, ...others], prefix)
+  const { methods, reduce, version, previous } = options
+  if (methods === undefined) wrong(`${prefix}methods`, 'is required: an object of functions that return actions')
+  if (typeof methods !== 'object' || methods === null) wrong(`${prefix}methods`, `must be an object of functions, not ${shown('methods', methods)}`)
+  for (const [name, method] of Object.entries(methods)) {
+    if (typeof method !== 'function') wrong(`${prefix}methods.${name}`, `must be a function, not ${shown(name, method)}`)
+  }
+  if (reduce === undefined) wrong(`${prefix}reduce`, 'is required: a function that takes a state and an action, and returns the next state')
+  if (typeof reduce !== 'function') wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
+  for (const name of ['wake', 'invariant', 'migrate']) {
+    if (options[name] !== undefined && typeof options[name] !== 'function') warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
+  }
+  if (version !== undefined && version !== version >>> 0) wrong(`${prefix}version`, `must be a whole number, not ${shown('version', version)}`)
+  if (previous === undefined) return
+  if (typeof previous !== 'object' || previous === null) wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
+  checkContainer(previous, others, `${prefix}previous.`)
+}
+
+/** @param {any} options */
+function checkId({ id }) {
+  if (id === undefined) wrong('id', 'is required: the name of this node, another one for each')
+  if (typeof id !== 'string') wrong('id', `must be a string, not ${shown('id', id)}`)
+}
+
 /** @param {any} options */
 function checked(options) {
   if (typeof options !== 'object' || options === null) {
-    throw new TypeError('conflux: the options are required: conflux({ id, clusterSize, channel, methods, reduce })')
+    throw new TypeError('conflux: an object of options is required: conflux({ id, clusterSize, channel, methods, reduce })')
   }
-  for (const name of Object.keys(options)) {
-    if (KNOWN.includes(name)) continue
-    const meant = KNOWN.find((known) => spoken(known) === spoken(name))
-    if (meant !== undefined) wrong(name, `is no option; did you mean "${meant}"?`)
-    // A module with more exports than the container may have such a name, too.
-    const near = KNOWN.find((known) => isNear(known, name))
-    if (near !== undefined) process.emitWarning(`conflux: "${name}" is no option; did you mean "${near}"?`)
-  }
-  const { id, clusterSize, founders, channel, methods, reduce } = options
-  if (id === undefined) wrong('id', 'is required: the name of this node, another one for each')
-  if (typeof id !== 'string') wrong('id', `must be a string, not ${shown('id', id)}`)
+  const { clusterSize, founders, channel, disk } = options
+  checkUnknown(options, [...OF_CONTAINER, ...OF_NODE], '')
+  checkId(options)
   if (clusterSize === undefined && founders === undefined) wrong('clusterSize', 'is required: how many nodes the cluster has')
   if (clusterSize !== undefined && !Number.isSafeInteger(clusterSize)) {
     wrong('clusterSize', `must be a whole number, not ${shown('clusterSize', clusterSize)}`)
   }
   if (channel === undefined) wrong('channel', "is required: how the nodes talk, { name: 'memory' } for instance")
-  if (methods === undefined) wrong('methods', 'is required: an object of functions that return actions')
-  if (typeof methods !== 'object' || methods === null) wrong('methods', `must be an object of functions, not ${shown('methods', methods)}`)
-  for (const [name, method] of Object.entries(methods)) {
-    if (typeof method !== 'function') wrong(`methods.${name}`, `must be a function, not ${shown(name, method)}`)
-  }
-  if (reduce === undefined) wrong('reduce', 'is required: a function that takes a state and an action, and returns the next state')
-  if (typeof reduce !== 'function') wrong('reduce', `must be a function, not ${shown('reduce', reduce)}`)
+  for (const name of ['moved', 'machine']) if (options[name] && disk === undefined) wrong(name, 'is about a data directory: pass "disk", too')
+  checkContainer(options, OF_NODE)
   checkTimes(options)
   return options
 }
@@ -85,7 +126,13 @@ const CHANNELS = {
   memory: ({ channelName = 'conflux' }) => ({ channelName }),
   redis({ connectionString = process.env.REDIS_URL ?? 'redis://127.0.0.1', channelName = 'conflux', clusterKey, ca, insecure }) {
     const url = address('channel.connectionString', connectionString)
-    url.searchParams.set('channel', channelName)
+    // With `family=0`, other clients try IPv4 and IPv6, as conflux always does.
+    const [other] = [...url.searchParams].find(([name, value]) => name !== 'channel' && `${name}=${value}` !== 'family=0') ?? []
+    if (other !== undefined) wrong('channel.connectionString', `has the parameter "${other}", which conflux does not support: remove it`)
+    if (!/^[\w.:/-]{1,256}$/.test(channelName)) {
+      wrong('channel.channelName', `is ${shown('channelName', channelName)}; for Redis it may have letters, digits and _ . : / - only`)
+    }
+    url.search = `channel=${channelName}`
     return { url: url.href, clusterKey, ca, insecure }
   },
   relay: ({ url, clusterKey, token, ca, insecure }) => ({ url: address('channel.url', url).href, clusterKey, token, ca, insecure }),
@@ -121,20 +168,25 @@ function describedChannel(channel) {
  * What `description.rs` reads.
  *
  * @param {any} options
- * @param {InstanceType<typeof import('./container').Container>} container
+ * @param {object} program
  */
-function described(options, container) {
-  const { id, clusterSize, founders, channel, disk, electionTimeout, heartbeatInterval, timeout, version = 1 } = options
+function described(options, program) {
+  const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout } = options
   return {
-    id, clusterSize, founders, disk, electionTimeout, heartbeatInterval, timeout, version,
-    channel: describedChannel(channel), methods: container.names, code: container.code,
+    id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, program,
+    channel: describedChannel(channel),
   }
 }
 
+/** How to continue with changed functions. */
+const WAY_FORWARD = 'To change the code, keep the old container unedited, give the new one a higher "version", and pass both: '
+  + 'conflux({ ...next, previous: old }). See "Changing the code" in docs/node.md'
+
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
 const named = (text) => text.replace('default_deadline', 'timeout')
-  .replace('start it with the same source', 'start it with the same functions and first state, or with the same option "code" as before. '
-    + 'How to go on with other functions: see "Changing the code" in docs/node.md')
+  .replace(/start (it|both) with the (?:same source|version that the cluster runs)/, `start $1 with the same functions and initial state. ${WAY_FORWARD}`)
+  .replace('open it with `moved`', 'pass moved: true')
+  .replace('see `Recovery::changed`', 'pass changed: true')
   .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()))
 
-module.exports = { checkNames, checked, described, named }
+module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checked, described, named, warnOnce, wrong }

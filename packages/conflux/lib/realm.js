@@ -1,21 +1,18 @@
 'use strict'
 // All nodes of this thread, and the jobs that Rust has for it.
 
+// Not the globals: test runners replace or remove those.
+const { performance } = require('node:perf_hooks')
+const { clearInterval, setImmediate, setInterval } = require('node:timers')
 const { Realm: Native } = require('./native').load()
+const { patchBetween } = require('./changes')
 const { Broken } = require('./container')
 const { failure } = require('./error')
-const { Unfit, settled } = require('./values')
+const { named } = require('./options')
 
 /** @typedef {InstanceType<typeof import('./node').ConfluxNode>} ConfluxNode */
-
-/**
- * @typedef {object} Moment a state, and how it came to be
- * @property {any} state
- * @property {number} index its place; -1 while that is not known
- * @property {any} action that led to it
- * @property {Moment | null} previous the state before it, until subscribers were notified
- * @property {boolean} [isBroken] the reducer failed, so there is no state
- */
+/** @typedef {InstanceType<typeof import('./replica').Replica>} Replica */
+/** @typedef {import('./replica').Moment} Moment */
 
 /** How long the event loop waits for jobs, in milliseconds. */
 const BUSY_MS = 8
@@ -28,8 +25,10 @@ class Realm {
   #moments = new Map()
   /** Nodes that were not closed. @type {Map<number, ConfluxNode>} */
   #nodes = new Map()
-  /** Nodes whose functions Rust may still call, and how often it has them. @type {Map<number, { node: ConfluxNode, uses: number }>} */
-  #containers = new Map()
+  /** The replicas of nodes that are open, and of recoveries. @type {Map<number, Replica>} */
+  #replicas = new Map()
+  /** Replicas whose functions Rust may still call, and how often it has them. @type {Map<number, { replica: Replica, uses: number }>} */
+  #attached = new Map()
   #lastNode = 0
   /** @type {any[][]} */
   #jobs = []
@@ -41,19 +40,33 @@ class Realm {
 
   native = new Native(() => this.#run())
 
-  /** @param {ConfluxNode} node @param {object} description */
-  open(node, description) {
+  /** @param {ConfluxNode} node @param {Replica} replica @param {object} description */
+  open(node, replica, description) {
+    const number = this.#register(replica)
+    this.#nodes.set(number, node)
+    this.native.open(number, JSON.stringify(description))
+    return number
+  }
+
+  /** Restores or recovers, as `recovery.rs` does. @param {Replica} replica @param {object} request @returns {Promise<any>} */
+  recover(replica, request) {
+    const number = this.#register(replica)
+    return this.asked((ticket) => this.native.recover(number, ticket, JSON.stringify(request)), (answer) => answer).finally(() => this.#forget(number))
+  }
+
+  /** @param {Replica} replica */
+  #register(replica) {
     this.#open ??= setInterval(() => {}, LONG_MS)
     this.#lastNode += 1
-    this.#nodes.set(this.#lastNode, node)
-    this.native.open(this.#lastNode, JSON.stringify(description))
+    this.#replicas.set(this.#lastNode, replica)
     return this.#lastNode
   }
 
   /** @param {number} number */
   #forget(number) {
     this.#nodes.delete(number)
-    if (this.#nodes.size > 0 || this.#open === null) return
+    this.#replicas.delete(number)
+    if (this.#replicas.size > 0 || this.#open === null) return
     clearInterval(this.#open)
     this.#open = null
   }
@@ -103,10 +116,10 @@ class Realm {
     let found
     this.#lastQuestion = (this.#lastQuestion + 1) % 2 ** 32
     const ticket = this.#lastQuestion
-    this.#provisional.set(ticket, (moment) => { found = moment ?? committed })
+    this.#provisional.set(ticket, (moment) => { found = moment?.isBroken === false ? moment : committed })
     this.native.provisional(number, ticket)
     for (;;) {
-      if (found !== undefined) return found.state
+      if (found !== undefined) return found
       if (this.#at >= this.#jobs.length) {
         const jobs = this.native.wait()
         if (jobs === null) {
@@ -143,18 +156,44 @@ class Realm {
     })
   }
 
-  /** A state by its number. `isLast` releases the states before it. @param {number} number @param {boolean} isLast */
+  /** Returns a state as readers see it. `isLast` releases the actions before it. @param {number} number @param {boolean} isLast */
   state(number, isLast) {
     const moment = this.#moment(number)
-    if (isLast) moment.previous = null
-    return moment.state
+    if (isLast) moment.step = null
+    return moment.replica.shown(moment)
   }
 
   /** @param {number} number */
-  #node(number) {
-    const used = this.#containers.get(number)
-    if (used === undefined) throw new Error(`conflux: there is no node ${number}`)
-    return used.node
+  #replica(number) {
+    const attached = this.#attached.get(number)
+    if (attached === undefined) throw new Error(`conflux: there is no node ${number}`)
+    return attached.replica
+  }
+
+  /** Answers a job with '' once it has made a state, or with the reason why it could not. @param {number} ticket @param {number} to @param {() => Moment} make */
+  #attempt(ticket, to, make) {
+    let answer = 'the job failed unexpectedly'
+    try {
+      this.#moments.set(to, make())
+      answer = ''
+    } catch (error) {
+      if (!(error instanceof Broken)) throw error
+      answer = error.message.toWellFormed()
+    } finally {
+      this.native.answer(ticket, answer)
+    }
+  }
+
+  /** Answers a job with a text about states, or with '' if one of them is broken. @param {number} ticket @param {number[]} numbers @param {(...moments: Moment[]) => string} write */
+  #write(ticket, numbers, write) {
+    let text = ''
+    try {
+      const moments = numbers.map((number) => this.#moment(number))
+      if (!moments.some(({ isBroken }) => isBroken)) text = write(...moments)
+    } catch (error) {
+      console.error('conflux: a state cannot be written:', error)
+    }
+    this.native.answer(ticket, text)
   }
 
   /** @param {number} number */
@@ -166,31 +205,34 @@ class Realm {
 
   /** The jobs, as `container.rs`, `state.rs` and `realm.rs` write them. @type {Record<string, (...parts: any[]) => void>} */
   #does = {
-    /** @param {number} node @param {number} to */
-    initial: (node, to) => {
-      const used = this.#containers.get(node) ?? { node: /** @type {ConfluxNode} */ (this.#nodes.get(node)), uses: 0 }
-      used.uses += 1
-      this.#containers.set(node, used)
-      this.#moments.set(to, { state: used.node.container.initial, index: 0, action: null, previous: null })
+    /** @param {number} node */
+    attach: (node) => {
+      const attached = this.#attached.get(node) ?? { replica: /** @type {Replica} */ (this.#replicas.get(node)), uses: 0 }
+      attached.uses += 1
+      this.#attached.set(node, attached)
     },
 
     /** @param {number} node */
-    gone: (node) => {
-      const used = this.#containers.get(node)
-      if (used === undefined) return
-      used.uses -= 1
-      if (used.uses === 0) this.#containers.delete(node)
+    detach: (node) => {
+      const attached = this.#attached.get(node)
+      if (attached !== undefined && (attached.uses -= 1) === 0) this.#attached.delete(node)
     },
 
+    /** @param {number} node @param {number} edition @param {number} to */
+    initial: (node, edition, to) => this.#moments.set(to, this.#replica(node).initial(edition)),
+
     /**
-     * @param {number} node @param {number} ticket @param {number} from @param {number} to @param {number} base
+     * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} base
      * @param {number} time @param {number} elapsed @param {string} seed @param {any[]} calls origin and call, one after the other
      */
-    decide: (node, ticket, from, to, base, time, elapsed, seed, calls) => {
+    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls) => {
       // It is answered whatever happens: the leader waits.
       let answer = 'damaged'
+      const moment = this.#moment(from)
+      this.#moments.set(to, moment)
       try {
-        const judged = this.#node(node).judge(this.#moment(from), base, { time, elapsed, seed }, calls)
+        if (moment.isBroken) return
+        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls)
         this.#moments.set(to, judged.moment)
         answer = `whole\n${judged.lines.join('\n')}`
       } finally {
@@ -199,53 +241,57 @@ class Realm {
     },
 
     /**
-     * @param {number} node @param {number} from @param {number} to @param {number} time @param {number} elapsed
-     * @param {string} seed @param {any[]} actions index, place in the batch, origin and action, one after the other
+     * @param {number} node @param {number} edition @param {number} from @param {number} to @param {number} time @param {number} elapsed
+     * @param {string} seed @param {any[]} actions as `write_actions` writes them
      */
-    reduce: (node, from, to, time, elapsed, seed, actions) => {
+    reduce: (node, edition, from, to, time, elapsed, seed, actions) => {
       let moment = this.#moment(from)
-      const { container } = this.#node(node)
       try {
-        if (moment.isBroken) throw new Broken('an action before this one has failed')
-        for (let i = 0; i < actions.length; i += 4) {
-          const [index, nth, origin, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3]]
-          const state = container.next(moment.state, action, origin, index, { time, elapsed, seed }, nth)
-          moment = { state, index, action, previous: moment }
-        }
+        if (!moment.isBroken) moment = this.#replica(node).reduce(edition, moment, { time, elapsed, seed }, actions)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
-        moment = { state: null, index: -1, action: null, previous: null, isBroken: true }
+        moment = { ...moment, state: null, step: null, isBroken: true }
         this.native.fail(node, error.message)
-        this.#node(node).broke(error.message)
+        moment.replica.fail(error.message)
       }
       this.#moments.set(to, moment)
     },
 
-    /** @param {number} ticket @param {number} number */
-    write: (ticket, number) => {
-      // Nothing, if there is no state, or it is too long for a text.
-      let text = ''
-      try {
-        const { state, isBroken } = this.#moment(number)
-        if (!isBroken) text = JSON.stringify(state)
-      } catch (error) {
-        console.error('conflux: a state cannot be written:', error)
-      }
-      this.native.answer(ticket, text)
-    },
+    /**
+     * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} time
+     * @param {number} elapsed @param {string} seed @param {any[]} action as `write_actions` writes it
+     */
+    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, , action]) => this.#attempt(ticket, to, () =>
+      this.#replica(node).reduce(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, -1, action])),
 
-    /** @param {number} node @param {number} ticket @param {number} to @param {string} text */
-    restore: (node, ticket, to, text) => {
-      let wrong = ''
-      try {
-        const state = settled(JSON.parse(text), undefined, 'state')
-        this.#moments.set(to, { state, index: -1, action: null, previous: null })
-      } catch (error) {
-        if (!(error instanceof Unfit || error instanceof SyntaxError)) throw error
-        wrong = `the state cannot be read: ${error.message}`
-      }
-      this.native.answer(ticket, wrong)
-    },
+    /**
+     * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to
+     * @param {number} earlier its edition, or -1 @param {number} version @param {boolean} isTrial
+     */
+    migrate: (node, edition, ticket, from, to, earlier, version, isTrial) => this.#attempt(ticket, to, () =>
+      this.#replica(node).migrate(edition, this.#moment(from), earlier, version, isTrial)),
+
+    /** @param {number} node @param {number} edition @param {number} ticket @param {number} to @param {string} text */
+    restore: (node, edition, ticket, to, text) => this.#attempt(ticket, to, () => this.#replica(node).restore(edition, text)),
+
+    /** @param {number} node @param {number} index @param {number} ticket @param {number} number */
+    wake: (node, index, ticket, number) => this.#write(ticket, [number], ({ state }) => {
+      const edition = this.#replica(node).editions.all[index]
+      return edition.container.nextWake(edition.completed(state))
+    }),
+
+    /** @param {number} node @param {number} index @param {number} ticket @param {number} number */
+    invariant: (node, index, ticket, number) => this.#write(ticket, [number], ({ state }) => {
+      const edition = this.#replica(node).editions.all[index]
+      return edition.container.violation(edition.completed(state))
+    }),
+
+    /** @param {number} ticket @param {number} number @param {boolean} isShown */
+    write: (ticket, number, isShown) => this.#write(ticket, [number], (moment) => JSON.stringify(isShown ? moment.replica.shown(moment) : moment.state)),
+
+    /** @param {number} ticket @param {number} from @param {number} to */
+    patch: (ticket, from, to) => this.#write(ticket, [from, to], (before, after) =>
+      patchBetween(before.replica.shown(before), after.replica.shown(after)) ?? ''),
 
     /** @param {number[]} numbers */
     release: (numbers) => {
@@ -255,9 +301,7 @@ class Realm {
     /** @param {number} node @param {number} number @param {number} index */
     state: (node, number, index) => {
       const moment = this.#moment(number)
-      if (moment.isBroken) return
-      if (moment.index < 0) moment.index = index
-      this.#nodes.get(node)?.committed(moment, (tell) => this.#news.push(tell))
+      if (!moment.isBroken) this.#nodes.get(node)?.committed(moment, index, (tell) => this.#news.push(tell))
     },
 
     /** @param {number} ticket @param {number} number */
@@ -275,7 +319,7 @@ class Realm {
       const asked = this.#questions.get(ticket)
       this.#questions.delete(ticket)
       if (error === null) asked?.told(answer)
-      else asked?.reject(failure('not_possible', error))
+      else asked?.reject(failure('not_possible', named(error)))
     },
 
     /** @param {number} node @param {string | null} error */

@@ -124,7 +124,7 @@ test('a perform says why it came to nothing', async () => {
     await assert.rejects(node.perform(name), { code: 'failed', message }, name)
   }
   await assert.rejects(node.perform('throws'), { code: 'rejected', message: 'no', data: { left: 3 } })
-  await assert.rejects(node.perform('nix'), { code: 'unknown_method', message: /^nix is not a registered method/ })
+  await assert.rejects(node.perform('nix'), { code: 'unknown_method', message: 'nix is not a registered method', methods: ['date', 'promise', 'nan', 'cycle', 'bug', 'throws', 'nothing', 'breaks', 'forgets'] })
   await assert.rejects(node.perform('nothing', [() => 1]), { code: 'invalid', message: 'nothing cannot be called with a function at args[0]' })
   await assert.rejects(node.perform('nothing', [], -1), { code: 'invalid', message: /^the timeout is -1/ })
   assert.equal(await node.perform('nothing'), null)
@@ -256,8 +256,6 @@ test('a reducer that is not pure is found while one develops', async () => {
     clock: (state) => ({ ...state, at: Date.now() }),
     chance: (state) => ({ ...state, at: Math.random() }),
     variable: (state) => ({ ...state, at: (count += 1) }),
-    // eslint-disable-next-line no-new-func
-    sloppy: /** @type {any} */ (new Function('state', 'state.at = 1; return state')),
   }
   for (const [name, reduce] of Object.entries(reducers)) {
     const [node] = cluster({
@@ -265,9 +263,17 @@ test('a reducer that is not pure is found while one develops', async () => {
       reduce: (/** @type {any} */ state = {}, /** @type {any} */ action) => (action == null ? state : reduce(state)),
       check: true,
     }, ['a'])
-    const what = name === 'sloppy' ? /^reduce changed the state in place/ : /^reduce came to another state when it was run again \(state\.at is /
+    const what = /^reduce came to another state when it was run again \(state\.at is /
     await assert.rejects(node.perform('go'), { code: 'failed', message: what }, name)
     assert.deepEqual(node.getState(), {})
+  }
+})
+
+test('a reducer without strict mode changes the state in place', async () => {
+  for (const check of [true, false]) {
+    const [node] = cluster({ initialState: {}, methods: { go: () => 1 }, reduce: new Function('state', 'state.at = 1; return state'), check }, ['a'])
+    await node.perform('go')
+    assert.deepEqual(node.getState(), { at: 1 })
   }
 })
 
@@ -276,6 +282,7 @@ test('options that cannot be are refused by name', async () => {
   for (const name of ['id', 'clusterSize', 'channel', 'methods', 'reduce']) {
     assert.throws(() => opened({ ...good, [name]: undefined }), { message: new RegExp(`^conflux: "${name}" is required`) })
   }
+  assert.throws(() => opened(), { message: /is required/ })
   assert.throws(() => opened({ ...good, cluster_size: 3 }), { message: /"cluster_size" is no option; did you mean "clusterSize"\?/ })
   assert.throws(() => opened({ ...good, channel: { name: 'pigeon' } }), { message: /the channels are memory, redis, relay/ })
   assert.throws(() => opened({ ...good, channel: 'memory' }), { message: /"channel" must be an object, as in \{ name: 'memory' \}/ })

@@ -92,7 +92,8 @@ test('a node serves over HTTP', async () => {
   const headers = { 'content-type': 'application/json' }
   const answer = await fetch(`${at}/perform`, { method: 'POST', body: '{"method":"append","args":["one"]}', headers })
   assert.equal(answer.status, 200)
-  assert.deepEqual(node.getState(), ['one'])
+  // The answer and the state reach this thread by different ways.
+  assert.deepEqual(await node.linearizableState(), ['one'])
   assert.match(await (await fetch(`${at}/state`)).text(), /"state":\["one"\]/)
   await assert.rejects(node.listen({ host: '0.0.0.0' }), { message: /can be reached from other machines: give a file of tokens/ })
   await node.close()

@@ -1,13 +1,43 @@
 type Functions = Record<string, (...args: any[]) => unknown>
 
-export { ConfluxError } from '../browser/client.js'
+/** The methods of a store that was given none: any name, with any arguments. */
+type AnyMethods = Record<string, (...args: any[]) => any>
 
-export interface Options<State = any> {
-  /** The container's reducer: the store gets the stream of actions, and reduces them itself. */
+/** The methods as they are performed: without the context. */
+type WithoutContext<Methods extends Functions> = {
+  [Name in keyof Methods]: Methods[Name] extends (context: any, ...args: infer Args) => infer Result ? (...args: Args) => Result : never
+}
+
+/** The action that a method returns, or `null`. */
+type ActionOf<Method extends (...args: any[]) => unknown> = Exclude<ReturnType<Method>, undefined | void | Error> | null
+
+declare global {
+  interface SymbolConstructor {
+    /** As Redux and RxJS declare it. */
+    readonly observable: symbol
+  }
+}
+
+/** Why a call or a read failed. */
+export class ConfluxError extends Error {
+  constructor(message: string, code: string, more?: object)
+  /** `rejected`, `failed`, `unknown_method`, `never_proposed`, `unknown`, `unreachable`, `closed`, `invalid`, and others of the HTTP API. */
+  code: string
+  status?: number
+  index?: number
+  /** Of an `unknown` outcome: pass it to `perform` to repeat the call safely. */
+  requestId?: string
+  rejection?: { message: string, data?: unknown }
+  /** Of a rejection: the method's data. */
+  data?: unknown
+}
+
+export interface Options<State = any, Methods extends Functions = Functions> {
+  /** The container's reducer. With `methods`, it predicts the effect of a perform. */
   reduce?: (state: any, action: any, world: any) => State | void
-  /** The container's methods: the effect of a perform is visible at once. */
-  methods?: Functions
-  /** The container's first state, if its methods take a context. */
+  /** The container's methods. They also give `perform` its types. */
+  methods?: Methods
+  /** The container's initial state. It is shown until the cluster's is there. Required if the methods take a context. */
   initialState?: State
   /** A bearer token. */
   token?: string
@@ -16,22 +46,58 @@ export interface Options<State = any> {
   onError?: (error: Error) => void
   /** The name of the store in the Redux DevTools extension; `false` keeps it out. */
   devTools?: string | false
+  /** Follow the cluster even while the page is hidden. */
+  background?: boolean
+}
+
+/** A timeout in milliseconds, or more. */
+export type PerformOptions = number | { timeout?: number, requestId?: string }
+
+/** A call in the form of a Redux action: `type` is the method, and `payload` its only argument. */
+export type Call<Methods extends Functions = AnyMethods> = {
+  [Name in keyof Methods & string]: { type: Name, args?: Parameters<Methods[Name]>, payload?: Parameters<Methods[Name]>[0] }
+}[keyof Methods & string]
+
+export interface Observable<State> {
+  subscribe(observer: { next?: (state: State) => void }): { unsubscribe(): void }
+  [Symbol.observable](): Observable<State>
 }
 
 /** A Redux store with the state of a cluster. */
-export interface Store<State = any> {
+export interface Store<State = any, Methods extends Functions = AnyMethods> {
   /** Resolves once the state of the cluster is there. */
   ready(): Promise<void>
-  /** The committed state, with the effects of this store's own performs. */
+  /** Returns the committed state, with the predicted effects of this store's open calls. */
   getState: () => State
+  /** Returns the first state of this store, which a server renders, too. */
+  getInitialState: () => State
   /** Calls `listener` whenever the state has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
-  /** Has a method performed. Resolves with its action, or `null` when there was nothing to do. */
-  perform: (name: string, args?: any[], timeout?: number) => Promise<any>
-  /** The same for Redux: `type` is the name of the method, `payload` its only argument. */
-  dispatch: (action: { type: string, args?: any[], payload?: any }) => Promise<any>
+  /** Performs a method. Resolves to its action, or to `null` if there was nothing to do. */
+  perform: <Name extends keyof Methods & string>(
+    name: Name, ...more: [] extends Parameters<Methods[Name]>
+      ? [args?: Parameters<Methods[Name]>, options?: PerformOptions]
+      : [args: Parameters<Methods[Name]>, options?: PerformOptions]
+  ) => Promise<ActionOf<Methods[Name]>>
+  /** Performs a method, or calls a thunk. */
+  dispatch: {
+    <Result>(thunk: (dispatch: Store<State, Methods>['dispatch'], getState: () => State) => Result): Promise<Awaited<Result>>
+    (call: Call<Methods>): Promise<any>
+  }
+  /** Uses another reducer for predictions. */
+  replaceReducer: (reduce: (state: any, action: any, world: any) => any) => void
+  [Symbol.observable](): Observable<State>
+  /** Ends the connection, once the open calls are answered. */
   close(): Promise<void>
 }
 
-/** Connects to the cluster of these nodes. */
-export function connect<State = any>(addresses?: string | URL | (string | URL)[], options?: Options<State>): Store<State>
+type Addresses = string | URL | readonly (string | URL)[]
+
+/** Connects to the cluster of these nodes. With `initialState`, methods get a context before their arguments. */
+export function connect<State, Methods extends Functions>(
+  addresses: Addresses | undefined, options: Options<State, Methods> & { initialState: State, methods: Methods },
+): Store<State, WithoutContext<Methods>>
+export function connect<State, Methods extends Functions>(
+  addresses: Addresses | undefined, options: Options<State, Methods> & { initialState?: undefined, methods: Methods, reduce: Function },
+): Store<State, Methods>
+export function connect<State = any>(addresses?: Addresses, options?: Options<State>): Store<State>

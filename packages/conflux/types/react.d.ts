@@ -1,14 +1,27 @@
 import type { ReactElement, ReactNode } from 'react'
 import type { Store } from './client.js'
 
+/**
+ * Gives the hooks the types of the application's store:
+ *
+ *     declare module 'conflux/react' {
+ *       interface Register { store: typeof store }
+ *     }
+ */
+export interface Register {}
+
+type Registered = Register extends { store: infer Own extends Store<any, any> } ? Own : Store
+type RegisteredState = ReturnType<Registered['getState']>
+
 /** Gives a store to all components inside. */
-export function Provider(props: { store: Store, children?: ReactNode }): ReactElement
+export function Provider(props: { store: Store<any, any>, children?: ReactNode }): ReactElement
 
-/** The store of the nearest `Provider`. */
-export function useStore<State = any>(): Store<State>
+/** Returns the store of the nearest `Provider`. */
+export function useStore(): Registered
+export function useStore<State>(): Store<State>
 
-/** A part of the state, or all of it. React draws the component again when that part has changed. */
-export function useConflux<State = any, Selected = State>(selector?: (state: State) => Selected): Selected
+/** Returns a part of the state, or all of it. React renders the component again when that part has changed. */
+export function useConflux<State = RegisteredState, Selected = State>(selector?: (state: State) => Selected): Selected
 
-/** `perform(name, args)` of the store. */
-export function usePerform(): Store['perform']
+/** Returns `perform` of the store. */
+export function usePerform(): Registered['perform']

@@ -1,13 +1,23 @@
-'use strict'
 // States and actions are JSON. Other values are refused, with their path. New parts of a state are frozen.
-
-const { types } = require('node:util')
+// The browser store and nodes inside Node both use this file.
 
 /** Values nest at most this deep, as in scripts. */
-const DEPTH_MAX = 100
+export const DEPTH_MAX = 100
 
 /** A value that JSON cannot hold. */
-class Unfit extends Error {}
+export class Unfit extends Error {}
+
+/** The key under which a proxy of `draft.js` returns its draft. */
+export const DRAFT = Symbol('draft')
+
+/** The total size of the objects and arrays that were settled, and the largest one. The reader resets it. */
+export const copies = { slots: 0, largest: 0, path: '' }
+
+/** @param {number} size @param {string} path */
+export function countCopy(size, path) {
+  copies.slots += size
+  if (size > copies.largest) Object.assign(copies, { largest: size, path })
+}
 
 /**
  * Frozen objects that were looked at, with all that is in them. Small ones are looked at again: that is quicker than to note them.
@@ -23,10 +33,13 @@ const FEW = 8
 const NOTHING = Object.freeze(Object.create(null))
 
 /** @param {any} value @returns {boolean} */
-const isObject = (value) => typeof value === 'object' && value !== null
+export const isObject = (value) => typeof value === 'object' && value !== null
 
 /** @param {string} path @param {string} name */
-const inside = (path, name) => (/^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`)
+export const inside = (path, name) => (/^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`)
+
+/** Works for values of other realms, too. @param {unknown} value */
+export const classOf = (value) => Object.prototype.toString.call(value).slice(8, -1)
 
 /** @param {any} value @param {string} path @returns {never} */
 function refuse(value, path) {
@@ -35,13 +48,12 @@ function refuse(value, path) {
     bigint: 'a BigInt (use a number or a string)', undefined: 'undefined (use null)', function: 'a function', symbol: 'a symbol',
     number: String(value), string: 'a string with a lone surrogate (half of a character)',
   }
-  const name = names[typeof value] ?? (
-    types.isDate(value) ? 'a Date (use its number of milliseconds)'
-      : types.isMap(value) ? 'a Map (use a plain object)'
-        : types.isSet(value) ? 'a Set (use an array or a plain object)'
-          : types.isPromise(value) ? 'a Promise'
-            : `an instance of ${value.constructor?.name || 'a class'}`
-  )
+  /** @type {Record<string, string>} */
+  const classes = {
+    Date: 'a Date (use its number of milliseconds)', Map: 'a Map (use a plain object)', Set: 'a Set (use an array or a plain object)',
+    Promise: 'a Promise',
+  }
+  const name = names[typeof value] ?? classes[classOf(value)] ?? `an instance of ${value.constructor?.name || 'a class'}`
   throw new Unfit(`${name} at ${path}`)
 }
 
@@ -54,10 +66,11 @@ function refuse(value, path) {
  * @param {number} [depth]
  * @returns {any}
  */
-function settled(value, before, path, depth = 0) {
+export function settled(value, before, path, depth = 0) {
   if (!isObject(value)) return scalar(value, path)
   if (value === before || known.has(value)) return value
   if (depth >= DEPTH_MAX) tooDeep(path)
+  if (value[DRAFT] !== undefined) return value[DRAFT].settle(path, depth)
   const parts = Array.isArray(value) ? settledItems : settledProperties
   return parts(value, isObject(before) ? before : NOTHING, path, depth)
 }
@@ -77,12 +90,16 @@ function scalar(value, path) {
 }
 
 /** @param {string} path @returns {never} */
-function tooDeep(path) {
+export function tooDeep(path) {
   throw new Unfit(`values nested more than ${DEPTH_MAX} deep, or a cycle, at ${path.slice(0, 80)}`)
 }
 
-/** @param {object} value @param {number} parts @param {boolean} isLeaf @param {number} depth */
-function freeze(value, parts, isLeaf, depth) {
+/** Returns the value behind a draft that was only passed on, and `undefined` for all else. @param {any} value @param {number} depth */
+export const untouched = (value, depth) => (isObject(value) ? value[DRAFT]?.untouched(depth) : undefined)
+
+/** @param {object} value @param {number} parts @param {boolean} isLeaf @param {string} path @param {number} depth */
+function freeze(value, parts, isLeaf, path, depth) {
+  countCopy(parts, path)
   if (depth > 0 && (!isLeaf || parts > FEW)) known.add(value)
   return Object.freeze(value)
 }
@@ -98,12 +115,12 @@ function settledItems(value, before, path, depth) {
     if (isObject(item)) isLeaf = false
     if (item !== undefined && Object.is(item, before[i])) continue
     if (item === undefined && !(i in value)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
-    const good = settled(item, before[i], `${path}[${i}]`, depth + 1)
+    const good = untouched(item, depth + 1) ?? settled(item, before[i], `${path}[${i}]`, depth + 1)
     if (Object.is(good, item)) continue
     if (next === value) next = value.slice()
     next[i] = good
   }
-  return freeze(next, next.length, isLeaf, depth)
+  return freeze(next, next.length, isLeaf, path, depth)
 }
 
 /** @param {any} value @param {any} before @param {string} path @param {number} depth */
@@ -117,14 +134,17 @@ function settledProperties(value, before, path, depth) {
     if (isObject(property)) isLeaf = false
     if (Object.is(property, before[name]) && typeof property !== 'function' && property !== undefined) continue
     checkName(name, path)
-    if (Object.getOwnPropertyDescriptor(value, name)?.get) throw new Unfit(`a getter (store the value) at ${inside(path, name)}`)
-    const good = property === undefined ? undefined : settled(property, before[name], inside(path, name), depth + 1)
+    let good = untouched(property, depth + 1)
+    if (good === undefined) {
+      if (Object.getOwnPropertyDescriptor(value, name)?.get) throw new Unfit(`a getter (store the value) at ${inside(path, name)}`)
+      if (property !== undefined) good = settled(property, before[name], inside(path, name), depth + 1)
+    }
     if (good !== undefined && Object.is(good, property)) continue
     if (next === value) next = { ...value }
     if (good === undefined) delete next[name]
     else next[name] = good
   }
-  return freeze(next, names.length, isLeaf, depth)
+  return freeze(next, names.length, isLeaf, path, depth)
 }
 
 /** Whether it has the usual prototype, and not none. @param {any} value @param {string} path */
@@ -137,7 +157,7 @@ function isPlain(value, path) {
 }
 
 /** @param {string} name @param {string} path */
-function checkName(name, path) {
+export function checkName(name, path) {
   if (!name.isWellFormed()) throw new Unfit(`a key with a lone surrogate (half of a character) at ${path}`)
   if (name === '__proto__') throw new Unfit(`a property called __proto__ at ${path}`)
 }
@@ -150,7 +170,7 @@ function checkName(name, path) {
  * @param {number} [depth]
  * @returns {any}
  */
-function copied(value, path, depth = 0) {
+export function copied(value, path, depth = 0) {
   if (!isObject(value)) return scalar(value, path)
   if (depth >= DEPTH_MAX) tooDeep(path)
   if (Array.isArray(value)) {
@@ -175,41 +195,3 @@ function copied(value, path, depth = 0) {
 
 /** Most values are: their paths need not be made. @param {any} value */
 const isSimple = (value) => (typeof value === 'number' ? value - value === 0 && value !== 0 : typeof value === 'string' && value.isWellFormed())
-
-/**
- * Freezes what JSON text was made into.
- *
- * @template T
- * @param {T} value
- * @returns {T}
- */
-function frozen(value) {
-  if (!isObject(value)) return value
-  Object.values(/** @type {any} */ (value)).forEach(frozen)
-  return Object.freeze(value)
-}
-
-/**
- * Where two values differ first, and how; `null` where they are equal.
- *
- * @param {any} one @param {any} other @param {string} path @returns {string | null}
- */
-function difference(one, other, path) {
-  if (Object.is(one, other)) return null
-  if (!isObject(one) || !isObject(other) || Array.isArray(one) !== Array.isArray(other)) {
-    return `${path} is ${shown(one)}, then ${shown(other)}`
-  }
-  for (const name of new Set([...Object.keys(one), ...Object.keys(other)])) {
-    const found = difference(one[name], other[name], Array.isArray(one) ? `${path}[${name}]` : inside(path, name))
-    if (found !== null) return found
-  }
-  return null
-}
-
-/** @param {unknown} value */
-function shown(value) {
-  const text = value === undefined ? 'not there' : JSON.stringify(value)
-  return text.length > 80 ? `${text.slice(0, 80)}…` : text
-}
-
-module.exports = { Unfit, copied, difference, frozen, settled }

@@ -1,0 +1,394 @@
+// Runs a reducer by the rules of scripts: it gets a draft of the state, and either changes it or returns a new state.
+// The browser store and nodes inside Node both use this file.
+//
+// A state is a tree. Each path has its own draft, even if two paths lead to one frozen object.
+import { DEPTH_MAX, DRAFT, Unfit, checkName, classOf, countCopy, inside, isObject, settled, tooDeep, untouched } from './values.js'
+
+/**
+ * @typedef {object} DraftOptions
+ * @property {(state: any, recipe: (draft: any) => any) => any} [produce] Immer's function of this name
+ * @property {(before: object, after: object, keys: Map<string, boolean>, path: string) => void} [onChange] is called for each object that was changed
+ *   in place, with the keys that may differ. The value of a key says whether it was appended
+ */
+
+/** Immer reads this key to test whether a value is one of its drafts. */
+const IMMER = Symbol.for('immer-state')
+
+/** Ends a run in which Immer has tested a draft. */
+const USES_IMMER = new Error('the reducer uses Immer')
+
+/** The drafts of one run of a reducer. */
+class Scope {
+  isOver = false
+  usesImmer = false
+  /** The number of drafts that were changed, and how many of those the result contains. */
+  changed = 0
+  kept = 0
+
+  /** @param {DraftOptions} options @param {boolean} isRecipe whether Immer should leave the drafts to the reducer */
+  constructor({ onChange }, isRecipe) {
+    this.onChange = onChange
+    this.isRecipe = isRecipe
+  }
+}
+
+/** The handler of a proxy that shows a frozen value, and copies it on the first write. */
+class Draft {
+  /** @type {any} */
+  copy = null
+  /** @type {any} */
+  result = null
+  isChanged = false
+  isSettling = false
+  /** Whether the copy is the proxy's target, which the reducer may have frozen. */
+  isPinned = false
+
+  /** @param {any} base @param {Scope} scope @param {number} depth @param {object} target */
+  constructor(base, scope, depth, target) {
+    this.base = base
+    this.scope = scope
+    this.depth = depth
+    this.proxy = new Proxy(target, /** @type {any} */ (this))
+  }
+
+  /** Returns the value that holds the present keys. */
+  source() {
+    if (this.scope.isOver) {
+      throw new TypeError('this part of the state was lent for one action, which is over; keep a copy made by structuredClone')
+    }
+    return this.copy ?? this.base
+  }
+
+  /** Returns the copy, and makes it if there is none. */
+  ownCopy() {
+    const source = this.source()
+    return this.copy ??= Array.isArray(source) ? [...source] : { ...source }
+  }
+
+  markChanged() {
+    if (!this.isChanged) this.scope.changed += 1
+    this.isChanged = true
+  }
+
+  /** @param {any} _ @param {string | symbol} key */
+  get(_, key) {
+    if (key === DRAFT) return this
+    if (key !== IMMER) return this.read(/** @type {string} */ (key))
+    if (this.scope.isRecipe) return {}
+    this.scope.usesImmer = true
+    throw USES_IMMER
+  }
+
+  /** @param {any} _ @param {string | symbol} key @param {any} value */
+  set(_, key, value) {
+    if (key === '__proto__') throw new TypeError('an object in the state cannot have another prototype')
+    this.willWrite(key)
+    return Reflect.set(this.copy, key, value)
+  }
+
+  /** @param {any} _ @param {string | symbol} key */
+  deleteProperty(_, key) {
+    if (!Object.hasOwn(this.source(), key)) return true
+    this.willWrite(key)
+    return Reflect.deleteProperty(this.copy, key)
+  }
+
+  /** @param {any} target @param {string | symbol} key @param {PropertyDescriptor} property */
+  defineProperty(target, key, property) {
+    if (property.get || property.set) throw new TypeError('the state cannot hold a getter: store the value')
+    if (!(property.enumerable ?? Object.hasOwn(this.source(), key)) && key !== 'length') {
+      throw new TypeError('the state cannot have a property that is not enumerable')
+    }
+    this.pin(target)
+    if ('value' in property) this.willWrite(key)
+    return Reflect.defineProperty(target, key, property)
+  }
+
+  /** @param {any} _ @param {string | symbol} key */
+  has(_, key) {
+    return key in this.source()
+  }
+
+  ownKeys() {
+    return Reflect.ownKeys(this.source())
+  }
+
+  /** @param {any} _ @param {string} key */
+  getOwnPropertyDescriptor(_, key) {
+    const property = Reflect.getOwnPropertyDescriptor(this.source(), key)
+    if (property === undefined || this.isPinned) return property
+    // An object is left frozen here, not drafted: `Object.keys` asks for every descriptor.
+    return { value: property.value, writable: true, enumerable: property.enumerable, configurable: property.enumerable }
+  }
+
+  /** @param {any} target */
+  preventExtensions(target) {
+    this.pin(target)
+    return Reflect.preventExtensions(target)
+  }
+
+  setPrototypeOf() {
+    return false
+  }
+
+  /** Moves the contents into the proxy's target. A proxy can report only those restrictions that its target has. @param {any} target */
+  pin(target) {
+    if (this.isPinned) return
+    for (const key of Object.keys(this.source())) target[key] = this.read(key)
+    if (Array.isArray(target)) target.length = this.source().length
+    this.copy = target
+    this.isPinned = true
+  }
+
+  /** Returns the base if nothing in it can have changed. @param {number} depth */
+  untouched(depth) {
+    return this.isUnread() && depth <= this.depth && !this.scope.isOver ? this.base : undefined
+  }
+
+  /** Returns the frozen value that the draft has become. @param {string} path @param {number} depth */
+  settle(path, depth) {
+    if (this.scope.isOver) throw new Unfit(`a part of the state of an earlier action at ${path}`)
+    if (this.result === null) {
+      if (this.isSettling) tooDeep(path)
+      this.isSettling = true
+      if (this.isChanged) this.scope.kept += 1
+      this.result = this.isUnread() ? this.base : this.finish(path, depth)
+    }
+    if (depth > this.depth && isDeeper(this.result, DEPTH_MAX - depth)) tooDeep(path)
+    return this.result
+  }
+
+  /** @abstract @param {string} _key @returns {any} */
+  read(_key) {}
+
+  /** Makes the copy, and records the key. @abstract @param {string | symbol} _key */
+  willWrite(_key) {}
+
+  /** @returns {boolean} */
+  isUnread() {
+    return this.copy === null
+  }
+
+  /** @abstract @param {string} _path @param {number} _depth @returns {any} */
+  finish(_path, _depth) {}
+}
+
+/** @param {any} value @param {number} levels @returns {boolean} */
+const isDeeper = (value, levels) => isObject(value) && (levels === 0 || Object.values(value).some((part) => isDeeper(part, levels - 1)))
+
+/** @param {any} base @param {Scope} scope @param {number} depth @returns {any} */
+const proxyOf = (base, scope, depth) => (Array.isArray(base) ? new ArrayDraft(base, scope, depth, []) : new ObjectDraft(base, scope, depth, {})).proxy
+
+class ObjectDraft extends Draft {
+  /** Proxies of the values that were read and not overwritten. @type {Map<string, any> | null} */
+  parts = null
+  /** The keys that were written or deleted, each with whether it was appended. @type {Map<string, boolean> | null} */
+  written = null
+
+  /** @param {string} key */
+  read(key) {
+    const value = this.source()[key]
+    if (!isObject(value) || this.written?.has(key) || !Object.hasOwn(this.base, key)) return value
+    let part = (this.parts ??= new Map()).get(key)
+    if (part === undefined) this.parts.set(key, part = proxyOf(value, this.scope, this.depth + 1))
+    return part
+  }
+
+  /** @param {string | symbol} key */
+  willWrite(key) {
+    if (typeof key === 'symbol') throw new TypeError('the state cannot have a property with a symbol as its key')
+    const isNew = !Object.hasOwn(this.ownCopy(), key)
+    this.written ??= new Map()
+    // Appended keys keep their order in the map.
+    if (isNew) this.written.delete(key)
+    if (!this.written.has(key)) this.written.set(key, isNew)
+    this.markChanged()
+  }
+
+  isUnread() {
+    return this.parts === null && this.written === null
+  }
+
+  /** @param {string} path @param {number} depth */
+  finish(path, depth) {
+    const { base, parts, written } = this
+    /** @type {Map<string, boolean>} */
+    const keys = new Map()
+    /** @type {[string, any][]} */
+    const values = []
+    for (const [key, part] of parts ?? []) {
+      const value = written?.has(key) ? base[key] : untouched(part, depth + 1) ?? settled(part, undefined, inside(path, key), depth + 1)
+      if (value === base[key]) continue
+      keys.set(key, false)
+      values.push([key, value])
+    }
+    for (const [key, isAppended] of written ?? []) {
+      checkName(key, path)
+      const [old, given] = [base, this.copy].map((object) => (Object.hasOwn(object, key) ? object[key] : undefined))
+      const value = given === undefined ? undefined : settled(given, old, inside(path, key), depth + 1)
+      values.push([key, value])
+      if (value !== old || (isAppended && value !== undefined)) keys.set(key, isAppended)
+    }
+    if (keys.size === 0) return base
+    const next = this.isPinned ? { ...this.copy } : this.ownCopy()
+    if (this.isPinned) for (const key of parts?.keys() ?? []) if (!written?.has(key)) next[key] = base[key]
+    for (const [key, value] of values) {
+      if (value === undefined) delete next[key]
+      else next[key] = value
+    }
+    this.scope.onChange?.(base, next, keys, path)
+    return Object.freeze(next)
+  }
+}
+
+/** Array methods that change the array. */
+const MUTATORS = ['copyWithin', 'fill', 'pop', 'push', 'reverse', 'shift', 'sort', 'splice', 'unshift']
+
+/** Array methods that often need few items, so drafting all items first would cost more than it saves. */
+const PARTIAL = new Set(['at', 'every', 'find', 'findIndex', 'findLast', 'findLastIndex', 'pop', 'push', 'slice', 'some'])
+
+/** Array methods that run on a draft's copy, which is many times faster than through its proxy. @type {Map<unknown, Function>} */
+const ON_COPY = new Map()
+for (const name of [
+  ...MUTATORS, ...PARTIAL, 'concat', 'filter', 'flatMap', 'forEach', 'includes', 'indexOf', 'join', 'map', 'reduce', 'toSorted', 'toSpliced',
+  'with', Symbol.iterator,
+]) {
+  const native = /** @type {any} */ (Array.prototype)[name]
+  const mutates = MUTATORS.includes(/** @type {string} */ (name))
+  ON_COPY.set(name, native && /** @this {any} @param {any[]} args */ function onCopy(...args) {
+    const draft = this?.[DRAFT]
+    if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
+    const items = draft.allItems()
+    if (mutates && (items.length > 0 || args.length > 0)) draft.markChanged()
+    const result = native.apply(items, args)
+    return result === items ? this : result
+  })
+}
+
+class ArrayDraft extends Draft {
+  /** The indexes that were written, until all items are drafted. @type {Set<string> | null} */
+  written = null
+  /** Whether each object of the base that is left in the copy has been replaced by its proxy. */
+  isDrafted = false
+
+  /** @param {string} key */
+  read(key) {
+    const value = this.source()[key]
+    if (typeof value === 'function') {
+      const isLazy = PARTIAL.has(key) && !this.isDrafted && this.base.some(isObject)
+      return (!isLazy && ON_COPY.get(key)) || value
+    }
+    if (!isObject(value) || this.isDrafted || value !== this.base[key] || this.written?.has(key) || key === '__proto__') return value
+    return this.ownCopy()[key] = proxyOf(value, this.scope, this.depth + 1)
+  }
+
+  /** Returns the copy, with a proxy for each object of the base. */
+  allItems() {
+    const { base, written } = this
+    const items = this.ownCopy()
+    for (let i = 0; !this.isDrafted && i < items.length; i++) {
+      const item = items[i]
+      if (isObject(item) && item === base[i] && !written?.has(String(i))) items[i] = proxyOf(item, this.scope, this.depth + 1)
+    }
+    this.isDrafted = true
+    return items
+  }
+
+  /** @param {string | symbol} key */
+  willWrite(key) {
+    if (typeof key === 'symbol' || (key !== 'length' && String(Number(key) >>> 0) !== key)) {
+      throw new TypeError('a list in the state cannot have a named property')
+    }
+    this.ownCopy()
+    if (!this.isDrafted) (this.written ??= new Set()).add(key)
+    this.markChanged()
+  }
+
+  /** @param {string} path @param {number} depth */
+  finish(path, depth) {
+    const { base, copy } = this
+    const next = this.isPinned ? copy.slice() : copy
+    let isSame = next.length === base.length
+    for (let i = 0; i < next.length; i++) {
+      const item = next[i]
+      if (item !== undefined && Object.is(item, base[i])) continue
+      if (!(i in next)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
+      next[i] = untouched(item, depth + 1) ?? settled(item, base[i], `${path}[${i}]`, depth + 1)
+      isSame &&= next[i] === base[i]
+    }
+    if (isSame) return base
+    countCopy(next.length, path)
+    return Object.freeze(next)
+  }
+}
+
+/** Replaces the proxies in a value by plain copies. @param {any} value @param {Map<object, any>} seen @returns {any} */
+function undrafted(value, seen) {
+  if (!isObject(value) || seen.has(value)) return seen.get(value) ?? value
+  const kind = classOf(value)
+  if (kind === 'Map') return new Map(undrafted([...value], seen))
+  if (kind === 'Set') return new Set(undrafted([...value], seen))
+  if (kind !== 'Array' && kind !== 'Object') return value
+  /** @type {any} */
+  const copy = kind === 'Array' ? [] : {}
+  seen.set(value, copy)
+  for (const key of Object.keys(value)) copy[key] = undrafted(value[key], seen)
+  return copy
+}
+
+/** @param {any} state @param {(state: any) => any} reduce @param {Scope} scope */
+function onDraft(state, reduce, scope) {
+  const proxy = proxyOf(state, scope, 0)
+  // The native function refuses proxies.
+  const clone = globalThis.structuredClone
+  if (clone) Reflect.set(globalThis, 'structuredClone', (/** @type {any} */ value) => clone(undrafted(value, new Map())))
+  try {
+    const returned = reduce(proxy)
+    if (scope.usesImmer) throw USES_IMMER
+    if (returned === undefined || returned === proxy) return settled(proxy, undefined, 'state')
+    const next = returnedState(returned, state)
+    if (scope.kept < scope.changed || (scope.changed > 0 && returned?.[DRAFT] !== undefined)) throw new ChangeIsLost()
+    return next
+  } finally {
+    scope.isOver = true
+    if (clone) Reflect.set(globalThis, 'structuredClone', clone)
+  }
+}
+
+/** A reducer changed its draft, and returned a value that lacks the change or is only a part of the state. */
+export class ChangeIsLost extends Error {}
+
+/** Checks and freezes the value that a reducer returned. @param {any} returned @param {any} state */
+export function returnedState(returned, state) {
+  if (returned === undefined) throw new Unfit('undefined: return the state, unchanged when the action is unknown')
+  if (isObject(returned) && typeof returned.then === 'function') throw new Unfit('a Promise; a reducer is synchronous')
+  return settled(returned, state, 'state')
+}
+
+/**
+ * Returns the frozen state to which a reducer leads from a frozen state. Throws `Unfit`, `ChangeIsLost`, or the reducer's own error.
+ *
+ * A reducer that uses Immer gets the frozen state, as in Redux. If it then throws or returns nothing, it runs again as an Immer recipe.
+ * Scripts do the same.
+ *
+ * @param {any} state
+ * @param {(state: any) => any} reduce may be called up to three times, and must start with the same random numbers each time
+ * @param {DraftOptions} [options]
+ */
+export function reduced(state, reduce, options = {}) {
+  if (!isObject(state)) return returnedState(reduce(state), state)
+  const scope = new Scope(options, false)
+  try {
+    return onDraft(state, reduce, scope)
+  } catch (error) {
+    if (!scope.usesImmer) throw error
+  }
+  let returned
+  try {
+    returned = reduce(state)
+  } catch {
+    // The next run throws again if the frozen state was not the cause.
+  }
+  if (returned !== undefined) return returnedState(returned, state)
+  return options.produce ? returnedState(options.produce(state, reduce), state) : onDraft(state, reduce, new Scope(options, true))
+}

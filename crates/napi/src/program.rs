@@ -1,0 +1,95 @@
+//! The editions of a container that one node can run, as `editions.js` lists them.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use conflux::{Digest, Failure};
+use serde::Deserialize;
+
+use crate::queue::Queue;
+
+/// The container's part of a node's options.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct ProgramOptions {
+    methods: Vec<String>,
+    /// Texts that stand for sets of functions. Many editions share one.
+    functions: Vec<String>,
+    /// The application's own edition first, then the earlier ones.
+    editions: Vec<EditionOptions>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct EditionOptions {
+    version: u32,
+    /// An index into `functions`.
+    functions: usize,
+    /// The JSON of the initial state.
+    initial: String,
+    is_legacy: bool,
+    has_wake: bool,
+}
+
+/// One edition. JavaScript knows it by its index.
+pub(crate) struct Edition {
+    pub(crate) version: u32,
+    pub(crate) code: Digest,
+    /// It runs by the rules of the first release of the package, which cannot read a history that names editions.
+    pub(crate) is_legacy: bool,
+    pub(crate) has_wake: bool,
+}
+
+impl Edition {
+    /// Returns the bytes by which a history names it.
+    pub(crate) fn name(&self) -> Vec<u8> {
+        format!(r#"{{"version":{},"code":"{:032x}"}}"#, self.version, self.code.0).into_bytes()
+    }
+}
+
+/// The functions of one node. JavaScript holds them until this is dropped.
+pub(crate) struct Program {
+    pub(crate) queue: Arc<Queue>,
+    /// The number of the node in its thread.
+    pub(crate) node: u32,
+    pub(crate) methods: Vec<String>,
+    pub(crate) editions: Vec<Edition>,
+    pub(crate) failed: Arc<Failed>,
+}
+
+impl Program {
+    pub(crate) fn new(
+        (queue, node): (&Arc<Queue>, u32),
+        options: ProgramOptions,
+        failed: Arc<Failed>,
+    ) -> Result<Arc<Program>, String> {
+        let ProgramOptions { methods, functions, editions } = options;
+        let edition = |EditionOptions { version, functions: nth, initial, is_legacy, has_wake }| {
+            let code = Digest::of_bytes(format!("{}\n{initial}", functions.get(nth)?).as_bytes());
+            Some(Edition { version, code, is_legacy, has_wake })
+        };
+        let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
+        let editions = editions.ok_or("the list of editions is invalid")?;
+        queue.post(|jobs| jobs.push_str(&format!("[\"attach\",{node}]")));
+        Ok(Arc::new(Program { queue: queue.clone(), node, methods, editions, failed }))
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        self.queue.post(|jobs| jobs.push_str(&format!("[\"detach\",{}]", self.node)));
+    }
+}
+
+/// The first failure of the reducer on a committed action. JavaScript sets it, because it reduces asynchronously.
+#[derive(Default)]
+pub(crate) struct Failed(Mutex<Option<Failure>>);
+
+impl Failed {
+    pub(crate) fn set(&self, failure: Failure) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(failure);
+    }
+
+    pub(crate) fn get(&self) -> Option<Failure> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}

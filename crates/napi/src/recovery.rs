@@ -1,0 +1,81 @@
+//! Backups, and new clusters from a backup or from one node's data.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use conflux::{Backup, Recovered, Recovery};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::container::JsContainer;
+use crate::description::file_disk;
+use crate::program::{Program, ProgramOptions};
+use crate::queue::Queue;
+
+/// The options of `conflux.restore` and `conflux.recover`, as `recovery.js` has checked them.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
+struct Request {
+    program: ProgramOptions,
+    id: String,
+    disk: String,
+    machine: Option<String>,
+    /// The file to restore. Without it, the disk is recovered.
+    backup: Option<String>,
+    moved: bool,
+    changed: bool,
+    ignore_actions: bool,
+    dry_run: bool,
+}
+
+/// Restores or recovers, and returns the result as JSON. Blocks, and needs the thread of JavaScript meanwhile.
+pub(crate) fn run(place: (&Arc<Queue>, u32), request: &str) -> Result<String, String> {
+    let Request { program, id, disk, machine, backup, moved, changed, ignore_actions, dry_run } =
+        serde_json::from_str(request).map_err(|error| error.to_string())?;
+    let recovery = Recovery::new(JsContainer::new(Program::new(place, program, Arc::default())?), &id).changed(changed);
+    if let Some(file) = backup {
+        let bytes = fs::read(&file).map_err(|error| format!("cannot read {file}: {error}"))?;
+        let backup = Backup::decode(&bytes).map_err(|error| format!("{file}: {error}"))?;
+        let restored =
+            recovery.restore(&file_disk(&disk, false, machine), &backup).map_err(|error| error.to_string())?;
+        return Ok(report(&restored, &[]));
+    }
+    // Opening a directory would create it.
+    if !Path::new(&disk).is_dir() {
+        return Err(format!("{disk} is not a directory: pass the data directory of node {id:?}"));
+    }
+    let disk = file_disk(&disk, moved, machine);
+    let preview = recovery.preview(&disk).map_err(|error| error.to_string())?;
+    if dry_run {
+        return Ok(report(preview.recovered(), preview.ignored()));
+    }
+    if let Some((kind, count)) = preview.ignored().first().filter(|_| !ignore_actions) {
+        return Err(format!(
+            "nothing was changed: this reducer ignores {count} stored actions of type {kind:?}. Handle them, or pass \
+             ignoreActions: true to continue without their effect"
+        ));
+    }
+    Ok(report(&recovery.recover(&disk).map_err(|error| error.to_string())?, preview.ignored()))
+}
+
+fn report(recovered: &Recovered, ignored: &[(String, u64)]) -> String {
+    let Recovered { index, term, generation, voters, .. } = recovered;
+    let voters: Vec<&str> = voters.iter().map(|name| &**name).collect();
+    let ignored: Vec<_> = ignored.iter().map(|(kind, count)| json!({"type": kind, "count": count})).collect();
+    json!({"index": index, "term": term, "generation": generation, "voters": voters, "ignored": ignored}).to_string()
+}
+
+/// Writes a backup to a new file that only its owner can read. Leaves no file after an error.
+pub(crate) fn write_backup(backup: &Backup, file: &str) -> Result<(), String> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let written = options.write(true).create_new(true).open(file).and_then(|mut output| {
+        let written = output.write_all(&backup.encode()).and_then(|()| output.sync_all());
+        written.inspect_err(|_| drop(fs::remove_file(file)))
+    });
+    written.map_err(|error| format!("cannot write the backup to {file}: {error}"))
+}

@@ -1,0 +1,245 @@
+'use strict'
+// Differences between two frozen states, found by identity: as a JSON patch for `/follow`, and as a short hash for the log.
+
+const { countCopy, isObject } = require('../cjs/values')
+
+/** Scanning an object of this many keys takes long enough to remember its changes instead. */
+const WIDE = 256
+
+/** The changes of this many versions of an object are remembered at least, and of twice as many at most. */
+const VERSIONS = 256
+
+/** The limits of a patch, and the longest shift that is recognized in an array, as in `json_patch.rs`. */
+const OPERATIONS_MAX = 1000
+const RUN_MAX = 64
+
+/** The hash of an array covers this many changed items. */
+const HASHED_ITEMS = 32
+
+/**
+ * The keys in which two objects may differ. The value is `false` for a key that was changed or removed, `true` for one that was appended,
+ * and the next key for one that was inserted.
+ *
+ * @typedef {Map<string, boolean | string>} Keys
+ */
+
+/**
+ * @typedef {object} Version the history of one wide object. It refers to no state, so it keeps none alive
+ * @property {number} size
+ * @property {Version | null} parent
+ * @property {Keys} keys the changes since the parent
+ * @property {number} ancestors
+ */
+
+/** @type {WeakMap<object, Version>} */
+const versions = new WeakMap()
+
+/** Records a change in place. @param {any} before @param {any} after @param {Keys} keys @param {string} path */
+function noteChange(before, after, keys, path) {
+  let size = versions.get(before)?.size
+  if (size === undefined) size = Object.keys(after).length
+  else for (const key of keys.keys()) size += Number(Object.hasOwn(after, key)) - Number(Object.hasOwn(before, key))
+  countCopy(size, path)
+  if (size >= WIDE) remember(before, after, keys, size)
+}
+
+/** @param {object} before @param {object} after @param {Keys} keys @param {number} size */
+function remember(before, after, keys, size) {
+  if (keys.size > OPERATIONS_MAX) return
+  const parent = versions.get(before) ?? { size: Object.keys(before).length, parent: null, keys: new Map(), ancestors: 0 }
+  const version = { size, parent, keys, ancestors: parent.ancestors + 1 }
+  versions.set(before, parent).set(after, version)
+  if (version.ancestors < 2 * VERSIONS) return
+  let oldest = parent
+  for (let i = 1; i < VERSIONS; i++) oldest = oldest.parent ?? oldest
+  oldest.parent = null
+  version.ancestors = VERSIONS
+}
+
+/** @param {any} before @param {any} after @returns {Keys} */
+function changedKeys(before, after) {
+  const first = versions.get(before)
+  const steps = []
+  let version = first && versions.get(after)
+  for (; version && version !== first; version = version.parent ?? undefined) steps.push(version.keys)
+  if (version === undefined) return scannedKeys(before, after)
+  /** @type {Keys} */
+  const keys = new Map()
+  for (const [key, isAppended] of steps.toReversed().flatMap((step) => Array.from(step))) {
+    if (isAppended) keys.delete(key)
+    if (!keys.has(key)) keys.set(key, isAppended)
+  }
+  return keys
+}
+
+/** JavaScript sorts these in front of all other keys. @param {string} key */
+const isIndex = (key) => String(Number(key) >>> 0) === key && key !== '4294967295'
+
+/** @param {any} before @param {any} after @returns {Keys} */
+function scannedKeys(before, after) {
+  const [oldNames, names] = [Object.keys(before), Object.keys(after)]
+  /** @type {Keys} */
+  const keys = new Map()
+  let at = 0
+  /** The position of the first new key since the last kept one. */
+  let added = -1
+  let hasInserted = false
+  for (let i = 0; i < names.length; i++) {
+    const name = names[i]
+    if (oldNames[at] !== name && (keys.has(name) || !Object.hasOwn(before, name))) {
+      keys.delete(name)
+      keys.set(name, true)
+      if (added < 0 && !isIndex(name)) added = i
+      continue
+    }
+    for (; oldNames[at] !== name; at++) keys.set(oldNames[at], false)
+    at += 1
+    hasInserted ||= added >= 0
+    for (let j = added; j >= 0 && j < i; j++) keys.set(names[j], names[j + 1])
+    added = -1
+    if (before[name] !== after[name]) keys.set(name, false)
+  }
+  for (; at < oldNames.length; at++) keys.set(oldNames[at], false)
+  if (names.length >= WIDE && !hasInserted && !versions.has(after)) remember(before, after, keys, names.length)
+  return keys
+}
+
+/** @param {any} object @param {string} key */
+const own = (object, key) => (Object.hasOwn(object, key) ? object[key] : undefined)
+
+/** @param {any} one @param {any} other */
+const areAlike = (one, other) => isObject(one) && isObject(other) && Array.isArray(one) === Array.isArray(other)
+
+/** Returns `true` only if both have the same JSON text. @param {any} one @param {any} other @returns {boolean} */
+function isSame(one, other) {
+  if (one === other || !areAlike(one, other)) return one === other
+  if (Array.isArray(one)) return one.length === other.length && one.every((item, i) => isSame(item, other[i]))
+  for (const [key, isAdded] of changedKeys(one, other)) if (isAdded !== false || !isSame(one[key], own(other, key))) return false
+  return true
+}
+
+/** A JSON patch under construction. It has the form that `json_patch.rs` describes. */
+class Patch {
+  /** @type {{ op: string, path: string, value?: any, before?: string }[]} */
+  operations = []
+
+  get isTooLarge() {
+    return this.operations.length > OPERATIONS_MAX
+  }
+
+  /** @param {any} before @param {any} after @param {string} path */
+  compare(before, after, path) {
+    if (before === after || this.isTooLarge) return
+    if (!areAlike(before, after)) this.operations.push({ op: 'replace', path, value: after })
+    else if (Array.isArray(before)) this.#items(before, after, path)
+    else this.#entries(before, after, path)
+  }
+
+  /** @param {any} before @param {any} after @param {string} parent */
+  #entries(before, after, parent) {
+    for (const [key, isAdded] of changedKeys(before, after)) {
+      if (this.isTooLarge) return
+      const path = `${parent}/${key.replaceAll('~', '~0').replaceAll('/', '~1')}`
+      const [old, value] = [own(before, key), own(after, key)]
+      if (old !== undefined && value !== undefined && isAdded === false) {
+        this.compare(old, value, path)
+        continue
+      }
+      if (old !== undefined) this.operations.push({ op: 'remove', path })
+      if (value !== undefined) this.operations.push({ op: 'add', path, value, before: typeof isAdded === 'string' ? isAdded : undefined })
+    }
+  }
+
+  /** @param {any[]} before @param {any[]} after @param {string} path */
+  #items(before, after, path) {
+    let [i, j, oldEnd, end] = [0, 0, before.length, after.length]
+    for (; i < oldEnd && j < end && isSame(before[i], after[j]); j++) i++
+    for (; i < oldEnd && j < end && isSame(before[oldEnd - 1], after[end - 1]); end--) oldEnd--
+    const matches = (/** @type {number} */ old, /** @type {number} */ now) =>
+      old + 1 < oldEnd && now + 1 < end && isSame(before[old], after[now]) && isSame(before[old + 1], after[now + 1])
+    while ((i < oldEnd || j < end) && !this.isTooLarge) {
+      let [removed, added] = [Number(j === end), Number(i === oldEnd)]
+      const isReplaced = removed + added === 0 && (isSame(before[i], after[j]) || matches(i + 1, j + 1))
+      for (let run = 1, last = isReplaced ? 0 : RUN_MAX; run <= last && removed + added === 0; run++) {
+        if (matches(i + run, j)) removed = run
+        else if (matches(i, j + run)) added = run
+      }
+      if (removed + added === 0) {
+        if (before[i] !== after[j]) this.compare(before[i], after[j], `${path}/${j}`)
+        i += 1
+        j += 1
+      }
+      for (; removed > 0; removed--, i++) this.operations.push({ op: 'remove', path: `${path}/${j}` })
+      for (; added > 0; added--, j++) this.operations.push({ op: 'add', path: `${path}/${j}`, value: after[j] })
+    }
+  }
+}
+
+/** Returns the patch as JSON, or `null` if sending the whole state is cheaper. @param {any} before @param {any} after */
+function patchBetween(before, after) {
+  const patch = new Patch()
+  patch.compare(before, after, '')
+  return patch.isTooLarge ? null : JSON.stringify(patch.operations)
+}
+
+/** @param {number} hash @param {number} value */
+const mixed = (hash, value) => Math.imul((hash << 13 | hash >>> 19) ^ value, 0x9e3779b1)
+
+/** @param {string} text */
+function hashOfText(text) {
+  let hash = text.length
+  for (let i = 0; i < text.length && i < 256; i++) hash = mixed(hash, text.charCodeAt(i))
+  return hash
+}
+
+const NO_ITEMS = Object.freeze(/** @type {any[]} */ ([]))
+const NO_KEYS = Object.freeze({})
+
+/**
+ * Hashes the difference between two values: 0 if they are equal but for the order of keys, and odd otherwise. The result depends on
+ * their JSON only. Logs contain it, so it must never change.
+ *
+ * @param {any} before @param {any} after @returns {number}
+ */
+function hashOfChange(before, after) {
+  if (before === after) return 0
+  // Versions of Node differ in the last digit of functions such as `Math.sin`.
+  if (typeof after === 'number') return mixed(1, after | 0) + (Number.isInteger(after) ? 0 : mixed(2, Math.fround(after % 1) * 2 ** 16)) << 1 | 1
+  if (!isObject(after)) return hashOfText(typeof after === 'string' ? after : `\0${after}`) << 1 | 1
+  let differs = !areAlike(before, after)
+  const old = differs ? (Array.isArray(after) ? NO_ITEMS : NO_KEYS) : before
+  let hash = 0
+  if (Array.isArray(after)) {
+    differs ||= old.length !== after.length
+    hash = after.length - old.length
+    for (let i = 0, found = 0; i < after.length && found < HASHED_ITEMS; i++) {
+      const change = old[i] === after[i] ? 0 : hashOfChange(old[i], after[i])
+      if (change === 0) continue
+      hash = mixed(mixed(hash, i), change)
+      differs = true
+      found += 1
+    }
+  } else {
+    for (const key of differs ? Object.keys(after) : changedKeys(old, after).keys()) {
+      const change = hashOfChange(own(old, key), own(after, key))
+      if (change === 0) continue
+      // A sum, because the order of the keys depends on how the change was found.
+      hash = hash + mixed(hashOfText(key), change) | 0
+      differs = true
+    }
+  }
+  return differs ? mixed(hash, 3) | 1 : 0
+}
+
+/** Returns the effect of an action as 16 bits; 0 if the state is unchanged. @param {any} before @param {any} after */
+function effectOf(before, after) {
+  const hash = hashOfChange(before, after)
+  return hash === 0 ? 0 : mixed(hash, 4) >>> 16 || 1
+}
+
+const BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(2).padStart(8, '0').replaceAll('0', ' ').replaceAll('1', '\t'))
+
+/** Writes an effect as 16 spaces and tabs. Behind an action they leave it valid JSON for every reader of the log. @param {number} effect */
+const effectText = (effect) => BYTES[effect >> 8] + BYTES[effect & 255]
+
+module.exports = { effectOf, effectText, noteChange, patchBetween }

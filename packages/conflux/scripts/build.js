@@ -1,0 +1,18 @@
+'use strict'
+// Copies the modules that the package shares with the HTTP crate, and converts all browser modules to CommonJS for `require`.
+
+const fs = require('node:fs')
+const path = require('node:path')
+const { transformSync } = require('esbuild')
+
+const SHARED = ['client.js', 'draft.js', 'store.js', 'values.js']
+
+process.chdir(path.join(__dirname, '..'))
+fs.mkdirSync('cjs', { recursive: true })
+for (const name of SHARED) fs.copyFileSync(`../../crates/http/${name}`, `browser/${name}`)
+for (const name of [...SHARED, 'react.js']) {
+  const { code } = transformSync(fs.readFileSync(`browser/${name}`, 'utf8'), { format: 'cjs', define: { 'import.meta.url': '""' } })
+  // Modules are strict. Directives such as 'use client' stay in front.
+  fs.writeFileSync(`cjs/${name}`, `"use strict";\n${code}`)
+  fs.writeFileSync(`cjs/${name.replace(/js$/, 'd.ts')}`, `export * from '../browser/${name}'\n`)
+}
