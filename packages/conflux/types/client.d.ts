@@ -1,7 +1,7 @@
 type Functions = Record<string, (...args: any[]) => unknown>
 
-/** The methods of a store that was given none: any name, with any arguments. */
-type AnyMethods = Record<string, (...args: any[]) => any>
+/** The methods of a store that was given none: any name, with any arguments. Only `any` lets a typed store pass as a plain `Store`. */
+type AnyMethods = any
 
 /** The methods as they are performed: without the context. */
 type WithoutContext<Methods extends Functions> = {
