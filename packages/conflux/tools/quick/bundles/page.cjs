@@ -1,0 +1,2 @@
+exports.connect = require('conflux/client').connect
+exports.useConflux = require('conflux/react').useConflux

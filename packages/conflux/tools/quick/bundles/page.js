@@ -1,0 +1,2 @@
+export { connect } from 'conflux/client'
+export { useConflux } from 'conflux/react'

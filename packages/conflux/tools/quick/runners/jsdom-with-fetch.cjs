@@ -1,0 +1,9 @@
+const { TestEnvironment } = require('jest-environment-jsdom')
+
+/** jsdom has no `fetch`. The store must need nothing else from Node: there is no `TextDecoder` either, for example. */
+module.exports = class extends TestEnvironment {
+  async setup() {
+    await super.setup()
+    this.global.fetch = fetch
+  }
+}
