@@ -46,7 +46,7 @@ function built(name) {
   if (!fs.existsSync(path.join(__dirname, '..', 'lib', 'native.js'))) {
     throw new Error(
       'conflux: a bundler has copied this package without its native part. Keep conflux external: --external:conflux for esbuild, '
-      + "externals for webpack, serverExternalPackages: ['conflux'] for Next.js.",
+      + 'externals for webpack, ssr.external for Vite. In Next.js, import it from server components and route handlers only.',
     )
   }
   throw new Error(`conflux: this package was not built for ${target}. ${REBUILD}`)
