@@ -665,7 +665,8 @@ class Feed {
       const opened = await this.#wires.open(this.#lastId, anyOf(signal, silence.signal))
       const { reader } = opened
       from = opened.from
-      const decoder = new TextDecoder()
+      // jsdom has none.
+      const decoder = new (globalThis.TextDecoder ?? globalThis.process.getBuiltinModule('node:util').TextDecoder)()
       // What has come of the next frame: a list, as adding to a long text again and again would be slow.
       let parts = []
       for (;;) {

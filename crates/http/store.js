@@ -24,6 +24,7 @@ export { ConfluxError }
  * @property {string} [token] a bearer token
  * @property {number} [timeout] of performs and reads, in milliseconds
  * @property {(error: Error) => void} [onError] is called when the store cannot follow the cluster
+ * @property {boolean} [lazy] connects at the first `subscribe`, `perform` or `ready`, so that rendering on a server opens no connection
  * @property {string | false} [devTools] the name of the store in the Redux DevTools extension; `false` keeps it out
  */
 
@@ -138,17 +139,19 @@ class Store {
   #isReading = false
   /** The cluster's `elapsed` at the zero of this page's clock, approximately. */
   #elapsedOffset = 0
+  #isConnected = false
   #isClosing = false
   #end = new AbortController()
   /** @type {DevTools | null} */
-  #devTools
+  #devTools = null
+  #devToolsName
   #ready
   /** @type {(value?: any) => void} */
   #onReady = () => {}
 
   /** @param {string | URL | (string | URL)[] | undefined} addresses @param {Options} options */
   constructor(addresses, options = {}) {
-    const { reduce, methods, initialState, devTools, onError = console.error, ...rest } = options
+    const { reduce, methods, initialState, devTools, lazy, onError = console.error, ...rest } = options
     this.#container = { reduce, methods, hasContext: initialState !== undefined }
     this.#onError = onError
     this.#timeout = rest.timeout ?? CALL_MS
@@ -156,7 +159,14 @@ class Store {
     this.#shown = this.#initial
     this.#client = conflux(addresses, { ...rest, onError })
     this.#ready = new Promise((resolve) => { this.#onReady = resolve })
-    this.#devTools = DevTools.connect(devTools, this.#shown, this.#client)
+    this.#devToolsName = devTools
+    if (!lazy) this.#connect()
+  }
+
+  #connect() {
+    if (this.#isConnected || this.#isClosing) return
+    this.#isConnected = true
+    this.#devTools = DevTools.connect(this.#devToolsName, this.#shown, this.#client)
     let isFirst = true
     this.#client.followState(({ index, state, isAnew }, keep) => {
       // A read may be ahead of the stream, or of a history that has ended since. Another read shows which.
@@ -166,11 +176,13 @@ class Store {
     })
     // If no node can be reached, the read reports that.
     this.#pause(STREAM_MS).then(() => (this.#committed === null ? this.#read() : undefined))
-    if (methods) this.#client.getElapsed(this.#end.signal).then((elapsed) => { this.#elapsedOffset = elapsed - performance.now() }, () => {})
+    if (!this.#container.methods) return
+    this.#client.getElapsed(this.#end.signal).then((elapsed) => { this.#elapsedOffset = elapsed - performance.now() }, () => {})
   }
 
   /** Resolves once the cluster's state is there. @returns {Promise<void>} */
   ready() {
+    this.#connect()
     return this.#ready
   }
 
@@ -187,6 +199,7 @@ class Store {
    * @returns {() => void} unsubscribes
    */
   subscribe = (listener) => {
+    this.#connect()
     const own = () => listener()
     this.#listeners.add(own)
     return () => { this.#listeners.delete(own) }
@@ -202,6 +215,7 @@ class Store {
   perform = async (name, args = [], options = {}) => {
     const { timeout = this.#timeout, requestId } = checkedCall(name, args, options)
     if (this.#isClosing) throw new ConfluxError('the store is closed', 'closed')
+    this.#connect()
     const id = requestId ?? Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join('-')
     /** @type {Call} */
     const call = { name, args: JSON.parse(JSON.stringify(args)), requestId: id, isSent: false, index: null, onVisible: () => {} }

@@ -200,3 +200,102 @@ test('a store that starts on the initial state applies an in-place reducer once'
   await store.perform('append', ['foo'])
   assert.deepEqual([shown, words.initialState], [[['foo']], []])
 })
+
+/** A proxy in front of a node. `onPerform(body, forward, response)` decides what becomes of each perform. */
+async function proxied(t, other, onPerform) {
+  const { port } = await other.listen()
+  const requests = []
+  const server = http.createServer(async (request, response) => {
+    const body = Buffer.concat(await request.toArray())
+    requests.push(request.url)
+    const forward = () => new Promise((resolve) => {
+      http.request({ host: '127.0.0.1', port, method: request.method, path: request.url, headers: request.headers }, resolve).on('error', () => {}).end(body)
+    })
+    const pass = async (answer) => (answer ??= await forward()).on('error', () => {}).pipe(response.writeHead(answer.statusCode, answer.headers))
+    if (request.url.startsWith('/perform')) onPerform(JSON.parse(body), { forward, pass, response })
+    else pass()
+  }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.after(() => server.close().closeAllConnections())
+  return { address: `http://127.0.0.1:${server.address().port}`, requests }
+}
+
+const appending = { initialState: [], methods: { append: (_, word) => word }, reduce: (state, word) => { state.push(word) } }
+
+async function recording(address, options) {
+  const store = connect(address, { ...appending, onError() {}, ...options })
+  await store.ready()
+  const shown = []
+  store.subscribe(() => shown.push(store.getState().join('')))
+  return { store, shown }
+}
+
+test('calls take effect in the order shown, although the first try of each is lost', async (t) => {
+  const [other] = cluster(appending, ['a'])
+  const tried = new Set()
+  const { address } = await proxied(t, other, ({ args: [word] }, { pass, response }) => (tried.has(word) ? pass() : tried.add(word) && response.destroy()))
+  const { store, shown } = await recording(address)
+  await Promise.all([...'abc'].map((word) => store.perform('append', [word])))
+  await store.close()
+  assert.deepEqual([other.getState().join(''), shown], ['abc', ['a', 'ab', 'abc']])
+})
+
+test('a call whose outcome is unknown cannot overtake the next one', async (t) => {
+  const [other] = cluster(appending, ['a'])
+  await other.linearizableState()
+  const delayed = []
+  let isDelaying = true
+  const { address } = await proxied(t, other, (_, { forward, pass }) => (isDelaying ? delayed.push(forward) : pass()))
+  const { store } = await recording(address)
+  await assert.rejects(store.perform('append', ['a'], 300), { code: 'unknown' })
+  isDelaying = false
+  await store.perform('append', ['b'])
+  await Promise.all(delayed.map((forward) => forward()))
+  await store.close()
+  assert.deepEqual(await other.linearizableState(), ['a', 'b'])
+})
+
+test('while an answer is late, its effect shows once, and the changes of others still appear', async (t) => {
+  const [other] = cluster(appending, ['a'])
+  let release
+  const { address } = await proxied(t, other, async (_, { forward, pass }) => {
+    const answer = await forward()
+    release = () => pass(answer)
+    await other.perform('append', ['x'])
+  })
+  const { store, shown } = await recording(address, { timeout: 60_000 })
+  const performed = store.perform('append', ['a'])
+  await seen(store, (state) => state.includes('x'))
+  release()
+  await performed
+  await store.close()
+  assert.deepEqual(shown, ['a', 'ax'])
+})
+
+test('a lazy store sends nothing until it is used', async (t) => {
+  const [other] = cluster(appending, ['a'])
+  const { address, requests } = await proxied(t, other, (_, { pass }) => pass())
+  const store = connect(address, { ...appending, lazy: true })
+  await other.perform('append', ['a'])
+  assert.deepEqual([store.getState(), requests], [[], []])
+  await seen(store, (state) => state.length === 1)
+  await store.close()
+})
+
+test('a method runs once for each perform, and DevTools get each action with its state', async (t) => {
+  const sent = []
+  globalThis.__REDUX_DEVTOOLS_EXTENSION__ = { connect: () => ({ init() {}, send: (action, state) => sent.push([action.type, state.n]) }) }
+  t.after(() => delete globalThis.__REDUX_DEVTOOLS_EXTENSION__)
+  const [other] = cluster(container, ['a'])
+  const add = t.mock.fn(container.methods.add)
+  const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, { ...container, methods: { add } })
+  stores.push(store)
+  await store.ready()
+  const count = () => sent.filter(([type]) => type === 'ADD').length
+  // The actions have a stream of their own, which starts at some moment.
+  while (count() === 0) await store.perform('add', [0])
+  await Promise.all([1, 2, 3].map((by) => store.perform('add', [by])))
+  while (sent.at(-1)[1] !== 6) await store.perform('add', [0])
+  assert.deepEqual(add.mock.calls.map((call) => call.arguments[1]).filter(Boolean), [1, 2, 3])
+  assert.deepEqual(sent.at(-1), ['ADD', 6])
+})

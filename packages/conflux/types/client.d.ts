@@ -46,6 +46,8 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   onError?: (error: Error) => void
   /** The name of the store in the Redux DevTools extension; `false` keeps it out. */
   devTools?: string | false
+  /** Connects at the first `subscribe`, `perform` or `ready`, so that rendering on a server opens no connection. */
+  lazy?: boolean
   /** Follow the cluster even while the page is hidden. */
   background?: boolean
 }

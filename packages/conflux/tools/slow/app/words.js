@@ -5,7 +5,7 @@ import { useEffect, useState } from 'react'
 import { methods, reduce } from '../words.js'
 
 export function Words({ url, initialState }) {
-  const [store] = useState(() => connect(url, { initialState, methods, reduce }))
+  const [store] = useState(() => connect(url, { initialState, methods, reduce, lazy: true }))
   return <Provider store={store}><List /></Provider>
 }
 
