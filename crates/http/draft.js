@@ -2,13 +2,13 @@
 // The browser store and nodes inside Node both use this file.
 //
 // A state is a tree. Each path has its own draft, even if two paths lead to one frozen object.
-import { DEPTH_MAX, DRAFT, Unfit, checkName, classOf, countCopy, inside, isObject, settled, tooDeep, untouched } from './values.js'
+import { DEPTH_MAX, DRAFT, Unfit, checkName, classOf, inside, isObject, settled, tooDeep, untouched } from './values.js'
 
 /**
  * @typedef {object} DraftOptions
  * @property {(state: any, recipe: (draft: any) => any) => any} [produce] Immer's function of this name
  * @property {(before: object, after: object, keys: Map<string, boolean>, path: string) => void} [onChange] is called for each object that was changed
- *   in place, with the keys that may differ. The value of a key says whether it was appended
+ *   in place, with the keys that may differ. The value of a key says whether it was appended. An array has its first and last changed index
  */
 
 /** Immer reads this key to test whether a value is one of its drafts. */
@@ -82,6 +82,7 @@ class Draft {
   /** @param {any} _ @param {string | symbol} key @param {any} value */
   set(_, key, value) {
     if (key === '__proto__') throw new TypeError('an object in the state cannot have another prototype')
+    if (key === 'length' && this instanceof ArrayDraft && value === this.source().length) return true
     this.willWrite(key)
     return Reflect.set(this.copy, key, value)
   }
@@ -244,6 +245,17 @@ class ObjectDraft extends Draft {
 /** Array methods that change the array. */
 const MUTATORS = ['copyWithin', 'fill', 'pop', 'push', 'reverse', 'shift', 'sort', 'splice', 'unshift']
 
+/**
+ * Whether a call of a mutator has written to an array. As in scripts, writing the same value counts.
+ *
+ * @param {unknown} name @param {number} length before the call @param {any[] | null} unsorted @param {any[]} items
+ */
+function hasWritten(name, length, unsorted, items) {
+  if (unsorted !== null) return unsorted.some((item, i) => item !== items[i])
+  if (name === 'push' || name === 'pop' || name === 'shift') return items.length !== length
+  return name === 'splice' || name === 'unshift' || length > (name === 'reverse' ? 1 : 0)
+}
+
 /** Array methods that often need few items, so drafting all items first would cost more than it saves. */
 const PARTIAL = new Set(['at', 'every', 'find', 'findIndex', 'findLast', 'findLastIndex', 'pop', 'push', 'slice', 'some'])
 
@@ -259,8 +271,9 @@ for (const name of [
     const draft = this?.[DRAFT]
     if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
     const items = draft.allItems()
-    if (mutates && (items.length > 0 || args.length > 0)) draft.markChanged()
+    const [length, unsorted] = [items.length, name === 'sort' ? [...items] : null]
     const result = native.apply(items, args)
+    if (mutates && hasWritten(name, length, unsorted, items)) draft.markChanged()
     return result === items ? this : result
   })
 }
@@ -268,8 +281,12 @@ for (const name of [
 class ArrayDraft extends Draft {
   /** The indexes that were written, until all items are drafted. @type {Set<string> | null} */
   written = null
+  /** The indexes that were drafted one by one. @type {number[]} */
+  drafted = []
   /** Whether each object of the base that is left in the copy has been replaced by its proxy. */
   isDrafted = false
+  /** The least length that the copy had before a write. */
+  shortest = Infinity
 
   /** @param {string} key */
   read(key) {
@@ -279,6 +296,7 @@ class ArrayDraft extends Draft {
       return (!isLazy && ON_COPY.get(key)) || value
     }
     if (!isObject(value) || this.isDrafted || value !== this.base[key] || this.written?.has(key) || key === '__proto__') return value
+    this.drafted.push(Number(key))
     return this.ownCopy()[key] = proxyOf(value, this.scope, this.depth + 1)
   }
 
@@ -299,7 +317,7 @@ class ArrayDraft extends Draft {
     if (typeof key === 'symbol' || (key !== 'length' && String(Number(key) >>> 0) !== key)) {
       throw new TypeError('a list in the state cannot have a named property')
     }
-    this.ownCopy()
+    this.shortest = Math.min(this.shortest, this.ownCopy().length)
     if (!this.isDrafted) (this.written ??= new Set()).add(key)
     this.markChanged()
   }
@@ -308,16 +326,21 @@ class ArrayDraft extends Draft {
   finish(path, depth) {
     const { base, copy } = this
     const next = this.isPinned ? copy.slice() : copy
-    let isSame = next.length === base.length
-    for (let i = 0; i < next.length; i++) {
+    /** The first and the last index whose item differs. */
+    let [first, last] = next.length === base.length ? [Infinity, -1] : [Math.min(next.length, base.length), Math.max(next.length, base.length) - 1]
+    const settleItem = (/** @type {number} */ i) => {
       const item = next[i]
-      if (item !== undefined && Object.is(item, base[i])) continue
+      if (item !== undefined && Object.is(item, base[i])) return
       if (!(i in next)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
       next[i] = untouched(item, depth + 1) ?? settled(item, base[i], `${path}[${i}]`, depth + 1)
-      isSame &&= next[i] === base[i]
+      if (next[i] !== base[i]) [first, last] = [Math.min(first, i), Math.max(last, i)]
     }
-    if (isSame) return base
-    countCopy(next.length, path)
+    // In front of this index, only the items that were drafted or written can differ.
+    const known = this.isDrafted || this.isPinned ? 0 : Math.min(this.shortest, next.length)
+    for (const i of new Set([...this.drafted, ...Array.from(this.written ?? [], Number)])) if (i < known) settleItem(i)
+    for (let i = known; i < next.length; i++) settleItem(i)
+    if (last < 0) return base
+    this.scope.onChange?.(base, next, new Map([[String(first), false], [String(last), false]]), path)
     return Object.freeze(next)
   }
 }

@@ -34,10 +34,13 @@ const HASHED_ITEMS = 32
 /** @type {WeakMap<object, Version>} */
 const versions = new WeakMap()
 
-/** Records a change in place. @param {any} before @param {any} after @param {Keys} keys @param {string} path */
+/** @param {object} value */
+const sizeOf = (value) => (Array.isArray(value) ? value : Object.keys(value)).length
+
+/** Records a change in place. The keys of an array are the first and the last changed index. @param {any} before @param {any} after @param {Keys} keys @param {string} path */
 function noteChange(before, after, keys, path) {
-  let size = versions.get(before)?.size
-  if (size === undefined) size = Object.keys(after).length
+  let size = Array.isArray(after) ? undefined : versions.get(before)?.size
+  if (size === undefined) size = sizeOf(after)
   else for (const key of keys.keys()) size += Number(Object.hasOwn(after, key)) - Number(Object.hasOwn(before, key))
   countCopy(size, path)
   if (size >= WIDE) remember(before, after, keys, size)
@@ -46,7 +49,7 @@ function noteChange(before, after, keys, path) {
 /** @param {object} before @param {object} after @param {Keys} keys @param {number} size */
 function remember(before, after, keys, size) {
   if (keys.size > OPERATIONS_MAX) return
-  const parent = versions.get(before) ?? { size: Object.keys(before).length, parent: null, keys: new Map(), ancestors: 0 }
+  const parent = versions.get(before) ?? { size: sizeOf(before), parent: null, keys: new Map(), ancestors: 0 }
   const version = { size, parent, keys, ancestors: parent.ancestors + 1 }
   versions.set(before, parent).set(after, version)
   if (version.ancestors < 2 * VERSIONS) return
@@ -56,16 +59,28 @@ function remember(before, after, keys, size) {
   version.ancestors = VERSIONS
 }
 
-/** @param {any} before @param {any} after @returns {Keys} */
-function changedKeys(before, after) {
+/** Returns the remembered changes between two versions in their order, or `null`. @param {any} before @param {any} after */
+function rememberedChanges(before, after) {
   const first = versions.get(before)
   const steps = []
   let version = first && versions.get(after)
   for (; version && version !== first; version = version.parent ?? undefined) steps.push(version.keys)
-  if (version === undefined) return scannedKeys(before, after)
+  return version === undefined ? null : steps.toReversed().flatMap((step) => Array.from(step))
+}
+
+/** Returns the start and the end of a range outside of which two arrays have the same items. @param {any[]} before @param {any[]} after */
+function changedRange(before, after) {
+  const indexes = after.length < WIDE ? undefined : rememberedChanges(before, after)?.map(([key]) => Number(key))
+  return indexes === undefined ? [0, Infinity] : [Math.min(before.length, after.length, ...indexes), Math.max(...indexes) + 1]
+}
+
+/** @param {any} before @param {any} after @returns {Keys} */
+function changedKeys(before, after) {
+  const changes = rememberedChanges(before, after)
+  if (changes === null) return scannedKeys(before, after)
   /** @type {Keys} */
   const keys = new Map()
-  for (const [key, isAppended] of steps.toReversed().flatMap((step) => Array.from(step))) {
+  for (const [key, isAppended] of changes) {
     if (isAppended) keys.delete(key)
     if (!keys.has(key)) keys.set(key, isAppended)
   }
@@ -152,7 +167,8 @@ class Patch {
 
   /** @param {any[]} before @param {any[]} after @param {string} path */
   #items(before, after, path) {
-    let [i, j, oldEnd, end] = [0, 0, before.length, after.length]
+    const [start, stop] = changedRange(before, after)
+    let [i, j, oldEnd, end] = [start, start, Math.min(before.length, stop), Math.min(after.length, stop)]
     for (; i < oldEnd && j < end && isSame(before[i], after[j]); j++) i++
     for (; i < oldEnd && j < end && isSame(before[oldEnd - 1], after[end - 1]); end--) oldEnd--
     const matches = (/** @type {number} */ old, /** @type {number} */ now) =>
@@ -212,7 +228,8 @@ function hashOfChange(before, after) {
   if (Array.isArray(after)) {
     differs ||= old.length !== after.length
     hash = after.length - old.length
-    for (let i = 0, found = 0; i < after.length && found < HASHED_ITEMS; i++) {
+    const [start, stop] = changedRange(old, after)
+    for (let i = start, found = 0; i < after.length && i < stop && found < HASHED_ITEMS; i++) {
       const change = old[i] === after[i] ? 0 : hashOfChange(old[i], after[i])
       if (change === 0) continue
       hash = mixed(mixed(hash, i), change)
