@@ -1,0 +1,85 @@
+// One container gives the same outcomes and states as a script, inside Node and through the store.
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import os from 'node:os'
+import path from 'node:path'
+import { test } from 'node:test'
+import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS } from './conformance/cases.mjs'
+import { conform } from './conformance/conform.mjs'
+import { documents } from './conformance/documents.mjs'
+import { generate } from './conformance/generated.mjs'
+import { packed } from './conformance/reducers.mjs'
+import { PACKAGE, productAt } from './conformance/subjects.mjs'
+
+const codesOf = (steps) => steps.map(({ outcome }) => outcome.code ?? 'action')
+
+for (const [title, bodies, code, imports] of [
+  ['reducers that succeed', SUCCEEDING, 'action'],
+  ['reducers that fail', FAILING, 'failed'],
+  ['reducers with Redux Toolkit', TOOLKIT, 'action', TOOLKIT_IMPORTS],
+]) {
+  test(title, async () => {
+    const codes = codesOf(await conform(packed(bodies, { imports })))
+    assert.deepEqual(bodies.filter((_, n) => codes[2 * n + 1] !== code), [])
+  })
+}
+
+test('methods', async () => {
+  const source = `export const initialState = { n: 0, list: [] }
+export const methods = { ${METHODS.map(([method], n) => `m${n}: ${method}`).join(',\n')} }
+export function reduce(state, action) { state.n += 1; state.list = [action] }`
+  const steps = await conform({ source, calls: METHODS.map((_, n) => [`m${n}`]), describe: ([name]) => METHODS[name.slice(1)][0] })
+  assert.deepEqual(codesOf(steps), METHODS.map(([, code]) => code))
+})
+
+test('the documents have containers', () => assert.ok(documents.length > 12))
+
+for (const container of documents) {
+  test(container.title, async () => {
+    const steps = await conform(container)
+    assert.ok(new Set(steps.map(({ state }) => JSON.stringify(state))).size > 1, 'no call changed the state: add arguments that do')
+  })
+}
+
+const [firstSeed, endSeed] = (process.env.CONFORMANCE_SEEDS ?? '0..4').split('..').map(Number)
+
+for (let seed = firstSeed; seed < endSeed; seed++) {
+  test(`generated reducers, seed ${seed}`, async () => {
+    const codes = codesOf(await conform(packed(generate(seed, 150), { period: 10, size: seed % 2 * 300 })))
+    assert.ok(codes.filter((code) => code === 'failed').length < codes.length / 2, 'most of them fail, which tests little')
+  })
+}
+
+/** Faults that the suite must find: a file, its text and the replacement, and the expected complaint. */
+const PLANTED = {
+  'a prediction changes the committed state': [
+    [
+      ['cjs/store.js', /\(0, import_draft\.reduced\)\(before, /, '((state, run) => run(state) ?? state)(before, '],
+      ['cjs/store.js', /this\.#held = next;/, 'this.#held = { ...next, state: JSON.parse(JSON.stringify(next.state)) };'],
+    ],
+    /changed after it was shown|differs from its cluster/,
+  ],
+  'the store trusts its own reducer': [
+    [['cjs/store.js', /\(0, import_client\d*\.reusing\)\(expected, committed\.state\)/, 'expected']],
+    /differs from its cluster/,
+  ],
+  'a node accepts a changed reducer': [
+    [['lib/replica.js', /if \(effect === recorded\) return/, 'return']],
+    /a changed reducer was accepted/,
+  ],
+}
+
+for (const [fault, [edits, complaint]] of Object.entries(PLANTED)) {
+  test(`the suite fails if ${fault}`, async (t) => {
+    const copy = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-planted-'))
+    t.after(() => fs.rmSync(copy, { recursive: true }))
+    for (const part of ['package.json', 'cjs', 'lib']) fs.cpSync(path.join(PACKAGE, part), path.join(copy, part), { recursive: true })
+    for (const part of ['native', 'node_modules']) fs.symlinkSync(path.join(PACKAGE, part), path.join(copy, part))
+    for (const [file, old, planted] of edits) {
+      const text = fs.readFileSync(path.join(copy, file), 'utf8')
+      assert.match(text, old)
+      fs.writeFileSync(path.join(copy, file), text.replace(old, planted))
+    }
+    await assert.rejects(conform(documents.find(({ title }) => title.endsWith(' README.md')), productAt(copy)), complaint)
+  })
+}

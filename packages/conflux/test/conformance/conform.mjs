@@ -1,0 +1,74 @@
+// Runs one container and one list of calls in all subjects, and compares outcomes and states after each call.
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import os from 'node:os'
+import path from 'node:path'
+import { PACKAGE, SUBJECTS, containerOf, productAt } from './subjects.mjs'
+
+/** Marks a case whose effect the store cannot know before the leader has answered. */
+export const UNPREDICTABLE = '/* unpredictable */'
+
+/** Keys that hold a value of `elapsed`. */
+const CLOCK_KEYS = new Set(['at', 'until'])
+
+/** Returns JSON, in which the order of keys counts, without what differs between two clusters: times and random numbers. */
+const comparable = (whole) => JSON.stringify(whole, (key, value) => {
+  if (typeof value !== 'number') return value
+  if (value > 0 && value < 1) return 'a random number'
+  return CLOCK_KEYS.has(key) || Math.abs(value - Date.now()) < 3_600_000 ? 'a time' : value
+})
+
+/** Fails with the text around the first difference. */
+function assertSame(found, wanted, message) {
+  const texts = [found, wanted].map(comparable)
+  if (texts[0] === texts[1]) return
+  let same = 0
+  while (texts[0][same] === texts[1][same]) same += 1
+  assert.fail([message, ...texts.map((text) => text.slice(Math.max(0, same - 100), same + 100))].join('\n  '))
+}
+
+/** The engines word their own errors differently, so only a rejection has its message compared. */
+const outcomeOf = (performed) => performed.then(
+  (action) => ({ action }),
+  (error) => {
+    if (error.code === 'rejected') return { code: error.code, message: error.rejection?.message ?? error.message, data: error.data }
+    if (error.code === 'failed') return { code: error.code }
+    throw error
+  },
+)
+
+/**
+ * `calls` is a list of `[name, ...args]`, or a function that makes one from the container. Returns the reference's outcomes and states.
+ * `describe` names a call in errors.
+ */
+export async function conform({ source, name = 'app.mjs', calls, describe = JSON.stringify }, product = productAt(PACKAGE)) {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-conformance-'))
+  const file = path.join(directory, name)
+  fs.symlinkSync(path.join(PACKAGE, 'node_modules'), path.join(directory, 'node_modules'))
+  fs.writeFileSync(file, source)
+  const names = Object.keys(SUBJECTS)
+  const opened = await Promise.allSettled(Object.values(SUBJECTS).map((open) => open(product, file)))
+  try {
+    const subjects = opened.map(({ value, reason }) => value ?? assert.ifError(reason))
+    const steps = []
+    for (const call of typeof calls === 'function' ? calls(containerOf(file)) : calls) {
+      const results = await Promise.all(subjects.map(async (subject) => {
+        const outcome = await outcomeOf(subject.perform(call[0], structuredClone(call.slice(1))))
+        return { outcome, state: await subject.state() }
+      }))
+      const [reference] = results
+      for (const [nth, { predicted, predictsWrongly }] of subjects.entries()) {
+        const expect = (what, found, wanted) => assertSame(found, wanted, `${describe(call)}\n${what} in ${names[nth]} differs from ${names[0]}`)
+        expect('the outcome', results[nth].outcome, reference.outcome)
+        expect('the state', results[nth].state, reference.state)
+        if (predicted !== undefined && !predictsWrongly && !describe(call).includes(UNPREDICTABLE)) expect('the prediction', predicted, reference.state)
+      }
+      steps.push(reference)
+    }
+    await Promise.all(subjects.map((subject) => subject.finish?.()))
+    return steps
+  } finally {
+    await Promise.all(opened.map(({ value }) => value?.close()))
+    fs.rmSync(directory, { recursive: true })
+  }
+}

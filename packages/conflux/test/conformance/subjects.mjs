@@ -1,0 +1,160 @@
+// The places where a container runs. Each subject has a cluster of its own, and the same three operations.
+import assert from 'node:assert/strict'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import fs from 'node:fs'
+import { createRequire } from 'node:module'
+import path from 'node:path'
+import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { transformSync } from 'esbuild'
+
+export const PACKAGE = fileURLToPath(new URL('../..', import.meta.url))
+
+const PROGRAM = path.join(PACKAGE, 'bin/conflux.js')
+
+/** Long enough for a machine under load. No call is meant to time out. */
+const timeout = 60_000
+
+let clusters = 0
+
+/** Loads the package in a directory. */
+export function productAt(directory) {
+  const require = createRequire(path.join(directory, 'package.json'))
+  return { conflux: require('./lib'), connect: require('./cjs/store').connect }
+}
+
+/** Evaluates a container again, so that no two subjects share an object. */
+export function containerOf(file) {
+  const text = fs.readFileSync(file, 'utf8')
+  const module = { exports: {} }
+  const code = file.endsWith('.cjs') ? text : `'use strict';${transformSync(text, { loader: 'ts', format: 'cjs' }).code}`
+  new Function('module', 'require', code)(module, createRequire(file))
+  const { initialState, methods, reduce, wake, invariant, sample } = module.exports
+  return { initialState, methods, reduce, wake, invariant, sample }
+}
+
+async function scriptCluster(file) {
+  const data = `${file}.data-${clusters += 1}`
+  const flags = ['--id', 'a', '--cluster-size', '1', '--data', data, '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0']
+  const child = spawn(process.execPath, [PROGRAM, 'node', file, ...flags], { stdio: ['ignore', 'ignore', 'pipe'] })
+  const ended = once(child, 'exit')
+  const url = await new Promise((resolve, reject) => {
+    const lines = []
+    createInterface(child.stderr).on('close', () => reject(new Error(lines.join('\n')))).on('line', (line) => {
+      lines.push(line)
+      const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
+      if (found) resolve(found)
+    })
+  })
+  return { url, close: () => child.kill() && ended }
+}
+
+function openNode({ conflux }, options) {
+  return conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: `conformance ${clusters += 1}` }, timeout, ...options })
+}
+
+async function nodeCluster(product, file, options) {
+  const node = openNode(product, { ...containerOf(file), ...options })
+  return { node, url: `http://127.0.0.1:${(await node.listen()).port}`, close: () => node.close() }
+}
+
+const stateAt = async (url) => (await (await fetch(`${url}/state`)).json()).state
+
+/** The reference: a script, through nothing but its HTTP routes. */
+async function script(file) {
+  const { url, close } = await scriptCluster(file)
+  async function perform(method, args) {
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args }) }
+    const { action, error } = await (await fetch(`${url}/perform`, request)).json()
+    if (error) throw { ...error, ...error.rejection }
+    return action
+  }
+  return { perform, state: () => stateAt(url), close }
+}
+
+/** A node inside Node. At the end, its log must lead to the same state in a script, and after a restart. */
+async function inNode(product, file, check) {
+  const disk = `${file}.data-${clusters += 1}`
+  const options = { check, disk, code: 'fixed' }
+  const { node, url, close } = await nodeCluster(product, file, options)
+  async function finish() {
+    const expected = JSON.stringify(node.getState())
+    fs.writeFileSync(`${disk}.incident`, Buffer.from(await (await fetch(`${url}/incident`)).arrayBuffer()))
+    await close()
+    assert.equal(await replayed(`${disk}.incident`, file), expected, 'a script reduces the log, with its random numbers, to another state')
+    assert.equal(await reopened(product, { ...containerOf(file), ...options }), expected, 'a restart leads to another state')
+    const changed = await reopened(product, { ...containerOf(file), ...options, reduce: ignoringActions(containerOf(file).reduce) }).catch((error) => {
+      assert.match(error.message, /previous/)
+      return expected
+    })
+    assert.equal(changed, expected, 'a changed reducer was accepted, and led to another state')
+  }
+  return { perform: (name, args) => node.perform(name, args), state: () => node.getState(), finish, close }
+}
+
+const ignoringActions = (reduce) => (state, ...rest) => (state === undefined ? reduce(state, ...rest) : state)
+
+async function reopened(product, options) {
+  const node = openNode(product, options)
+  try {
+    await node.ready()
+    return JSON.stringify(await node.linearizableState())
+  } finally {
+    await node.close()
+  }
+}
+
+async function replayed(incident, file) {
+  // The exit status says that the code differs from that of the incident.
+  const ran = await promisify(execFile)(process.execPath, [PROGRAM, 'replay', incident, file, '--state']).catch((error) => error)
+  assert.notEqual(ran.stdout, '', ran.stderr)
+  return JSON.stringify(JSON.parse(ran.stdout).state)
+}
+
+/** A store. It must end each call in exactly its cluster's state, and no state that it has shown may change later. */
+async function store({ connect }, { url, close }, container) {
+  const own = connect(url, { ...container, timeout })
+  const shown = new Map()
+  const record = () => shown.set(own.getState(), shown.get(own.getState()) ?? JSON.stringify(own.getState()))
+  record()
+  own.subscribe(record)
+  await own.ready()
+  const subject = {
+    perform(name, args) {
+      const performed = own.perform(name, args)
+      subject.predicted = own.getState()
+      return performed
+    },
+    async state() {
+      assert.equal(JSON.stringify(own.getState()), JSON.stringify(await stateAt(url)), 'the store differs from its cluster')
+      return own.getState()
+    },
+    finish() {
+      for (const [state, text] of shown) assert.equal(JSON.stringify(state), text, 'a state changed after it was shown')
+    },
+    close: () => own.close().then(close),
+  }
+  return subject
+}
+
+const forPage = ({ initialState, methods, reduce }) => ({ initialState, methods, reduce })
+
+/** The container of a page that was loaded before an upgrade: its reducer gives wrong states. */
+function outdated(file) {
+  const { reduce, ...rest } = forPage(containerOf(file))
+  return { ...rest, reduce: (state, ...more) => (state === undefined ? reduce(state, ...more) : { outdated: true }) }
+}
+
+/** Opens each subject. The first is the reference. */
+export const SUBJECTS = {
+  'a script': (_, file) => script(file),
+  'Node with the check': (product, file) => inNode(product, file, true),
+  'Node without the check': (product, file) => inNode(product, file, false),
+  'a store on a script': async (product, file) => store(product, await scriptCluster(file), forPage(containerOf(file))),
+  'a store on Node': async (product, file) => store(product, await nodeCluster(product, file), forPage(containerOf(file))),
+  async 'an outdated store'(product, file) {
+    return Object.assign(await store(product, await nodeCluster(product, file), outdated(file)), { predictsWrongly: true })
+  },
+}
