@@ -346,9 +346,17 @@ class ConfluxNode {
       } else if (typeof index === 'number') waiting?.resolve(answers[i + 2])
       else {
         const { code, message, ...more } = index
-        waiting?.reject(failure(code, code === 'rejected' || code === 'failed' ? message : named(message) + this.#becauseStopped(), more))
+        waiting?.reject(failure(code, this.#explained(code, message), more))
       }
     }
+  }
+
+  /** @param {string} code @param {string} message */
+  #explained(code, message) {
+    if (code === 'rejected') return message
+    if (code !== 'failed') return named(message) + this.#becauseStopped()
+    const [, name] = /^(.+) is not a registered method$/.exec(message) ?? []
+    return name !== undefined && this.#replica.editions.own.has(name) ? `${name} is not available until all voters run the new code` : message
   }
 
   /**

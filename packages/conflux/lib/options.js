@@ -184,6 +184,8 @@ const WAY_FORWARD = 'To change the code, keep the old container unedited, give t
 
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
 const named = (text) => text.replace('default_deadline', 'timeout')
+  .replace(/^.*this program lacks the code \S+version\D+(\d+).*$/s, (_, version) =>
+    `its data was written by other functions or another initial state (version ${version}), and is unchanged. ${WAY_FORWARD}`)
   .replace(/start (it|both) with the (?:same source|version that the cluster runs)/, `start $1 with the same functions and initial state. ${WAY_FORWARD}`)
   .replace('open it with `moved`', 'pass moved: true')
   .replace('see `Recovery::changed`', 'pass changed: true')
