@@ -1,0 +1,98 @@
+'use strict'
+// The program of the package takes TypeScript and imports.
+
+const assert = require('node:assert/strict')
+const { spawn, spawnSync } = require('node:child_process')
+const { once } = require('node:events')
+const fs = require('node:fs')
+const os = require('node:os')
+const path = require('node:path')
+const { after, test } = require('node:test')
+const { setTimeout: sleep } = require('node:timers/promises')
+const { freePort } = require('./port')
+
+const PROGRAM = path.join(__dirname, '../bin/conflux.js')
+
+const root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-bundle-'))
+after(() => fs.rmSync(root, { recursive: true }))
+
+const FILES = {
+  'src/app.ts': `import { step } from 'steps'
+import { checked } from './rules'
+export const initialState: { n: number } = { n: 0 }
+export const methods = { add: (_: unknown, by: number) => ({ by: checked(by) }) }
+export function reduce(state: { n: number }, { by }: { by: number }) { state.n += by * step }
+export const sample = () => ['add', 1]
+`,
+  'src/rules.ts': `type Count = number
+
+export function checked(by: Count): Count {
+  if (by < 0) throw new RangeError('negative')
+  return by
+}
+`,
+  'node_modules/steps/index.js': 'exports.step = 1\n',
+}
+
+/** Writes the project, and returns its directory and a function that runs the program there. */
+function project(name, edit = (text) => text) {
+  const cwd = path.join(root, name)
+  for (const [file, text] of Object.entries(FILES)) {
+    fs.mkdirSync(path.dirname(path.join(cwd, file)), { recursive: true })
+    fs.writeFileSync(path.join(cwd, file), edit(text))
+  }
+  function run(args, { status = 0, ...options } = {}) {
+    const ran = spawnSync(process.execPath, [PROGRAM, ...args], { cwd, encoding: 'utf8', input: '', ...options })
+    assert.equal(ran.status, status, ran.stdout + ran.stderr)
+    return ran
+  }
+  return { cwd, run }
+}
+
+test('an error names the original file and line', () => {
+  const { stdout, stderr } = project('errors').run(['dev', 'src/app.ts'], { input: 'add -1\n', status: 1 })
+  assert.match(stdout + stderr, /rules\.ts:4\b/)
+})
+
+test('a syntax error and a missing package name their place', () => {
+  assert.match(project('syntax', (text) => text.replace('return by', 'return by +')).run(['dev', 'src/app.ts'], { status: 2 }).stderr, /rules\.ts:6/)
+  assert.match(project('missing', (text) => text.replace("'steps'", "'stairs'")).run(['dev', 'src/app.ts'], { status: 2 }).stderr, /stairs/)
+})
+
+test('the same sources are the same script in any directory, and with other line ends', () => {
+  const data = path.join(root, 'data')
+  project('here').run(['dev', 'src/app.ts', '--data', data], { input: 'add 2\n' })
+  const { cwd, run } = project('some/where else', (text) => text.replaceAll('\n', '\r\n'))
+  const { stdout } = run(['dev', 'app.ts', '--data', data], { input: 'add 3\n', cwd: path.join(cwd, 'src') })
+  // An upgrade would have taken an index.
+  assert.equal(JSON.parse(stdout).index, 2)
+})
+
+test('check and sim take TypeScript', () => {
+  const { cwd, run } = project('checked')
+  fs.writeFileSync(path.join(cwd, 'lines.txt'), 'add 1\nadd 2\n')
+  run(['check', 'src/app.ts', 'lines.txt'])
+  run(['sim', 'src/app.ts', '--seeds', '1'])
+})
+
+test('node, upgrade, backup and restore take TypeScript, and an upgrade sees a changed package', async () => {
+  const { cwd, run } = project('upgraded')
+  const address = `127.0.0.1:${await freePort()}`
+  const flags = ['--id', 'a', '--cluster-size', '1', '--data', 'data', '--listen', '127.0.0.1:0', '--http', address]
+  const node = spawn(process.execPath, [PROGRAM, 'node', 'src/app.ts', ...flags], { cwd, stdio: 'ignore' })
+  const ended = once(node, 'exit')
+  const ask = (...args) => run([...args, '--at', address])
+  try {
+    while (node.exitCode === null && !(await fetch(`http://${address}/readyz`).catch(() => null))?.ok) await sleep(20)
+    ask('perform', 'add', '1', '--timeout', '60s')
+    fs.writeFileSync(path.join(cwd, 'node_modules/steps/index.js'), 'exports.step = 10\n')
+    ask('upgrade', 'src/app.ts', '--yes')
+    ask('perform', 'add', '1')
+    assert.deepEqual(JSON.parse(ask('state').stdout).state, { n: 11 })
+    ask('backup', 'backup')
+  } finally {
+    node.kill()
+    await ended
+  }
+  run(['restore', 'backup', 'src/app.ts', '--id', 'a', '--data', 'restored'])
+})
