@@ -298,3 +298,15 @@ fn the_registry_is_that_of_npm() {
     let page = site.get("/pkg:react").body;
     assert!(page.contains("building user interfaces") && page.contains("start with --downloads URL"), "{page}");
 }
+
+#[test]
+fn data_of_a_released_version_opens() {
+    let (registry, place) = (Registry::new(), directory());
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/b5819b3/pkg-stats-data.tar.gz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(place.path()).status();
+    assert!(unpacked.expect("tar runs").success());
+    let site = Site::start(registry.start(), &place.path().join("pkg-stats-data"), &[]);
+    for package in ["boxes", "@shop/lid"] {
+        site.shows("/watch/0123456789abcdef0123456789abcdef", package);
+    }
+}

@@ -23,8 +23,12 @@ fn windows() -> String {
 
 /// The data directories of the nodes a, b and c, copied to a new place.
 fn directories(name: &str) -> Place {
+    unpacked(name, &released("shop-cluster.tar.gz"))
+}
+
+fn unpacked(name: &str, archive: &str) -> Place {
     let place = Place::new(name);
-    let unpacked = Command::new("tar").args(["-xzf", &released("shop-cluster.tar.gz"), "-C", &place.path("")]).status();
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C", &place.path("")]).status();
     assert!(unpacked.expect("there is a tar").success());
     Place(place.0.join("cluster"))
 }
@@ -105,4 +109,75 @@ fn another_script_is_refused_with_what_to_do() {
     let node = ["node", &other, "--id", "a", "--data", &data.path("a"), "--moved", "--cluster-size", "1"];
     let told = ["is not what made the data", "conflux upgrade ", "--changed --dry-run"];
     conflux(&[&node[..], &["--listen", "127.0.0.1:0", "--check"]].concat(), "").refused_with(&told);
+}
+
+#[test]
+fn a_history_keeps_its_rules_for_immer_until_it_is_upgraded() {
+    let released = |file: &str| format!("{}/tests/released/b5819b3/{file}", env!("CARGO_MANIFEST_DIR"));
+    let (data, script) = (unpacked("released-immer", &released("immer-cluster.tar.gz")), released("immer.js"));
+    let node = Node::start(&script, &["--data", &data.path("a")]);
+    node.ask(&["perform", "probe", "--timeout", "60s"]).ended_with(0);
+    let text = fs::read_to_string(&script).expect("it exists");
+    node.ask(&["upgrade", &data.write("immer.js", format!("{text}export const edited = true\n")), "--yes"])
+        .ended_with(0);
+    node.ask(&["perform", "probe"]).ended_with(0);
+    let state = node.ask(&["state"]).ended_with(0).answers().remove(0);
+    assert_eq!(state["state"]["seen"], json!(["draft", "draft", "draft", "plain"]));
+}
+
+/// The raffle of b5819b3: its log has an upgrade, its reducer draws random numbers, and a `wake` is pending.
+mod raffle {
+    use super::*;
+
+    fn released(file: &str) -> String {
+        format!("{}/tests/released/b5819b3/raffle{file}", env!("CARGO_MANIFEST_DIR"))
+    }
+
+    fn raffle() -> Value {
+        serde_json::from_str(&fs::read_to_string(released(".state.json")).expect("it exists")).expect("it is JSON")
+    }
+
+    #[track_caller]
+    fn assert_serves(node: &Node) {
+        node.ask(&["perform", "buy", "\"\"", "--timeout", "60s"]).ended_with(3);
+        assert_eq!(node.ask(&["state"]).ended_with(0).answers(), [raffle()]);
+        assert_eq!(node.ask(&["outcome", "id-120"]).ended_with(0).answers()[0]["index"], 121);
+        assert_eq!(node.ask(&["perform", "buy", "\"Ada\""]).ended_with(0).answers()[0]["index"], 123);
+    }
+
+    #[test]
+    fn each_directory_recovers_alone() {
+        let (data, script) = (unpacked("released-raffle", &released("-cluster.tar.gz")), released("-2.js"));
+        for id in ["a", "b", "c"] {
+            recover(&script, &data, id, &["--yes"]).ended_with(0);
+            let flags = ["--id", id, "--data", &data.path(id), "--cluster-size", "1", "--listen", "127.0.0.1:0"];
+            assert_serves(&Node::run(&script, &flags));
+        }
+    }
+
+    #[test]
+    fn directories_continue_as_a_cluster() {
+        let data = unpacked("released-raffle-three", &released("-cluster.tar.gz"));
+        let [a, b, c] = free();
+        let peers = format!("a={a},b={b},c={c}");
+        // The history holds its script, so a node that is given the first one runs the second.
+        let nodes = [("a", "-2.js"), ("b", "-2.js"), ("c", "-1.js")].map(|(id, script)| {
+            Node::run(&released(script), &["--id", id, "--data", &data.path(id), "--peers", &peers])
+        });
+        assert_serves(&nodes[2]);
+    }
+
+    #[test]
+    fn backup_restores() {
+        let (place, script) = (Place::new("released-raffle-backup"), released("-2.js"));
+        let data = place.path("a");
+        conflux(&["restore", &released(".backup"), &script, "--id", "a", "--data", &data], "").ended_with(0);
+        assert_serves(&Node::start(&script, &["--data", &data]));
+    }
+
+    #[test]
+    fn incident_replays_to_its_digest() {
+        let ran = conflux(&["replay", &released(".incident"), &released("-2.js"), "--state"], "");
+        assert_eq!(ran.ended_with(0).answers(), [raffle()]);
+    }
 }
