@@ -47,6 +47,10 @@ impl Client {
         Client { agent: config.new_agent(), base: format!("http://127.0.0.1:{port}") }
     }
 
+    pub(super) fn address(&self) -> &str {
+        &self.base
+    }
+
     pub(super) fn get(&self, path: &str, patience: Duration) -> Result<Reply, Miss> {
         let request = self.agent.get(format!("{}{path}", self.base));
         read(request.config().timeout_global(Some(patience)).build().call())

@@ -16,12 +16,25 @@ use super::plan::Who;
 use super::process::{Process, last_line, lines_with};
 use super::programs::Programs;
 use super::random::Random;
-use super::record::{Ending, Life};
+use super::record::{Ending, Life, UPGRADER};
 use super::world::{LOOK_EVERY, Slot, World};
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 const LEDGER: &str = include_str!("ledger.js");
+
+/// Returns the script after some upgrades. An upgrade takes an index, so `migrate` leaves an entry. The state gets the key `edition`,
+/// which the first reducer would drop.
+pub(super) fn ledger_after(upgrades: u64) -> String {
+    let first = LEDGER.replace("export function reduce(", "function firstReduce(");
+    format!(
+        "{first}
+export const version = {upgrades} + 1
+export const reduce = (state, action) => ({{ ...firstReduce(state, action), edition: {upgrades} }})
+export const migrate = (state) => reduce(state, append(state, {UPGRADER}, {upgrades}, 0))
+"
+    )
+}
 
 /// How long a node that was told to end may take: it waits up to 3 s for another leader, and 10 s for requests.
 const END_PATIENCE: Duration = Duration::from_secs(20);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::callers::Caller;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, ledger_after};
 use super::kind::Kind;
 use super::plan::{Fault, Step, Way, Who};
 use super::proxy::{Counts, Mode};
@@ -160,6 +160,7 @@ impl Faults<'_> {
             Fault::Wipe { who, rough } => self.wipe(who, rough)?,
             Fault::Members { who, rough } => self.members(who, rough)?,
             Fault::Transfer => self.transfer()?,
+            Fault::Upgrade => self.upgrade()?,
             Fault::Server { .. } => {
                 let killed = self.cluster.kill_server()?;
                 self.hit(kind, killed);
@@ -194,7 +195,7 @@ impl Faults<'_> {
                 self.hit(kind, slowed > 0);
             }
             Fault::Server { .. } => self.cluster.start_server()?,
-            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer => {}
+            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade => {}
         }
         Ok(())
     }
@@ -295,6 +296,15 @@ impl Faults<'_> {
         self.tally.count(Kind::Transfer, "handed over", 1);
         self.tally.count(Kind::Transfer, "refused or too late", refused);
         self.hit(Kind::Transfer, true);
+        Ok(())
+    }
+
+    fn upgrade(&mut self) -> Result<(), Halt> {
+        self.settle()?;
+        let files = json!({"ledger.js": ledger_after(self.tally.done(Kind::Upgrade) + 1)});
+        self.ask_members("/editions", &json!({"edition": {"entry": "ledger.js", "files": files}}), "`upgrade`")?;
+        self.tally.count(Kind::Upgrade, "reducers replaced", 1);
+        self.hit(Kind::Upgrade, true);
         Ok(())
     }
 

@@ -13,6 +13,7 @@ pub(crate) enum Kind {
     Wipe,
     Members,
     Transfer,
+    Upgrade,
     Server,
 }
 
@@ -40,12 +41,13 @@ impl Kind {
             Kind::Wipe => "wipe",
             Kind::Members => "members",
             Kind::Transfer => "transfer",
+            Kind::Upgrade => "upgrade",
             Kind::Server => "server",
         }
     }
 }
 
-const KINDS: [Kind; 9] = [
+const KINDS: [Kind; 10] = [
     Kind::Kill,
     Kind::End,
     Kind::Pause,
@@ -54,5 +56,6 @@ const KINDS: [Kind; 9] = [
     Kind::Wipe,
     Kind::Members,
     Kind::Transfer,
+    Kind::Upgrade,
     Kind::Server,
 ];

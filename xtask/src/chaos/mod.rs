@@ -22,6 +22,7 @@ mod record;
 mod released;
 mod report;
 mod run;
+mod stores;
 mod weather;
 mod world;
 

@@ -7,7 +7,8 @@ use super::medium::Medium;
 use super::weather::Weather;
 
 pub(crate) const HELP: &str = "\
-Starts real nodes, breaks what can be broken while clients call, heals, and checks every answer.
+Starts real nodes, breaks what can be broken while clients call, heals, and checks every answer. Two of the clients
+are browser stores in Node; what they show is checked, too.
 
 Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--channel tcp|redis|relay]
                          [--weather calm|far|slow|one-way] [--faults KIND,...] [--old] [--keep] [--plan]
@@ -33,6 +34,7 @@ Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--c
                   wipe       a node is killed, and starts again without its data
                   members    a node is added, and one is removed
                   transfer   leadership is handed over
+                  upgrade    the cluster upgrades to another reducer, while the stores keep the first. Not with --old
                   server     the redis-server or the relay is killed
   --old           found the cluster with the program of the last release, and start nodes with that or the present one by
                   turns: both serve together, and the way back is open. With --channel tcp only
@@ -109,6 +111,12 @@ impl Options {
                 words.split(',').map(|word| Kind::parse(word, options.medium)).collect::<Result<_, _>>()?;
             options.faults.sort_unstable();
             options.faults.dedup();
+        }
+        if options.old {
+            if faults.is_some() && options.faults.contains(&Kind::Upgrade) {
+                return Err("--old excludes --faults upgrade: that release cannot upgrade".into());
+            }
+            options.faults.retain(|kind| *kind != Kind::Upgrade);
         }
         Ok(options)
     }

@@ -46,6 +46,8 @@ pub(super) enum Fault {
     Members { who: Who, rough: bool },
     /// Leadership is handed over.
     Transfer,
+    /// The cluster upgrades to another reducer.
+    Upgrade,
     /// SIGKILL to the redis-server or the relay.
     Server { hold_ms: u64 },
 }
@@ -61,6 +63,7 @@ impl Fault {
             Fault::Wipe { .. } => Kind::Wipe,
             Fault::Members { .. } => Kind::Members,
             Fault::Transfer => Kind::Transfer,
+            Fault::Upgrade => Kind::Upgrade,
             Fault::Server { .. } => Kind::Server,
         }
     }
@@ -74,7 +77,7 @@ impl Fault {
             | Fault::Partition { hold_ms, .. }
             | Fault::Slow { hold_ms, .. }
             | Fault::Server { hold_ms } => Some(*hold_ms),
-            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer => None,
+            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade => None,
         }
     }
 }
@@ -152,6 +155,7 @@ impl Plan {
             Kind::Wipe => Fault::Wipe { who: self.one(), rough: self.random.chance(50) },
             Kind::Members => Fault::Members { who: self.one(), rough: self.random.chance(50) },
             Kind::Transfer => Fault::Transfer,
+            Kind::Upgrade => Fault::Upgrade,
             Kind::Server => Fault::Server { hold_ms: self.random.below(2_000) },
         }
     }
@@ -202,7 +206,7 @@ impl fmt::Display for Fault {
             Fault::Wipe { who, rough } | Fault::Members { who, rough } => {
                 write!(f, ": {who}{}", if *rough { ", and the leader is killed meanwhile" } else { "" })?;
             }
-            Fault::Transfer | Fault::Server { .. } => {}
+            Fault::Transfer | Fault::Upgrade | Fault::Server { .. } => {}
         }
         self.hold_ms().map_or(Ok(()), |hold_ms| write!(f, ", for {hold_ms} ms"))
     }

@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+/// The callers that are browser stores. Other callers have lower numbers.
+pub(super) const STORES: [usize; 2] = [100, 101];
+
+/// The caller in the entry that an upgrade leaves.
+pub(super) const UPGRADER: usize = 102;
+
 /// Whose call it is, and the how-many-th of theirs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tag {
@@ -78,6 +84,22 @@ pub(super) struct Call {
 }
 
 impl Call {
+    /// A call of `append` about which nothing else is known.
+    pub(super) fn append(tag: Tag) -> Call {
+        let (method, begun, answers) = (Method::Append, Duration::ZERO, Vec::new());
+        Call {
+            tag,
+            method,
+            id: None,
+            given: None,
+            misuses: None,
+            begun,
+            told_before: 0,
+            asked_in_the_end: false,
+            answers,
+        }
+    }
+
     /// What it came to, if that was ever told.
     pub(super) fn verdict(&self) -> Option<&Answer> {
         self.answers.iter().find(|answer| answer.claim.is_verdict())
@@ -274,12 +296,26 @@ pub(super) struct Ending {
     pub(super) last_line: String,
 }
 
+/// The reports of the browser stores.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StoreReports {
+    /// A sample of the committed states that they showed, with their indexes.
+    pub(super) shown: Vec<(u64, Sum)>,
+    /// The `edition` in the last state of each store.
+    pub(super) last_editions: Vec<u64>,
+    /// The faults that they found themselves.
+    pub(super) broken: Vec<String>,
+}
+
 /// Everything.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Record {
     pub(super) calls: Vec<Call>,
     pub(super) reads: Vec<Read>,
     pub(super) listeners: Vec<Vec<Heard>>,
+    pub(super) stores: StoreReports,
+    /// The number of upgrades.
+    pub(super) upgrades: u64,
     pub(super) endings: Vec<Ending>,
     /// Who led, by term, as nodes told.
     pub(super) leaders: BTreeSet<(u64, String)>,

@@ -8,7 +8,7 @@ use super::faults::Tally;
 use super::kind::Kind;
 use super::options::Options;
 use super::proxy::Counts;
-use super::record::{Call, Claim, Heard, Read, ReadKind, Record, seconds};
+use super::record::{Call, Claim, Heard, Read, ReadKind, Record, STORES, seconds};
 
 /// The table of faults, and the counts of what was seen.
 pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Counts, elapsed: Duration) -> String {
@@ -39,6 +39,7 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         Heard::Odd(_) => "odd",
     };
     line(&mut text, "subscribers", record.listeners.len(), record.listeners.iter().flatten().map(event));
+    writeln!(text, "{:>6} states that stores showed", record.stores.shown.len()).expect("it is memory");
     let Record { leaders, agreed, snapshots, log, .. } = record;
     let (actions, terms, mega, elapsed) = (log.whole_to(), leaders.len(), links.passed_bytes >> 20, seconds(elapsed));
     let snapshots = if snapshots.is_empty() { "none".to_owned() } else { snapshots.join(", ") };
@@ -79,6 +80,9 @@ pub(super) fn never_happened(options: &Options, tally: &Tally, record: &Record) 
     let done = |call: &&Call| matches!(call.verdict().map(|it| &it.claim), Some(Claim::Done { .. }));
     if !record.calls.iter().any(|call| done(&call)) {
         missing.push("no perform was answered".to_owned());
+    }
+    if !options.old && record.stores.last_editions.len() < STORES.len() {
+        missing.push("a store did not report its last state".to_owned());
     }
     if record.reads.is_empty() {
         missing.push("nothing was read".to_owned());

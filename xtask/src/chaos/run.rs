@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 use super::callers::{Archivist, Caller};
 use super::cluster::Cluster;
 use super::faults::{Faults, Halt, Tally};
+use super::kind::Kind;
 use super::options::Options;
 use super::plan::Plan;
 use super::programs::Programs;
-use super::record::{Call, Heard, Log, Read, Record, State, seconds};
+use super::record::{Call, Heard, Log, Read, Record, State, Tag, UPGRADER, seconds};
+use super::stores::{self, Stores};
 use super::weather::Weather;
 use super::world::{LOOK_EVERY, World};
 use super::{check, readers, report};
@@ -67,17 +69,24 @@ impl<'a> Run<'a> {
         self.cluster.found()?;
         self.faults().settle().map_err(|halt| failure(halt, "the cluster was not founded"))?;
         let clients = Clients::start(&self.world, self.options.callers);
+        // The last release has no `/follow`.
+        let stores = (!self.options.old).then(|| Stores::start(self.directory, &self.world)).transpose()?;
         let broke = self.break_things();
         if matches!(broke, Err(Halt::Interrupted)) {
             return Err("interrupted".to_owned());
         }
         println!("     {:>7}  heals", seconds(self.world.begun.elapsed()));
         let healed = self.faults().settle();
+        // Without a cluster that serves, the stores would never finish.
+        let output = stores.filter(|_| healed.is_ok()).map(Stores::stop).transpose();
         self.world.finish();
         let mut record = clients.stop(&self.world, &mut self.prober, |record| {
             // Without a cluster that serves there is no log to hold anything against.
             if healed.is_ok() { finals(&self.cluster, &self.world, record) } else { Ok(()) }
         })?;
+        stores::record(&output?.unwrap_or_default(), &mut record);
+        record.upgrades = self.tally.done(Kind::Upgrade);
+        record.calls.extend((1..=record.upgrades).map(|number| Call::append(Tag { caller: UPGRADER, number })));
         if healed.is_ok() {
             self.cluster.look();
             let all = self.world.members();

@@ -6,6 +6,7 @@ mod calls;
 mod history;
 mod processes;
 mod reads;
+mod stores;
 mod subscriptions;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use crate::chaos::record::Record;
 /// All that is broken.
 pub(super) fn all(record: &Record) -> Vec<Broken> {
     let log = record.log.entries();
-    let checks: [fn(&Record, Log<'_>) -> Vec<Broken>; 14] = [
+    let checks: [fn(&Record, Log<'_>) -> Vec<Broken>; 15] = [
         history::whole,
         history::one_history,
         history::exact_validation,
@@ -31,6 +32,7 @@ pub(super) fn all(record: &Record) -> Vec<Broken> {
         calls::answered,
         reads::check,
         subscriptions::check,
+        stores::check,
         processes::check,
     ];
     checks.into_iter().flat_map(|check| check(record, &log)).collect()

@@ -27,8 +27,8 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
                     last = *index;
                 }
                 Heard::Reset { index, .. } => {
-                    // Nodes forget actions that a snapshot holds, and no others: there are never so many here.
-                    if record.snapshots.is_empty() {
+                    // Nodes forget actions that a snapshot holds, and those before an upgrade: there are never so many here.
+                    if record.snapshots.is_empty() && record.upgrades == 0 {
                         let what = format!("the reset of subscriber {listener} at {at}");
                         broken.push(Broken::new(HOLES, what, "none: no node has a snapshot", index));
                     }
