@@ -69,12 +69,34 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     place_built(root, "debug")?;
     run(&package, "npm run --silent check", &[])?;
     run(&package, "npm run --silent test", &[])?;
+    with_package(root, |elsewhere, file| {
+        // First, as the examples install the package in `elsewhere`, where these projects would find it, too.
+        for project in ["quick", "template"] {
+            test_project(&package.join("tools").join(project), elsewhere, file)?;
+        }
+        installed(root, elsewhere, file)?;
+        installed_in_parts(elsewhere, file)
+    })
+}
+
+/// Runs the slow tests of the package: generated reducers from `first_seed` on, and tools that take long to build.
+pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
+    let package = root.join(PACKAGE);
+    place_built(root, "debug")?;
+    let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 50);
+    run(
+        &package,
+        "node --test --test-name-pattern=generated test/conformance.test.mjs",
+        &[("CONFORMANCE_SEEDS", &seeds)],
+    )?;
+    with_package(root, |elsewhere, file| test_project(&package.join("tools/slow"), elsewhere, file))
+}
+
+/// Calls `check` with a temporary directory and the package's file in it.
+fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
     fs::create_dir_all(&elsewhere).map_err(|error| format!("cannot make {}: {error}", elsewhere.display()))?;
-    let checked = packed(root, &elsewhere).and_then(|file| {
-        installed(root, &elsewhere, &file)?;
-        installed_in_parts(&elsewhere, &file)
-    });
+    let checked = packed(root, &elsewhere).and_then(|file| check(&elsewhere, &file));
     let _ = fs::remove_dir_all(&elsewhere);
     checked
 }
@@ -101,16 +123,19 @@ fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> 
     }
     for entry in fs::read_dir(root.join(EXAMPLES)).map_err(|error| format!("{EXAMPLES}: {error}"))? {
         let from = entry.map_err(|error| format!("{EXAMPLES}: {error}"))?.path();
-        let Some(name) = from.file_name().and_then(|name| name.to_str()).filter(|_| from.join("package.json").exists())
-        else {
-            continue;
-        };
-        let to = elsewhere.join(name);
-        run(root, &format!("cp -r {} {}", from.display(), to.display()), &[])?;
-        run(&to, &format!("npm install --no-audit --no-fund --silent {}", file.display()), &[])?;
-        run(&to, "npm test --silent", &[])?;
+        if from.join("package.json").exists() {
+            test_project(&from, elsewhere, file)?;
+        }
     }
     Ok(())
+}
+
+/// Copies a project to `elsewhere`, installs the package `file` in it, and runs its tests.
+fn test_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
+    let to = elsewhere.join(from.file_name().unwrap_or_default());
+    run(elsewhere, &format!("cp -r {} {}", from.display(), to.display()), &[])?;
+    run(&to, &format!("npm install --no-audit --no-fund --silent {}", file.display()), &[])?;
+    run(&to, "npm test --silent", &[])
 }
 
 /// As from a registry, where npm finds the part for this machine by itself.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
+use crate::npm;
 use crate::steps::{Failure, run};
 
 /// Where to begin, and for how long.
@@ -15,7 +16,8 @@ pub(crate) struct Options {
 const MINUTES_MAX: f64 = 525_600.0;
 
 pub(crate) const HELP: &str = "\
-Looks for new faults, as before a release: runs seeds of the simulation for a while, and real nodes for a minute in each weather.
+Looks for new faults, as before a release: runs seeds of the simulation for a while, the slow tests of the npm package,
+and real nodes for a minute in each weather.
 
 A seed that breaks a promise is told as it is found, and the next one runs.
 
@@ -68,12 +70,13 @@ const CHAOS: [&str; 5] = [
     "--channel relay",
 ];
 
-/// Runs the seeds, then the nodes.
+/// Runs the seeds, the slow tests of the npm package, and the nodes.
 pub(crate) fn soak(root: &Path, options: &Options) -> Result<(), Failure> {
     // No runner of tests in between: it would end what takes long.
     let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::seeds::of_the_environment --nocapture";
     let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), options.minutes.to_string());
     run(root, line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])?;
-    run(root, "cargo build --bin conflux", &[])?;
+    run(root, "cargo build -p conflux-cli -p conflux-napi", &[])?;
+    npm::soak(root, u32::try_from(options.from % 1_000_000_007).unwrap_or_default())?;
     CHAOS.iter().try_for_each(|options| run(root, &format!("cargo xtask chaos {options}"), &[]))
 }
