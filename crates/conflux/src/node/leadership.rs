@@ -45,6 +45,8 @@ pub(super) struct Leadership<'a, C: Container> {
     pub(super) in_flight: FuturesOrdered<Ticket>,
     /// After how many more actions states are compared, and not before then.
     pub(super) compare_due: (u64, Instant),
+    /// When a batch was last in flight, or a member behind.
+    pub(super) quiet_since: Instant,
     /// The calls of the batch being made whose origins want to hear of them before the commit.
     pub(super) wanted: Vec<(SessionId, CallNumber)>,
     /// When the calls of the batch being made were tried first, where their callers said so.
@@ -80,6 +82,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             since: Instant::now(),
             in_flight: FuturesOrdered::new(),
             compare_due: (compare_after, Instant::now()),
+            quiet_since: Instant::now(),
             wanted: Vec::new(),
             first_tries: FirstTries::new(),
             batch_calls_max: BATCH_CALLS_MIN,

@@ -19,12 +19,14 @@ use crate::node::instance::Instance;
 use crate::node::leadership::{Leadership, QUICK_COMMIT};
 use crate::node::upgrading::ReadyUpgrade;
 use crate::node::waking::{TICK, Waking};
-use crate::raft::{Proposed, Watcher};
+use crate::raft::{Proposed, View, Watcher};
 use crate::stop::Stop;
 use crate::wire::kind;
 
-/// States are compared when the last batch is this old.
-const IDLE_BEFORE_COMPARISON: Duration = Duration::from_secs(2);
+/// States are compared when all members have had the last batch for this long.
+const IDLE_MIN: Duration = Duration::from_secs(2);
+/// After this time they are compared even if a member is missing or behind.
+const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// The most batches on their way through the log at once.
 const IN_FLIGHT_MAX: usize = 4;
@@ -163,6 +165,7 @@ impl<C: Container> Leadership<'_, C> {
                     if let Some((_, made)) = self.flights.pop_front() {
                         self.commit_time = (self.commit_time * 7 + made.elapsed()) / 8;
                     }
+                    self.quiet_since = Instant::now();
                     has_failed |= proposed != Proposed::Applied;
                     self.unpark();
                 }
@@ -193,12 +196,26 @@ impl<C: Container> Leadership<'_, C> {
     }
 
     /// Requests a comparison of the last actions before a pause. Otherwise a quiet cluster could stay diverged for days.
-    fn compare_if_idle(&self, elapsed: Duration) {
-        let store = self.fork.store();
-        let is_uncompared = self.core.comparison.lock().last.unwrap_or_default() < store.index();
-        let is_idle = elapsed.saturating_sub(store.stamps().elapsed) >= IDLE_BEFORE_COMPARISON;
-        if is_uncompared && is_idle && self.core.engine.view().voters.len() > 1 {
-            self.core.comparison.want();
+    ///
+    /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
+    fn compare_if_idle(&mut self, elapsed: Duration) {
+        let (core, store) = (self.core, self.fork.store());
+        if core.comparison.lock().last.unwrap_or_default() >= store.index() {
+            return;
+        }
+        let View { voters, learners, .. } = core.engine.view();
+        let is_quiet = |member| {
+            let progress = core.engine.progress(member);
+            progress.is_some_and(|it| it.caught_up && it.silent.is_some_and(|silent| silent < IDLE_MIN / 2))
+        };
+        if !self.flights.is_empty()
+            || !voters.iter().chain(&learners).filter(|member| *member != core.me()).all(is_quiet)
+        {
+            self.quiet_since = Instant::now();
+        }
+        let idle = elapsed.saturating_sub(store.stamps().elapsed);
+        if voters.len() > 1 && (self.quiet_since.elapsed() >= IDLE_MIN || idle >= IDLE_MAX) {
+            core.comparison.want();
         }
     }
 

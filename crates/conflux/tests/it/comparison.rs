@@ -88,6 +88,19 @@ async fn a_follower_that_parts_names_the_action_and_goes_on_with_the_state_of_th
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_cluster_compares_its_last_actions_even_without_a_member() {
+    let mut cluster = open(&NAMES, "b", |index| index == 2).await;
+    perform(cluster.node("a"), 1..=2).await;
+    pass_ms(10_000).await;
+    assert_eq!(parted(&cluster), [0, 1, 0]);
+    assert_eq!(*cluster.node("b").state(), [1, 2]);
+    cluster.kill("c").await;
+    perform(cluster.node("a"), 3..=3).await;
+    pass_ms(70_000).await;
+    assert_eq!(cluster.node("a").status().agreed, Some(Index(3)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_from_elsewhere_hears_that_the_state_was_replaced_at_the_place_it_stands_at() {
     let cluster = open(&NAMES, "b", |index| index == 25).await;
     let node = cluster.node("b");
