@@ -165,6 +165,6 @@ mod tests {
         let state = Report::State { index: Index(2), state: json!(["a"]) };
         assert_eq!(state.to_string(), "[\n  \"a\"\n]\nat index 2");
         let help = Report::Help.to_string();
-        assert!(help.contains("\n:kill b               close a node; its disk stays\n"), "{help}");
+        assert!(help.contains("\n:kill b               close a node, or the `leader`; its disk stays\n"), "{help}");
     }
 }

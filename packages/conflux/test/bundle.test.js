@@ -86,7 +86,7 @@ test('node, upgrade, backup and restore take TypeScript, and an upgrade sees a c
     while (node.exitCode === null && !(await fetch(`http://${address}/readyz`).catch(() => null))?.ok) await sleep(20)
     ask('perform', 'add', '1', '--timeout', '60s')
     fs.writeFileSync(path.join(cwd, 'node_modules/steps/index.js'), 'exports.step = 10\n')
-    ask('upgrade', 'src/app.ts', '--yes')
+    ask('upgrade', 'src/app.ts')
     ask('perform', 'add', '1')
     assert.deepEqual(JSON.parse(ask('state').stdout).state, { n: 11 })
     ask('backup', 'backup')

@@ -118,8 +118,7 @@ fn a_history_keeps_its_rules_for_immer_until_it_is_upgraded() {
     let node = Node::start(&script, &["--data", &data.path("a")]);
     node.ask(&["perform", "probe", "--timeout", "60s"]).ended_with(0);
     let text = fs::read_to_string(&script).expect("it exists");
-    node.ask(&["upgrade", &data.write("immer.js", format!("{text}export const edited = true\n")), "--yes"])
-        .ended_with(0);
+    node.ask(&["upgrade", &data.write("immer.js", format!("{text}export const edited = true\n"))]).ended_with(0);
     node.ask(&["perform", "probe"]).ended_with(0);
     let state = node.ask(&["state"]).ended_with(0).answers().remove(0);
     assert_eq!(state["state"]["seen"], json!(["draft", "draft", "draft", "plain"]));

@@ -128,7 +128,7 @@ fn files_on_disk() {
     assert!(said(&write("zero.js", b"a\0b")).contains("byte 0"));
     let typed = write("app.ts", b"const a: number = 1");
     assert!(said(&typed).ends_with(
-        "it is TypeScript; make JavaScript of it with: npx esbuild app.ts --bundle --format=esm --outfile=app.bundle.js"
+        "npm package, or make JavaScript of it with: npx esbuild app.ts --bundle --format=esm --outfile=app.bundle.js"
     ));
     let broken = write("broken.js", b"\n\nlet let = 1");
     assert!(said(&broken).starts_with(&format!("{}:3: it does not parse", shown(&broken))), "{}", said(&broken));
