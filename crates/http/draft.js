@@ -11,6 +11,8 @@ import { DEPTH_MAX, DRAFT, Unfit, checkName, classOf, inside, isObject, settled,
  *   in place, with the keys that may differ. The value of a key says whether it was appended. An array has its first and last changed index
  */
 
+/** @typedef {'draft' | 'frozen' | 'recipe'} Mode how drafts appear to Immer: not at all, as frozen values, or as its own drafts */
+
 /** Immer reads this key to test whether a value is one of its drafts. */
 const IMMER = Symbol.for('immer-state')
 
@@ -25,10 +27,14 @@ class Scope {
   changed = 0
   kept = 0
 
-  /** @param {DraftOptions} options @param {boolean} isRecipe whether Immer should leave the drafts to the reducer */
-  constructor({ onChange }, isRecipe) {
+  /** @param {DraftOptions} options @param {Mode} mode */
+  constructor({ onChange }, mode) {
     this.onChange = onChange
-    this.isRecipe = isRecipe
+    this.mode = mode
+  }
+
+  checkWritable() {
+    if (this.mode === 'frozen') throw new TypeError('the state is read-only in a reducer that uses Immer')
   }
 }
 
@@ -66,6 +72,7 @@ class Draft {
   }
 
   markChanged() {
+    this.scope.checkWritable()
     if (!this.isChanged) this.scope.changed += 1
     this.isChanged = true
   }
@@ -74,7 +81,7 @@ class Draft {
   get(_, key) {
     if (key === DRAFT) return this
     if (key !== IMMER) return this.read(/** @type {string} */ (key))
-    if (this.scope.isRecipe) return {}
+    if (this.scope.mode !== 'draft') return this.scope.mode === 'recipe' ? {} : undefined
     this.scope.usesImmer = true
     throw USES_IMMER
   }
@@ -270,6 +277,7 @@ for (const name of [
   ON_COPY.set(name, native && /** @this {any} @param {any[]} args */ function onCopy(...args) {
     const draft = this?.[DRAFT]
     if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
+    if (mutates) draft.scope.checkWritable()
     const items = draft.allItems()
     const [length, unsorted] = [items.length, name === 'sort' ? [...items] : null]
     const result = native.apply(items, args)
@@ -362,12 +370,18 @@ function undrafted(value, seen) {
 /** @param {any} state @param {(state: any) => any} reduce @param {Scope} scope */
 function onDraft(state, reduce, scope) {
   const proxy = proxyOf(state, scope, 0)
+  const [clone, { freeze, isFrozen }] = [globalThis.structuredClone, Object]
   // The native function refuses proxies.
-  const clone = globalThis.structuredClone
   if (clone) Reflect.set(globalThis, 'structuredClone', (/** @type {any} */ value) => clone(undrafted(value, new Map())))
+  // Immer freezes its result down to the parts that are frozen already.
+  if (scope.mode === 'frozen') {
+    Reflect.set(Object, 'isFrozen', (/** @type {any} */ value) => value?.[DRAFT] !== undefined || isFrozen(value))
+    Reflect.set(Object, 'freeze', (/** @type {any} */ value) => (value?.[DRAFT] === undefined ? freeze(value) : value))
+  }
   try {
     const returned = reduce(proxy)
     if (scope.usesImmer) throw USES_IMMER
+    if (returned === undefined && scope.mode === 'frozen') return undefined
     if (returned === undefined || returned === proxy) return settled(proxy, undefined, 'state')
     const next = returnedState(returned, state)
     if (scope.kept < scope.changed || (scope.changed > 0 && returned?.[DRAFT] !== undefined)) throw new ChangeIsLost()
@@ -375,6 +389,7 @@ function onDraft(state, reduce, scope) {
   } finally {
     scope.isOver = true
     if (clone) Reflect.set(globalThis, 'structuredClone', clone)
+    if (scope.mode === 'frozen') Object.assign(Object, { freeze, isFrozen })
   }
 }
 
@@ -391,7 +406,7 @@ export function returnedState(returned, state) {
 /**
  * Returns the frozen state to which a reducer leads from a frozen state. Throws `Unfit`, `ChangeIsLost`, or the reducer's own error.
  *
- * A reducer that uses Immer gets the frozen state, as in Redux. If it then throws or returns nothing, it runs again as an Immer recipe.
+ * A reducer that uses Immer sees a frozen state, as in Redux. If it then throws or returns nothing, it runs again as an Immer recipe.
  * Scripts do the same.
  *
  * @param {any} state
@@ -400,18 +415,21 @@ export function returnedState(returned, state) {
  */
 export function reduced(state, reduce, options = {}) {
   if (!isObject(state)) return returnedState(reduce(state), state)
-  const scope = new Scope(options, false)
+  const scope = new Scope(options, 'draft')
   try {
     return onDraft(state, reduce, scope)
   } catch (error) {
+    // A native function, such as `v8.serialize`, has refused a proxy.
+    if (/could not be cloned/.test(/** @type {any} */ (error)?.message)) return returnedState(reduce(state), state)
     if (!scope.usesImmer) throw error
   }
-  let returned
   try {
-    returned = reduce(state)
-  } catch {
+    // Not the state itself: two paths to one object would be equal only until the state is read from a snapshot.
+    const next = onDraft(state, reduce, new Scope(options, 'frozen'))
+    if (next !== undefined) return next
+  } catch (error) {
     // The next run throws again if the frozen state was not the cause.
+    if (error instanceof Unfit) throw error
   }
-  if (returned !== undefined) return returnedState(returned, state)
-  return options.produce ? returnedState(options.produce(state, reduce), state) : onDraft(state, reduce, new Scope(options, true))
+  return options.produce ? returnedState(options.produce(state, reduce), state) : onDraft(state, reduce, new Scope(options, 'recipe'))
 }

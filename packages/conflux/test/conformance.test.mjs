@@ -24,6 +24,12 @@ for (const [title, bodies, code, imports] of [
   })
 }
 
+test('one object at two paths is two objects in the next action, also under Immer', async () => {
+  const bodies = ['const map = produce(s.map, () => {}); return { ...s, map, out: map }', 'return { ...s, out: produce(s.map, () => {}) === s.out }']
+  const steps = await conform(packed(bodies, { period: 2, imports: TOOLKIT_IMPORTS }))
+  assert.equal(steps.at(-1).state.out, false)
+})
+
 test('methods', async () => {
   const source = `export const initialState = { n: 0, list: [] }
 export const methods = { ${METHODS.map(([method], n) => `m${n}: ${method}`).join(',\n')} }

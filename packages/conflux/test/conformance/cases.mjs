@@ -97,6 +97,7 @@ export const TOOLKIT = lines(`
   return produce(s, (draft) => { draft.map.a = 5; draft.out = [current(draft.map), original(draft.map)] })
   return produce(s, (draft) => { delete draft.wide.k39; draft.wide.k39 = random() })
   return produce(s, () => {})
+  return produce(s, (draft) => { draft.out = Object.isFrozen(original(draft.map)) })
   return { ...s, map: produce(s.map, (draft) => { draft.c = random() }) }
   return { ...produce(s, (draft) => { draft.map.a = 5 }), out: s.map }
   s.map = produce(s.map, (draft) => { draft.c = 1 }) ${UNPREDICTABLE}
