@@ -180,7 +180,7 @@ class Client {
   /**
    * Calls back with the committed state and its index, now and whenever it has changed. Only what changed comes by the network. Changes
    * that follow each other quickly may come as one. The state is frozen. What did not change is the same object as before.
-   * `isAnew` says that the cluster was begun anew: its indexes are other ones. The second argument takes an equal frozen state, to which
+   * `isAnew` says that the cluster has a new history, with other indexes. The second argument takes an equal frozen state, to which
    * the next changes are applied instead.
    *
    * @param {(committed: { index: number, state: any, isAnew: boolean }, keep: (state: any) => void) => void} callback

@@ -60,6 +60,8 @@ const STREAM_MS = 500
 /** The pause after a read that failed. */
 const AGAIN_MS = 500
 
+const GIVEN_IDS_MAX = 1000
+
 /** Codes after which an earlier try of the same call may still take effect. */
 const UNDECIDED = new Set(['unknown', 'unreachable', 'never_proposed', 'busy', 'closed', 'not_ready', 'too_slow', 'bad_answer'])
 
@@ -129,6 +131,8 @@ class Store {
   #progressAt = 0
   /** A call that ended as `unknown`. It must be decided before the next one is sent, or it could overtake that. @type {Call | null} */
   #undecided = null
+  /** The last request ids that the application chose. @type {string[]} */
+  #givenIds = []
   /** The state that `getState` returns. */
   #shown
   #initial
@@ -220,15 +224,21 @@ class Store {
     /** @type {Call} */
     const call = { name, args: JSON.parse(JSON.stringify(args)), requestId: id, isSent: false, index: null, onVisible: () => {} }
     // The state may already contain a call that is repeated.
-    if (id === this.#undecided?.requestId) call.prediction = null
+    if (id === this.#undecided?.requestId || this.#givenIds.includes(id)) call.prediction = null
+    else if (requestId !== undefined) this.#givenIds = [...this.#givenIds.slice(1 - GIVEN_IDS_MAX), id]
     const visible = new Promise((resolve) => { call.onVisible = () => resolve(null) })
     const answer = this.#sendInTurn(call, timeout)
     this.#calls.push(call)
     this.#show()
     try {
-      const { action } = await answer
+      const { action, index } = await answer
       const timer = setTimeout(() => this.#read(), STREAM_MS)
-      if (!this.#isClosing) await visible
+      const deadline = performance.now() + STREAM_MS + timeout
+      if (!this.#isClosing) {
+        await inTime(visible, () => deadline - performance.now()).catch(() => {
+          throw new ConfluxError('the call is committed, but its state has not arrived in time', 'not_visible', { index, requestId: id })
+        })
+      }
       clearTimeout(timer)
       return action
     } catch (error) {

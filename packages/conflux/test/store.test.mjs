@@ -272,6 +272,14 @@ test('while an answer is late, its effect shows once, and the changes of others 
   assert.deepEqual(shown, ['a', 'ax'])
 })
 
+test('a call that is repeated under its request id shows once', async () => {
+  const [other] = cluster(appending, ['a'])
+  const { store, shown } = await recording(`http://127.0.0.1:${(await other.listen()).port}`)
+  for (let i = 0; i < 2; i++) await store.perform('append', ['a'], { requestId: 'once' })
+  await store.close()
+  assert.deepEqual(shown, ['a'])
+})
+
 test('a lazy store sends nothing until it is used', async (t) => {
   const [other] = cluster(appending, ['a'])
   const { address, requests } = await proxied(t, other, (_, { pass }) => pass())
