@@ -209,5 +209,7 @@ fn is_about_to_upgrade(node: &Node<JsContainer>, own: (u32, Digest)) -> bool {
     let status = node.status();
     let is_refused = status.notice.is_some_and(|notice| notice.contains("all voters were started with"));
     let runs_earlier = node.editions().last().is_some_and(|edition| (edition.version, edition.code) != own);
-    runs_earlier && status.voters == [status.id] && status.stopped.is_none() && !is_refused
+    // The list is empty for a moment after opening.
+    let is_alone = status.voters.iter().all(|voter| *voter == status.id);
+    runs_earlier && is_alone && status.stopped.is_none() && !is_refused
 }

@@ -204,7 +204,7 @@ const mixed = (hash, value) => Math.imul((hash << 13 | hash >>> 19) ^ value, 0x9
 /** @param {string} text */
 function hashOfText(text) {
   let hash = text.length
-  for (let i = 0; i < text.length && i < 256; i++) hash = mixed(hash, text.charCodeAt(i))
+  for (let i = 0; i < text.length; i++) hash = mixed(hash, text.charCodeAt(i))
   return hash
 }
 

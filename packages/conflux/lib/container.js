@@ -3,7 +3,6 @@
 
 const { types } = require('node:util')
 const { produce } = require('immer')
-const { frozen } = require('../cjs/client')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
 const { Unfit, copied, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
@@ -91,6 +90,12 @@ const hasLabel = (written) => /^(?:\([^()]*\)|[\w$]+)\s*=>\s*\{\s*[\w$]+\s*:(?!:
 function failed(message, error) {
   const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
   return { line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null })}` }
+}
+
+/** An action must stay as it is, as the reducer may run again. @param {any} value */
+function freezeAll(value) {
+  for (const key in value) if (isObject(value[key])) freezeAll(value[key])
+  Object.freeze(value)
 }
 
 /** Why a reducer did not lead to a state. */
@@ -288,7 +293,7 @@ class Container {
     const context = () => ({ index, time, elapsed, origin, random: randomOf(seed, nth, REDUCE) })
     try {
       if (isLegacy) return this.#legacyNext(state, action, context())
-      frozen(action)
+      if (isObject(action)) freezeAll(action)
       return reduced(state, (draft) => this.#reduce(draft, action, context()), DRAFT_OPTIONS)
     } catch (error) {
       throw broken('reduce', error)

@@ -4,16 +4,23 @@
 // Besides the application's own, they are that of `previous`, each with fewer top-level keys, and each under the rules of the package's
 // first release. A node runs the one whose digest its cluster has, and the cluster upgrades once all voters have the same own edition.
 
+const { effectOf } = require('./changes')
 const { Broken, Container, isRecord } = require('./container')
 const { wrong } = require('./options')
 
 /** The limits of the editions with fewer keys: their number, and the total length of their initial states. */
 const VARIANTS_MAX = 256
 const VARIANTS_LENGTH_MAX = 4 << 20
+const SUFFIXES_MAX = 32
 
 /** @typedef {import('./container').Batch} Batch */
 
+const NO_BATCH = { time: 0, elapsed: 0, seed: '0'.repeat(32) }
+
 class Edition {
+  /** @type {string[] | null} */
+  #filled = null
+
   /**
    * @param {InstanceType<typeof Container>} container
    * @param {string[]} missing top-level keys of the container's initial state that the states of this edition lack
@@ -23,7 +30,7 @@ class Edition {
     this.container = container
     this.missing = missing
     this.isLegacy = isLegacy
-    this.initial = this.#stored(container.initial)
+    this.initial = without(container.initial, missing)
   }
 
   /** Returns a state as the functions expect it. @param {any} state */
@@ -33,29 +40,56 @@ class Edition {
     return Object.freeze({ ...state, ...Object.fromEntries(added) })
   }
 
-  /** Removes the keys that `completed` adds to `before`. @param {any} state @param {any} [before] */
-  #stored(state, before = {}) {
-    if (this.missing.length === 0 || !isRecord(state)) return state
-    const isStored = (/** @type {string} */ key) => !this.missing.includes(key) || Object.hasOwn(before ?? {}, key)
-    return Object.freeze(Object.fromEntries(Object.entries(state).filter(([key]) => isStored(key))))
-  }
-
   /**
    * Returns the state to which an action leads. Throws `Broken` if there is none.
    *
+   * While keys are missing, the result must be that of the program that did not have them. If its reducer was this one, that is the
+   * result on the stored state. Otherwise the recorded effect selects the result.
+   *
    * @param {any} state @param {any} action @param {string} origin @param {number} index @param {Batch} batch @param {number} nth
-   * @param {boolean} [isNew] whether the action is not committed yet, so that it can be refused
+   * @param {number} [effect] of a committed action: the recorded one, or -1. An action without it can still be refused
    */
-  next(state, action, origin, index, batch, nth, isNew = false) {
-    const given = this.completed(state)
-    const next = this.container.next(given, action, origin, index, batch, nth, this.isLegacy)
-    if (given === state) return next
-    const isLost = (/** @type {string} */ key) => !Object.hasOwn(state, key) && next?.[key] !== undefined && next[key] !== given[key]
-    const lost = isNew ? this.missing.find(isLost) : undefined
-    if (lost !== undefined) throw new Broken(`this call changes state.${lost}, which the cluster gets once all voters run the new code`)
-    return this.#stored(next, state)
+  next(state, action, origin, index, batch, nth, effect) {
+    if (this.missing.length === 0) return this.container.next(state, action, origin, index, batch, nth, this.isLegacy)
+    const run = (/** @type {any} */ given) => this.container.next(given, action, origin, index, batch, nth, this.isLegacy)
+    const absent = isRecord(state) ? this.missing.filter((key) => !Object.hasOwn(state, key)) : []
+    if (absent.length === 0) return run(state)
+    let plain
+    try {
+      plain = run(state)
+    } catch {
+      const next = run(this.completed(state))
+      if (effect === undefined) throw tooEarly(absent)
+      return without(next, absent)
+    }
+    const filled = this.#filledKeys().filter((key) => absent.includes(key) && plain?.[key] !== undefined)
+    const changed = filled.filter((key) => effectOf(this.container.initial[key], plain[key]) !== 0)
+    if (effect === undefined && changed.length > 0) throw tooEarly(changed)
+    const next = without(plain, filled.filter((key) => !changed.includes(key)))
+    if (effect === undefined || effect < 0) return next
+    return [next, plain].find((one) => effectOf(state, one) === effect) ?? without(run(this.completed(state)), absent)
+  }
+
+  /** Returns the missing keys that the reducer adds at any action, as `combineReducers` does. @returns {string[]} */
+  #filledKeys() {
+    if (this.#filled !== null) return this.#filled
+    try {
+      const state = this.container.next(this.initial, { type: '@@conflux/INIT' }, '', 0, NO_BATCH, 0, false)
+      return this.#filled = this.missing.filter((key) => Object.hasOwn(state, key))
+    } catch {
+      return this.#filled = []
+    }
   }
 }
+
+/** @param {any} state @param {string[]} keys */
+function without(state, keys) {
+  if (keys.length === 0 || !isRecord(state)) return state
+  return Object.freeze(Object.fromEntries(Object.entries(state).filter(([key]) => !keys.includes(key))))
+}
+
+/** @param {string[]} keys */
+const tooEarly = (keys) => new Broken(`this call needs state.${keys.join(', state.')}, which the cluster gets once all voters run the new code`)
 
 /** Yields the subsets of `keys` with `size` items. @param {string[]} keys @param {number} size @returns {Generator<string[]>} */
 function* subsets(keys, size) {
@@ -68,13 +102,16 @@ function* subsets(keys, size) {
   }
 }
 
-/** Yields the sets of top-level keys that may be new, the smallest first. @param {any} initial @returns {Generator<string[]>} */
+/** Yields the sets of top-level keys that may be new: those at the end first, then the smallest. @param {any} initial @returns {Generator<string[]>} */
 function* newKeys(initial) {
   yield []
   const keys = isRecord(initial) ? Object.keys(initial) : []
-  let left = Math.min(VARIANTS_MAX, VARIANTS_LENGTH_MAX / JSON.stringify(initial).length)
+  const suffixes = Math.min(keys.length, SUFFIXES_MAX)
+  let left = Math.min(VARIANTS_MAX, Math.max(1, VARIANTS_LENGTH_MAX / JSON.stringify(initial).length))
+  for (let size = 1; size <= suffixes && (left -= 1) >= 0; size++) yield keys.slice(-size)
   for (let size = 1; size <= keys.length; size++) {
     for (const subset of subsets(keys, size)) {
+      if (size <= suffixes && subset[0] === keys.at(-size)) continue
       if ((left -= 1) < 0) return
       yield subset
     }

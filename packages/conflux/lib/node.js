@@ -1,6 +1,8 @@
 'use strict'
 // A node, as the application sees it.
 
+const fs = require('node:fs')
+const path = require('node:path')
 // Not the globals: test runners replace or remove those.
 const { setImmediate, setTimeout } = require('node:timers')
 const { types } = require('node:util')
@@ -14,7 +16,7 @@ const { Replica } = require('./replica')
 /** @typedef {import('./replica').Moment} Moment */
 /** @typedef {{ resolve: (value: any) => void, reject: (error: Error) => void }} Waiting */
 
-/** The log is compacted this long after the last action that had another effect here than on the leader. */
+/** The log is compacted this long after an action that had another effect here than on the leader. */
 const COMPACT_MS = 1000
 
 /** How long a perform may take, unless the node's options or the call say more. */
@@ -58,8 +60,10 @@ class ConfluxNode {
     this.#timeout = options.timeout ?? TIMEOUT_MS
     this.#checks = options.check ?? process.env.NODE_ENV !== 'production'
     const editions = new Editions(options)
+    const file = this.#divergenceFile = typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined
     this.#replica = new Replica(editions, {
-      id: this.id, checks: this.#checks, onFailure: (why) => this.#broke(why), onDivergence: (why) => this.#diverged(why),
+      id: this.id, checks: this.#checks, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
+      divergedAt: file !== undefined && fs.existsSync(file) ? Number(fs.readFileSync(file, 'utf8')) || 0 : 0,
     })
     this.#number = realm.open(this, this.#replica, described(options, editions.described()))
   }
@@ -369,8 +373,10 @@ class ConfluxNode {
 
   /** Why the reducer cannot continue the committed log. @type {string | null} */
   #failure = null
-  /** @type {NodeJS.Timeout | null} */
-  #compacting = null
+  #willCompact = false
+  #hasDiverged = false
+  /** @type {string | undefined} */
+  #divergenceFile
 
   #becauseStopped() {
     return this.#failure === null ? '' : `: ${this.#failure}`
@@ -386,14 +392,26 @@ class ConfluxNode {
     this.close()
   }
 
-  /** The nodes will compare their states. A restart must not meet this action again, as it would refuse the log. @param {string} why */
-  #diverged(why) {
-    if (this.#compacting !== null) {
-      this.#compacting.refresh()
-      return
+  /**
+   * The nodes will compare their states. Neither a restart nor a node that joins may refuse the log because of this action, so its index
+   * is stored, and the log is compacted.
+   *
+   * @param {string} why @param {number} index
+   */
+  #diverged(why, index) {
+    if (!this.#hasDiverged) console.error(`conflux: node ${this.id}: ${why}`)
+    this.#hasDiverged = true
+    try {
+      if (this.#divergenceFile !== undefined) fs.writeFileSync(this.#divergenceFile, String(index))
+    } catch {
+      // The node stops by itself if its disk fails.
     }
-    console.error(`conflux: node ${this.id}: ${why}`)
-    this.#compacting = setTimeout(() => this.#ask('compact').catch(() => {}), COMPACT_MS).unref()
+    if (this.#willCompact) return
+    this.#willCompact = true
+    setTimeout(() => {
+      this.#willCompact = false
+      this.#ask('compact').catch(() => {})
+    }, COMPACT_MS).unref()
   }
 
   /** @param {string} why */

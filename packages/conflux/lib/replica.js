@@ -31,6 +31,7 @@ const { WAY_FORWARD, warnOnce } = require('./options')
  * @property {number} index
  * @property {Batch} batch
  * @property {number} nth
+ * @property {number} effect its recorded effect, or -1
  * @property {Step | null} previous
  */
 
@@ -40,7 +41,8 @@ const { WAY_FORWARD, warnOnce } = require('./options')
  * @property {boolean} checks whether the development check runs
  * @property {boolean} [isChanged] whether actions are meant to have other effects than they had
  * @property {(why: string) => void} onFailure the log cannot be continued
- * @property {(why: string) => void} [onDivergence] a new action had another effect here than on the leader
+ * @property {(why: string, index: number) => void} [onDivergence] a new action had another effect here than on the leader
+ * @property {number} [divergedAt] the last index for which an earlier run reported that
  */
 
 /** A batch takes about so many milliseconds; the calls behind it come with the next. */
@@ -169,10 +171,11 @@ class Replica {
           const before = moment.state
           copies.slots = 0
           const next = this.#check === null
-            ? edition.next(before, action, origin, index, batch, nth, true)
-            : this.#check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth, true), `after an action${typeOf(action)}`)
-          if (!edition.isLegacy) line += effectText(effectOf(before, next))
-          moment = this.#after(moment, edition, { state: next, action, origin, index, batch, nth, previous: moment.step })
+            ? edition.next(before, action, origin, index, batch, nth)
+            : this.#check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${typeOf(action)}`)
+          const effect = edition.isLegacy ? -1 : effectOf(before, next)
+          if (effect >= 0) line += effectText(effect)
+          moment = this.#after(moment, edition, { state: next, action, origin, index, batch, nth, effect, previous: moment.step })
           index += 1
         }
       } catch (error) {
@@ -210,14 +213,14 @@ class Replica {
       copies.slots = 0
       let state
       try {
-        state = edition.next(moment.state, action, origin, index, batch, nth)
+        state = edition.next(moment.state, action, origin, index, batch, nth, effect)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
         throw new Broken(`the reducer fails on the committed action${typeOf(action)} at index ${index} (${error.message}). ${CAUSES}`)
       }
       if (effect >= 0 && !this.#options.isChanged) this.#verify(moment, effectOf(moment.state, state), effect, action, index, batch)
       else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), state !== moment.state)
-      moment = this.#after(moment, edition, { state, action, origin, index, batch, nth, previous: moment.step })
+      moment = this.#after(moment, edition, { state, action, origin, index, batch, nth, effect, previous: moment.step })
     }
     return moment
   }
@@ -233,9 +236,9 @@ class Replica {
     const how = effect === 0 ? 'has no effect with this code, and had one' : 'has another effect with this code than it had'
     const why = `the action${typeOf(action)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
-    if (!line.hasDiverged && (isStored || effect === 0)) throw new Broken(why)
+    if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || effect === 0)) throw new Broken(why)
     line.hasDiverged = true
-    this.#options.onDivergence?.(why)
+    this.#options.onDivergence?.(why, index)
   }
 
   /** @param {Moment} before @param {Edition} edition @param {Step} step @returns {Moment} */
@@ -277,14 +280,15 @@ class Replica {
   * #events(state, last, lastIndex, steps) {
     if (steps === null) yield { index: lastIndex, state: this.shown(last), reset: true }
     for (let step = steps?.pop(); step !== undefined; step = steps?.pop()) {
-      const { action, origin, index, batch, nth } = step
+      const { action, origin, index, batch, nth, effect } = step
       if (index === lastIndex) state = last.state
-      else state = step.state === undefined ? last.edition.next(state, action, origin, index, batch, nth) : step.state
+      else state = step.state === undefined ? last.edition.next(state, action, origin, index, batch, nth, effect) : step.state
       yield { index, action, state: index === lastIndex ? this.shown(last) : this.#shown(last.edition, state) }
     }
   }
 }
 
-const CAUSES = `Either the reducer was changed, or it depends on more than its arguments, such as the clock or the time zone. ${WAY_FORWARD}`
+const CAUSES = `Either the reducer was changed, or it depends on more than its arguments. ${WAY_FORWARD}. If it reads the clock, for example, `
+  + 'correct it and reduce the stored actions again by conflux.recover({ ...options, changed: true })'
 
 module.exports = { Replica }

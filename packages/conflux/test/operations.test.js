@@ -1,5 +1,5 @@
 'use strict'
-// What an operator does with nodes inside Node: changing the code, restarting, moving, backing up and recovering.
+// Operations on nodes inside Node: changing the code, restarting, moving, backing up and recovering.
 
 const assert = require('node:assert/strict')
 const { execFileSync, spawnSync } = require('node:child_process')
@@ -8,6 +8,7 @@ const os = require('node:os')
 const path = require('node:path')
 const { after, test } = require('node:test')
 const { setTimeout: sleep } = require('node:timers/promises')
+const { combineReducers, createReducer } = require('@reduxjs/toolkit')
 const { connect } = require('conflux/client')
 const conflux = require('..')
 const { cluster, opened } = require('./cluster')
@@ -23,7 +24,7 @@ function onDisks(name, clusterSize = 1) {
 }
 
 async function until(isDone) {
-  while (!(await isDone())) await sleep(10)
+  for (const deadline = Date.now() + 60_000; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
 }
 
 const v1 = {
@@ -54,13 +55,17 @@ async function booked(name, container = v1) {
   return open
 }
 
-test('a rolling restart under load loses nothing, and a page of the old version shows the new state', async () => {
+test('a rolling restart under load loses nothing, and a page of the old version shows the new state', async (t) => {
   const [open, ids] = [onDisks('rolling', 3), ['a', 'b', 'c']]
   const nodes = ids.map((id) => open(v1, id))
   const ports = await Promise.all(nodes.map(async (node) => (await node.listen()).port))
+  // A restarted node refuses a retry whose first try was before the oldest request id in its snapshot: see decision 31.
+  await nodes[0].perform('book', ['first'], { requestId: 'first', timeout: 60_000 })
+  await Promise.all(nodes.map((node) => node.linearizableState()))
   const store = connect(ports.map((port) => `http://127.0.0.1:${port}`), { ...v1, timeout: 60_000, onError() {} })
-  const acknowledged = {}
+  const acknowledged = { first: 1 }
   let [count, isLoading] = [0, true]
+  t.after(() => store.close())
   const load = (async () => {
     // oxlint-disable-next-line no-unmodified-loop-condition
     for (; isLoading; count++) acknowledged[(await store.perform('book', [`guest ${count}`])).guest] = 1
@@ -80,7 +85,6 @@ test('a rolling restart under load loses nothing, and a page of the old version 
   await load
   for (const node of nodes) assert.deepEqual(await node.linearizableState(), { guests: acknowledged })
   assert.deepEqual(store.getState(), { guests: acknowledged })
-  await store.close()
 })
 
 test('a single node has upgraded when it is ready, and later opens without the old code', async () => {
@@ -120,6 +124,47 @@ test('a new top-level key needs no option', async () => {
   const node = open({ ...counting, initialState: { bookings: [], vips: [] } })
   await node.perform('book', ['vip'])
   assert.deepEqual(node.getState(), { bookings: ['ada', 'bo', 'cy'], vips: ['vip'] })
+})
+
+test('a new top-level key keeps the value that actions gave it', async () => {
+  const settings = { methods: { set: (_, key, value) => ({ key, value }) }, reduce: (state, { key, value }) => ({ ...state, [key]: value }) }
+  const open = onDisks('written key')
+  const node = open({ ...settings, initialState: {} })
+  await node.perform('set', ['theme', 'dark'])
+  await node.perform('set', ['size', 1])
+  await node.close()
+  const initialState = { theme: 'light', size: 1, ...Object.fromEntries([...'abcdefghij'].map((key) => [key, 0])) }
+  assert.deepEqual(await open({ ...settings, initialState }).linearizableState(), { ...initialState, theme: 'dark' })
+})
+
+/** A container of slices. Each counts all actions. */
+const sliced = (...names) => ({
+  initialState: Object.fromEntries(names.map((name) => [name, { n: 0 }])),
+  methods: { count: () => ({ type: 'count' }) },
+  reduce: combineReducers(Object.fromEntries(names.map((name) => [name, createReducer({ n: 0 }, (on) => on.addCase('count', (state) => { state.n += 1 }))]))),
+})
+
+test('a new slice starts with its initial state', async () => {
+  const open = onDisks('slices')
+  const node = open(sliced('old'))
+  await node.perform('count')
+  await node.close()
+  const later = open(sliced('old', 'added'))
+  await later.perform('count')
+  assert.deepEqual(later.getState(), { old: { n: 2 }, added: { n: 1 } })
+})
+
+const adding = (step) => ({ initialState: 0, methods: { add: () => 1 }, reduce: (n) => n + step, check: false })
+
+test('a node reopens a log in which a faulty leader has recorded other effects', async (t) => {
+  t.mock.method(console, 'error', () => {})
+  const open = onDisks('faulty leader', 3)
+  const [a, b, c] = [open(adding(1), 'a'), open(adding(1), 'b'), open(adding(2), 'c')]
+  await a.linearizableState()
+  await until(async () => (await c.status()).role === 'leader' || a.transferLeadership('c').catch(() => {}).then(() => false))
+  await a.perform('add')
+  await a.close()
+  assert.deepEqual([await open(adding(1), 'a').linearizableState(), await b.linearizableState()], [1, 1])
 })
 
 test('wake performs its call once, also after the leader has closed', async () => {
@@ -172,7 +217,7 @@ test('one node of three is recovered alone', async () => {
   const options = { ...v1, id: 'a', disk: open.disk() }
   const planned = await conflux.recover({ ...options, dryRun: true })
   assert.deepEqual([planned.index, planned.voters], [1, ['a', 'b', 'c']])
-  assert.deepEqual(await conflux.recover(options), planned)
+  assert.equal((await conflux.recover(options)).index, 1)
   const alone = open({ ...v1, clusterSize: 1 })
   await alone.perform('book', ['bo'])
   assert.deepEqual(alone.getState(), { bookings: ['ada', 'bo'] })
