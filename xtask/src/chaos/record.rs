@@ -336,6 +336,22 @@ pub(super) struct Record {
     pub(super) digests: (u64, Vec<(String, String)>),
 }
 
+impl Record {
+    /// After an upgrade, a request id from before identifies its call whatever the arguments. So a call that misuses such an id gets the
+    /// outcome of the first call, which the checks then treat as a conflict.
+    pub(super) fn accept_repeats_across_upgrades(&mut self) {
+        let Some(last) = self.log.entries.iter().rev().find(|(_, entry)| entry.tag.caller == UPGRADER) else { return };
+        let verdicts = self.calls.iter().filter_map(|call| Some((call.tag, call.verdict()?.claim.clone())));
+        let earlier: BTreeMap<Tag, Claim> = verdicts.filter(|(_, claim)| claim.index() < Some(*last.0)).collect();
+        for call in &mut self.calls {
+            let first = call.misuses.and_then(|tag| earlier.get(&tag));
+            for answer in call.answers.iter_mut().filter(|answer| Some(&answer.claim) == first) {
+                answer.claim = Claim::Conflict;
+            }
+        }
+    }
+}
+
 /// The log, as it was read bit by bit before it was dropped from the state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {

@@ -87,6 +87,7 @@ impl<'a> Run<'a> {
         stores::record(&output?.unwrap_or_default(), &mut record);
         record.upgrades = self.tally.done(Kind::Upgrade);
         record.calls.extend((1..=record.upgrades).map(|number| Call::append(Tag { caller: UPGRADER, number })));
+        record.accept_repeats_across_upgrades();
         if healed.is_ok() {
             self.cluster.look();
             let all = self.world.members();
