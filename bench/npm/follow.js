@@ -10,14 +10,14 @@ const os = require('node:os')
 const path = require('node:path')
 const { setTimeout: sleep } = require('node:timers/promises')
 
-const [ENTRIES, ROUNDS, PHASE_MS, ADDRESS] = [100_000, 3, 2000, '127.0.0.1:21700']
+const [ENTRIES, ROUNDS, PHASE_MS, ADDRESS] = [100_000, 3, 1500, '127.0.0.1:21700']
 
 /** @param {string} items the JSON of an empty object or list */
 const container = (items) => `'use strict'
 const key = (n) => ${items === '{}' ? "'k' + n" : 'n'}
 module.exports = {
   initialState: { items: ${items}, touched: 0 },
-  methods: { fill: (_, from, to) => ({ from, to }), touch: (_, value) => ({ value }) },
+  methods: { fill: (context, from, to) => ({ from, to }), touch: (context, value) => ({ value }) },
   reduce(state, { from, to, value }) {
     for (let n = from; n < to; n++) state.items[key(n)] = { title: 'entry number ' + n, tags: ['a', 'b'], value: 0 }
     if (value) state.touched = state.items[key(value * 7919 % ${ENTRIES})].value = value
@@ -49,7 +49,7 @@ function cpuOf(pid) {
 
 /** Repeats a step for a while. Returns the mean processor time of the node and the mean duration. @param {number | undefined} pid @param {() => any} step */
 async function repeated(pid, step) {
-  await step()
+  for (let i = 0; i < 3; i++) await step()
   const [cpu, begun] = [cpuOf(pid), performance.now()]
   let count = 0
   for (; performance.now() - begun < PHASE_MS; count++) await step()
@@ -68,9 +68,18 @@ async function measured(host, items, directory) {
     for (let from = 0; from < ENTRIES; from += 5000) await perform('fill', from, from + 5000)
     let value = 0
     const [alone] = await repeated(node.pid, () => perform('touch', value += 1))
+    // A store in this process would compete with the node for the processor.
+    const stream = /** @type {ReadableStream<Uint8Array>} */ ((await fetch(`http://${ADDRESS}/follow`)).body).getReader()
+    const [followed] = await repeated(node.pid, async () => {
+      await perform('touch', value += 1)
+      for (let text = ''; !text.includes(`"/touched","value":${value}}`) && !text.includes(`"touched":${value}}`);) {
+        text = text.slice(-100) + Buffer.from((await stream.read()).value ?? []).toString('latin1')
+      }
+    })
+    await stream.cancel()
     const store = (await import(`${directory}/browser/store.js`)).connect(`http://${ADDRESS}`, { timeout: 60_000 })
     await store.ready()
-    const [followed, seen] = await repeated(node.pid, () => Promise.all([perform('touch', value += 1), new Promise((resolve) => {
+    const [, seen] = await repeated(node.pid, () => Promise.all([perform('touch', value += 1), new Promise((resolve) => {
       const unsubscribe = store.subscribe(() => store.getState().touched === value && resolve(unsubscribe()))
     })]))
     const all = store.getState().items
