@@ -178,7 +178,7 @@ test('a click is shown at once, and taken back when it is refused', async (t) =>
   await reads(slow, 'Waiting for a second player')
   await click(fast, 'Play O')
   await reads(fast, 'Waiting for a second player')
-  await reads(slow, 'Take a seat to play')
   await (await held).continue()
   await reads(slow, 'O has a player.', 'alert')
+  await reads(slow, 'Take a seat to play')
 })
