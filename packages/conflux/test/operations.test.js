@@ -46,10 +46,17 @@ const v2 = {
   migrate: ({ bookings }) => ({ guests: Object.fromEntries(bookings.map((guest) => [guest, bookings.filter((other) => other === guest).length])) }),
 }
 
-/** Writes a disk with three bookings of version 1, and returns how to open it. */
+/** Waits for the snapshot that a new node writes after its first batch. Later actions stay in the log, and a restart reduces them again. */
+async function firstSnapshot(node, disk) {
+  await node.linearizableState()
+  await until(() => fs.readdirSync(disk).some((name) => /^snapshot-[\da-f-]+$/.test(name)))
+}
+
+/** Writes a disk with three bookings of version 1 in its log, and returns how to open it. */
 async function booked(name, container = v1) {
   const open = onDisks(name)
   const node = open(container)
+  await firstSnapshot(node, open.disk())
   for (const guest of ['ada', 'bo', 'cy']) await node.perform('book', [guest])
   await node.close()
   return open
@@ -130,6 +137,7 @@ test('a new top-level key keeps the value that actions gave it', async () => {
   const settings = { methods: { set: (_, key, value) => ({ key, value }) }, reduce: (state, { key, value }) => ({ ...state, [key]: value }) }
   const open = onDisks('written key')
   const node = open({ ...settings, initialState: {} })
+  await firstSnapshot(node, open.disk())
   await node.perform('set', ['theme', 'dark'])
   await node.perform('set', ['size', 1])
   await node.close()
@@ -147,6 +155,7 @@ const sliced = (...names) => ({
 test('a new slice starts with its initial state', async () => {
   const open = onDisks('slices')
   const node = open(sliced('old'))
+  await firstSnapshot(node, open.disk())
   await node.perform('count')
   await node.close()
   const later = open(sliced('old', 'added'))
@@ -160,7 +169,7 @@ test('a node reopens a log in which a faulty leader has recorded other effects',
   t.mock.method(console, 'error', () => {})
   const open = onDisks('faulty leader', 3)
   const [a, b, c] = [open(adding(1), 'a'), open(adding(1), 'b'), open(adding(2), 'c')]
-  await a.linearizableState()
+  await firstSnapshot(a, open.disk())
   await until(async () => (await c.status()).role === 'leader' || a.transferLeadership('c').catch(() => {}).then(() => false))
   await a.perform('add')
   await a.close()
