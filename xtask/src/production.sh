@@ -5,6 +5,7 @@ set -euo pipefail
 program=$1 nodes=$2 http=$3 web=$4
 here=$PWD
 machine=1
+backup=
 export CONFLUX_AT=127.0.0.1:$http
 # shellcheck disable=SC2046
 trap 'kill -KILL $(jobs -p) 2> /dev/null || true' EXIT
@@ -14,7 +15,7 @@ recipe() {
     sed -e "s/10\.0\.0\./127.0.0./g; s/0\.0\.0\.0/127.0.0.$machine/g; s/:7001/:$nodes/g; s/:8001/:$http/g" \
         -e "s#/etc/conflux#$here/$machine/etc#g; s#/var/lib/conflux#$here/$machine/lib#g" \
         -e "s#/var/backups/conflux#$here/backups#g; s#/usr/local/bin/conflux#$program#g" \
-        -e "s#/etc/nginx#$here/nginx#g; s/2026-12-18/$(date +%F)/g" \
+        -e "s#/etc/nginx#$here/nginx#g; s/2026-12-18T031700\.backup/$backup/g" \
         -e "s/\$(POD)/words-${machine#1}/g; s/words-\([0-9]\)\.words:/127.0.0.1\1:/g; s#=/data#=$here/$machine#g" "$here/$1"
 }
 run() { eval "$(recipe "$1")"; }
@@ -30,7 +31,7 @@ systemctl() {
     "enable conflux" | "start conflux") start ;;
     "stop conflux") stop ;;
     "restart conflux") stop; start ;;
-    "enable conflux-backup.timer") eval "$(recipe conflux-backup.service | sed -n 's/^ExecStart=//p' | sed 's/%%/%/')" ;;
+    "enable conflux-backup.timer") eval "$(recipe conflux-backup.service | sed -n 's/^ExecStart=//p' | sed 's/%%/%/g')" ;;
     *) echo "systemctl $*: there is no stand-in for this"; return 1 ;;
     esac
 }
@@ -91,6 +92,7 @@ kill $proxy
 
 echo "---- a backup, put back"
 run timer.sh
+backup=$(basename "$here"/backups/*.backup)
 for machine in 1 2 3; do run aside.sh; done
 machine=1
 run restore.sh
