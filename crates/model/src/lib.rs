@@ -39,6 +39,8 @@ mod engine;
 mod ledger;
 mod model;
 mod mutant;
+#[cfg(test)]
+mod numbered;
 mod origin;
 mod promises;
 mod replica;
