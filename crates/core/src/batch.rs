@@ -10,13 +10,18 @@ use crate::digest::Digest;
 use crate::edition::Upgrade;
 use crate::failure::Failure;
 use crate::ids::{BatchId, CallNumber, Index, REQUEST_ID_BYTES_MAX, SessionId, SessionKey};
+use crate::level::Addendum;
 use crate::payload::Payload;
 use crate::payload_error::PayloadError;
+use crate::random::{self, RandomKey};
 use crate::roster::Roster;
 use crate::shared_action::{SharedAction, Together};
 
 /// The version of the batch layout. The one before had no `NEXT`.
 const LAYOUT: u8 = 3;
+
+/// The same with an [`Addendum`] as the last record.
+const WITH_ADDENDUM: u8 = 4;
 
 /// What a batch says of itself, before its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +45,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// What its methods and reducers see of it.
+    /// Its context without the random key: see [`Batch::with_context`].
     #[must_use]
     pub fn context(&self) -> BatchContext {
         BatchContext { base: self.base, stamps: self.stamps, seed: self.seed }
@@ -125,7 +130,7 @@ pub enum Record<C: Container> {
         /// Chosen ids decided before this instant are forgotten.
         ids_before: Duration,
     },
-    /// From here on, these are meant to vote. Alone in its batch it may be an [upgrade](Batch::upgrade).
+    /// From here on, these are meant to vote. It may instead carry an [upgrade](Batch::upgrade) or an [addendum](Batch::addendum).
     Roster(Roster),
 }
 
@@ -195,6 +200,7 @@ const ROSTER: u8 = 4;
 const NEXT: u8 = 5;
 /// Another edition. Releases that know none stop here.
 const UPGRADE: u8 = 6;
+const ADDENDUM: u8 = 7;
 
 const ACTION: u8 = 0;
 const NOTHING: u8 = 1;
@@ -214,7 +220,7 @@ impl<C: Container> Batch<C> {
     pub fn encode(&self) -> Result<Vec<u8>, PayloadError> {
         let mut bytes = Vec::with_capacity(160 + self.records.len() * 48);
         let Header { id, prev, base, version, code, stamps, seed, compare } = &self.header;
-        bytes.put_u8(LAYOUT);
+        bytes.put_u8(if self.addendum().is_some() { WITH_ADDENDUM } else { LAYOUT });
         bytes.put_batch_id(*id);
         bytes.put_batch_id(*prev);
         bytes.put_u64(base.0);
@@ -244,8 +250,12 @@ impl<C: Container> Batch<C> {
         let room = count.min(RECORDS_AT_ONCE);
         let (mut records, mut actions) = (Vec::with_capacity(room), Together::with_capacity(room));
         let mut last = None;
-        for _ in 0..count {
-            records.push(Record::decode(&mut reader, &mut last, &mut actions)?);
+        for left in (0..count).rev() {
+            let record = Record::decode(&mut reader, &mut last, &mut actions)?;
+            if record.addendum().is_some() != (left == 0 && bytes[0] == WITH_ADDENDUM) {
+                return Err(CodecError::invalid("a batch", "its addendum is missing or misplaced").into());
+            }
+            records.push(record);
         }
         actions.end();
         reader.end()?;
@@ -258,6 +268,21 @@ impl<C: Container> Batch<C> {
     /// When the bytes are too short or of another layout.
     pub fn peek(bytes: &[u8]) -> Result<Header, BatchError> {
         Ok(decode_header(&mut Reader::new(bytes))?)
+    }
+
+    /// Returns its addendum, which it has from [format level](crate::level) 3 on.
+    #[must_use]
+    pub fn addendum(&self) -> Option<&Addendum> {
+        self.records.last()?.addendum()
+    }
+
+    pub(crate) fn key(&self) -> Option<RandomKey> {
+        self.addendum().map(|addendum| addendum.key)
+    }
+
+    /// Runs `work` with the context of this batch, including its random key.
+    pub fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
+        random::scope(self.header.seed, self.key(), || work(&self.header.context()))
     }
 
     /// How many bytes its records take in memory, beside what they point to.
@@ -278,7 +303,7 @@ const RECORDS_AT_ONCE: usize = 4096;
 
 fn decode_header(reader: &mut Reader<'_>) -> Result<Header, CodecError> {
     match reader.u8("the layout of a batch")? {
-        2 | LAYOUT => {}
+        2 | LAYOUT | WITH_ADDENDUM => {}
         other => return Err(CodecError::invalid("the layout of a batch", other)),
     }
     Ok(Header {
@@ -305,6 +330,10 @@ pub(crate) fn elapsed(reader: &mut Reader<'_>) -> Result<Duration, CodecError> {
 }
 
 impl<C: Container> Record<C> {
+    pub(crate) fn addendum(&self) -> Option<&Addendum> {
+        if let Record::Roster(roster) = self { roster.addendum() } else { None }
+    }
+
     /// Whether it takes the state on.
     pub(crate) fn is_action(&self) -> bool {
         matches!(self, Record::Call { verdict: Verdict::Action(_), .. })
@@ -339,12 +368,16 @@ impl<C: Container> Record<C> {
                 put_elapsed(bytes, *sessions_before);
                 put_elapsed(bytes, *ids_before);
             }
-            Record::Roster(roster) => match roster.upgrade() {
-                Some(upgrade) => {
+            Record::Roster(roster) => match (roster.upgrade(), roster.addendum()) {
+                (Some(upgrade), _) => {
                     bytes.put_u8(UPGRADE);
                     upgrade.encode(bytes);
                 }
-                None => {
+                (_, Some(addendum)) => {
+                    bytes.put_u8(ADDENDUM);
+                    addendum.encode(bytes);
+                }
+                (None, None) => {
                     bytes.put_u8(ROSTER);
                     roster.encode(bytes);
                 }
@@ -389,6 +422,7 @@ impl<C: Container> Record<C> {
             SWEEP => Record::Sweep { sessions_before: elapsed(reader)?, ids_before: elapsed(reader)? },
             ROSTER => Record::Roster(Roster::decode(reader)?),
             UPGRADE => Record::Roster(Roster::of_upgrade(Upgrade::decode(reader)?)),
+            ADDENDUM => Record::Roster(Roster::of_addendum(Addendum::decode(reader)?)),
             kind @ (CALL | NEXT) => {
                 let position = match last.filter(|_| kind == NEXT).and_then(Position::next) {
                     Some(next) => next,

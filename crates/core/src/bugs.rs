@@ -55,11 +55,13 @@ pub enum Bug {
     ApplyBeforeCommit,
     /// A node whose data are gone takes its old incarnation up again, and votes with amnesia (10).
     IncarnationOfTheName,
+    /// A new leader continues with the time of the last batch, and its predecessor does not log the time (timers).
+    IdleTimeLost,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 22] = [
+    pub const ALL: [Bug; 23] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -82,6 +84,7 @@ impl Bug {
         Bug::StaleAcknowledgement,
         Bug::ApplyBeforeCommit,
         Bug::IncarnationOfTheName,
+        Bug::IdleTimeLost,
     ];
 }
 

@@ -5,13 +5,14 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use crate::call::CallError;
-use crate::context::{Context, Origin, Random, Stamps, Stream, stream_seed};
+use crate::context::{Context, Origin, Random, Stamps};
 use crate::digest::Digest;
 pub use crate::failure::Failure;
 use crate::ids::{CallNumber, Index, SessionId};
 use crate::panics;
 use crate::payload::Payload;
 use crate::payload_error::PayloadError;
+use crate::random::{Seed, Stream};
 use crate::shape::{CONTAINER, Shape, Type};
 use crate::wake::Wake;
 
@@ -194,6 +195,12 @@ pub trait Container: Send + Sync + 'static {
         true
     }
 
+    /// Returns a `version` that the code declares and that has no effect.
+    #[doc(hidden)]
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
     /// Whether a state has all that an earlier one has, and maybe more: then code that knows the earlier one can go on with it.
     fn extends(&self, earlier: &Self::State, state: &Self::State) -> bool {
         let _ = (earlier, state);
@@ -223,7 +230,7 @@ pub trait Container: Send + Sync + 'static {
     ///
     /// The action has to change the state so that it asks for something else. Where it does not, or the method fails, it is tried
     /// again after a second, and then less and less often. A state gets 1,000 such calls in a row, and 100 a second in the long run;
-    /// beyond that, other calls go first.
+    /// beyond that, other calls go first. [`Wake::at_time`] names a time of the wall clock.
     fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
         let _ = state;
         None
@@ -432,7 +439,7 @@ impl<'a, A> Reduction<'a, A> {
     /// The context in which it is reduced.
     #[must_use]
     pub fn context(&self, batch: &BatchContext) -> Context<'a> {
-        let seed = stream_seed(batch.seed, self.nth as u64, Stream::Reduce);
+        let seed = Seed::of(batch.seed, self.nth, Stream::Reduce);
         Context::of(self.index, batch.stamps, (self.session, self.number), seed)
     }
 }
@@ -444,7 +451,8 @@ pub struct BatchContext {
     pub base: Index,
     /// The clocks.
     pub stamps: Stamps,
-    /// The source of all its random streams.
+    /// The source of all its random streams, unless the batch has a [key](crate::RandomKey). The key is available only on the thread
+    /// that called the container, so make contexts there.
     pub seed: u64,
 }
 
@@ -452,13 +460,13 @@ impl BatchContext {
     /// The context in which the `nth` call of the batch is decided.
     #[must_use]
     pub fn deciding<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::new(index, self.stamps, origin, stream_seed(self.seed, nth as u64, Stream::Decide))
+        Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Decide))
     }
 
     /// The context in which the action of the `nth` call of the batch is reduced.
     #[must_use]
     pub fn reducing<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::new(index, self.stamps, origin, stream_seed(self.seed, nth as u64, Stream::Reduce))
+        Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Reduce))
     }
 }
 

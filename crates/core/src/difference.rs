@@ -1,9 +1,15 @@
 //! Where two JSON values part.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
+use crate::stack::deep;
 use crate::text::shortened;
 
 /// How many differences are listed: states that parted altogether would fill screens.
@@ -11,6 +17,9 @@ const LISTED_MAX: usize = 100;
 
 /// How much of a value is shown.
 const SHOWN_CHARS: usize = 120;
+
+/// The longest text that [`paths_in_texts`] lists as a value.
+const PARSED_BYTES_MAX: usize = 16 << 10;
 
 /// One place at which two values differ.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,6 +59,99 @@ pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
     compare(&mut String::new(), a, b, &mut found);
     found
+}
+
+/// Like [`paths_that_differ`] for two JSON texts, with little memory beside them. Large values are listed by the start of their text.
+#[must_use]
+pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
+    let mut found = Vec::new();
+    deep(|| compare_texts("", Some(a), Some(b), &mut found));
+    found
+}
+
+fn compare_texts(path: &str, a: Option<&str>, b: Option<&str>, found: &mut Vec<Difference>) {
+    if a == b || found.len() >= LISTED_MAX {
+        return;
+    }
+    if let (Some(left), Some(right)) = (a.and_then(entries), b.and_then(entries)) {
+        let common = left.iter().zip(&right).take_while(|(left, right)| left.0 == right.0).count();
+        let mut others: BTreeMap<&str, &str> = right[common..].iter().map(|(key, text)| (&**key, *text)).collect();
+        for (nth, (key, text)) in left.iter().enumerate() {
+            let other = if nth < common { Some(right[nth].1) } else { others.remove(&**key) };
+            if other != Some(text) && found.len() < LISTED_MAX {
+                compare_texts(&format!("{path}{}", member(key)), Some(text), other, found);
+            }
+        }
+        for (key, text) in right[common..].iter().filter(|(key, _)| others.contains_key(&**key)).take(LISTED_MAX) {
+            compare_texts(&format!("{path}{}", member(key)), None, Some(text), found);
+        }
+        if others.is_empty() && left.len() == right.len() && common < left.len() {
+            let keys =
+                |all: &[(Cow<'_, str>, &str)]| Some(all.iter().take(LISTED_MAX).map(|(key, _)| &**key).collect());
+            add(format!("{path} (order of keys)"), keys(&left), keys(&right), found);
+        }
+    } else if let (Some(left), Some(right)) = (a.and_then(items), b.and_then(items)) {
+        let pairs = (0..left.len().max(right.len())).map(|nth| (nth, left.get(nth).copied(), right.get(nth).copied()));
+        for (nth, a, b) in pairs.filter(|(_, a, b)| a != b).take(LISTED_MAX) {
+            compare_texts(&format!("{path}[{nth}]"), a, b, found);
+        }
+    } else {
+        let value = |text: &str| {
+            let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| serde_json::from_str(text).ok()).flatten();
+            parsed.unwrap_or_else(|| shortened(text, SHOWN_CHARS).into())
+        };
+        add(path.to_owned(), a.map(value), b.map(value), found);
+    }
+}
+
+/// Returns the paths of keys that `initial` has, and that both the initial state of the `earlier` code and `state` lack.
+#[must_use]
+pub fn missing_paths(earlier: &Value, initial: &Value, state: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    find_missing("", earlier, initial, state, &mut found);
+    found
+}
+
+fn find_missing(path: &str, earlier: &Value, initial: &Value, state: &str, found: &mut Vec<String>) {
+    let Some(wanted) = initial.as_object().filter(|_| earlier != initial) else { return };
+    let present: BTreeMap<_, _> = match entries(state) {
+        Some(entries) => entries.into_iter().filter(|(key, _)| wanted.contains_key(&**key)).collect(),
+        None => return,
+    };
+    for (key, value) in wanted {
+        let path = format!("{path}{}", member(key));
+        match (present.get(&**key), earlier.get(key)) {
+            (Some(text), earlier) => find_missing(&path, earlier.unwrap_or(&Value::Null), value, text, found),
+            (None, None) if found.len() < LISTED_MAX => found.push(path),
+            // An action has deleted it.
+            (None, _) => {}
+        }
+    }
+}
+
+/// Splits the text of an array into those of its items.
+pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
+    Some(serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().map(RawValue::get).collect())
+}
+
+/// Splits the text of an object into its keys and the texts of their values.
+pub(crate) fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    #[derive(Deserialize)]
+    struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+    struct Entries;
+    impl<'a> Visitor<'a> for Entries {
+        type Value = Vec<(Cow<'a, str>, &'a str)>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+            let entries = std::iter::from_fn(|| map.next_entry::<Key<'a>, &RawValue>().transpose());
+            entries.map(|entry| entry.map(|(Key(key), text)| (key, text.get()))).collect()
+        }
+    }
+    serde_json::Deserializer::from_str(text).deserialize_map(Entries).ok()
 }
 
 fn compare(path: &mut String, a: &Value, b: &Value, found: &mut Vec<Difference>) {
@@ -114,7 +216,18 @@ mod tests {
     use serde_json::json;
 
     fn lines(a: &Value, b: &Value) -> Vec<String> {
-        paths_that_differ(a, b).iter().map(ToString::to_string).collect()
+        let shown = |found: Vec<Difference>| found.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let lines = shown(paths_that_differ(a, b));
+        assert_eq!(shown(paths_in_texts(&a.to_string(), &b.to_string())), lines);
+        lines
+    }
+
+    #[test]
+    fn only_new_keys_that_the_state_lacks_are_missing() {
+        let earlier = json!({"shop": {"visits": 0, "deleted": 1}, "user": {}});
+        let initial = json!({"shop": {"visits": 0, "deleted": 1, "wishes": [], "set": 0}, "user": {"name": ""}});
+        let state = json!({"shop": {"visits": 3, "set": 1}, "user": null});
+        assert_eq!(missing_paths(&earlier, &initial, &state.to_string()), [".shop.wishes"]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Verdict};
+use crate::chosen::is_same_call;
 use crate::container::{BatchContext, Call, Container, Decided, Decision};
 use crate::context::{Origin, Stamps};
 use crate::digest::Digest;
@@ -12,9 +13,11 @@ use crate::failure::Failure;
 use crate::ids::{
     BatchId, CallNumber, Incarnation, NODE_NAME_BYTES_MAX, NodeName, REQUEST_ID_BYTES_MAX, SessionId, SessionKey,
 };
+use crate::level::Addendum;
 use crate::nesting::{LEVELS_MAX, Nesting};
+use crate::random;
 use crate::roster::{Roster, RosterChange};
-use crate::session::{Found, Session, is_same_call};
+use crate::session::{Found, Session};
 use crate::shared_action::{SharedAction, Together};
 use crate::stack::deep;
 use crate::store::{Halt, Store};
@@ -114,6 +117,8 @@ pub struct Fork<C: Container> {
     retention: Retention,
     damaged: bool,
     nesting: Nesting,
+    /// The addendum of the next batch.
+    addendum: Option<Addendum>,
     /// See [`next_wake`](Self::next_wake).
     pub(crate) next_wake: Result<Option<Wake<C::Method>>, Failure>,
 }
@@ -123,7 +128,27 @@ impl<C: Container> Fork<C> {
     #[must_use]
     pub fn new(store: Store<C>, term: u64, incarnation: Incarnation, retention: Retention) -> Self {
         let (elapsed_at_fork, nesting) = (store.stamps.elapsed, Nesting::of::<C>(&store.state));
-        Fork { store, term, incarnation, elapsed_at_fork, retention, damaged: false, nesting, next_wake: Ok(None) }
+        Fork {
+            store,
+            term,
+            incarnation,
+            elapsed_at_fork,
+            retention,
+            damaged: false,
+            nesting,
+            addendum: None,
+            next_wake: Ok(None),
+        }
+    }
+
+    /// Sets the addendum of the next batch. A history at [level](crate::level) 3 needs a new one for each batch.
+    pub fn attach(&mut self, addendum: Option<Addendum>) {
+        self.addendum = addendum;
+    }
+
+    pub(crate) fn complete(&mut self, header: Header, mut records: Vec<Record<C>>) -> Batch<C> {
+        records.extend(self.addendum.take().map(|addendum| Record::Roster(Roster::of_addendum(addendum))));
+        Batch { header, records: Arc::new(records) }
     }
 
     /// Goes on with another edition.
@@ -235,7 +260,8 @@ impl<C: Container> Fork<C> {
         let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries);
         let context = BatchContext { base: self.store.index, stamps, seed };
         if !calls.is_empty() {
-            let decided = self.decide(&context, calls);
+            let key = self.addendum.as_ref().map(|addendum| addendum.key);
+            let decided = random::scope(seed, key, || self.decide(&context, calls));
             if let Some(first) = open.get(decided.decisions.len()) {
                 // The container stopped before this call.
                 records.truncate(*first);
@@ -248,7 +274,7 @@ impl<C: Container> Fork<C> {
             return Ok(None);
         }
 
-        let batch = Batch { header: self.header(counter, stamps, seed, compare), records: Arc::new(records) };
+        let batch = self.complete(self.header(counter, stamps, seed, compare), records);
         self.store.advance(&batch, |_, _, _, _| {})?;
         Ok(Some(batch))
     }
@@ -307,7 +333,8 @@ impl<C: Container> Fork<C> {
             opens: Vec::new(),
             calls: Vec::with_capacity(most),
             open: Vec::with_capacity(most),
-            records: Vec::with_capacity(most),
+            // One more for the addendum.
+            records: Vec::with_capacity(most + 1),
         };
         // Of each session that has a call in this batch, the next one, and the chosen ids of this batch. Calls of a session
         // come one after another: the last is at hand.
@@ -351,7 +378,7 @@ impl<C: Container> Fork<C> {
                 Request::Call { session, number, floor, chosen, audit, method } => {
                     let Some(by) = take(session, number) else { continue };
                     let known = chosen.as_ref().and_then(|chosen| {
-                        let known = chosen_here.get(&chosen.id).copied().or_else(|| sessions.chosen_call(&chosen.id));
+                        let known = sessions.chosen.call_after(&chosen_here, &chosen.id);
                         Some(if is_same_call(known?, chosen.call) { Verdict::Repeated } else { Verdict::Conflict })
                     });
                     if known.is_none() {
@@ -360,7 +387,8 @@ impl<C: Container> Fork<C> {
                             let is_forgotten =
                                 first_try.is_some_and(|first_try| *first_try < sessions.chosen_forgotten());
                             let remembered = sessions.chosen_count() + chosen_here.len();
-                            if is_forgotten || remembered >= self.retention.chosen_ids_max {
+                            let is_full = remembered >= self.retention.chosen_ids_max;
+                            if is_forgotten || (is_full && !sessions.chosen.replaces_one(&chosen.id)) {
                                 admitted.records.push(Record::Void { session, number, floor });
                                 continue;
                             }

@@ -152,6 +152,34 @@ impl fmt::Display for RequestId {
     }
 }
 
+/// The request id of a call that its client has numbered: `client:`, 32 hex digits for the client, `:`, and 16 for the number.
+///
+/// A client has one call under way, and takes a higher number only once that call is decided. From [format level](crate::level) 3 on, a
+/// cluster remembers only a client's last call, and never performs one with a lower number. Below that level it is an ordinary id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NumberedCall {
+    /// A random name. Concurrent calls need different ones.
+    pub client: u128,
+    /// The number of the call.
+    pub number: u64,
+}
+
+impl NumberedCall {
+    /// Returns the start that all ids of the same client share, or `None` for an id of another form.
+    pub(crate) fn prefix(id: &str) -> Option<&str> {
+        let is_hex =
+            |text: &str, len| text.len() == len && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+        let (client, number) = id.strip_prefix("client:")?.split_once(':')?;
+        (is_hex(client, 32) && is_hex(number, 16)).then(|| &id[..id.len() - number.len()])
+    }
+}
+
+impl fmt::Display for NumberedCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client:{:032x}:{:016x}", self.client, self.number)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

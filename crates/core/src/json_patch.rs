@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::difference::{entries, items};
+use crate::stack::deep;
+
 /// A client applies more operations than this more slowly than it parses the whole value.
 const OPERATIONS_MAX: usize = 1_000;
 
@@ -40,6 +43,12 @@ pub fn patch_between<V: Diff>(before: &V, after: &V) -> Option<Vec<u8>> {
     before.diff(after, &mut patch).ok()?;
     patch.json.push(b']');
     Some(patch.json)
+}
+
+/// Like [`patch_between`] for two JSON texts without white space.
+#[must_use]
+pub fn patch_between_texts(before: &str, after: &str) -> Option<Vec<u8>> {
+    deep(|| patch_between(&before, &after))
 }
 
 /// A patch under construction.
@@ -178,6 +187,29 @@ fn shift<V: Diff>(before: &[&V], after: &[&V]) -> Option<(usize, usize)> {
 /// Returns whether JavaScript treats a key as an array index.
 fn is_array_index(name: &str) -> bool {
     name.parse::<u32>().is_ok_and(|index| index < u32::MAX && index.to_string() == name)
+}
+
+impl Diff for &str {
+    fn diff(&self, after: &Self, patch: &mut Patch) -> Result<(), TooLarge> {
+        if self == after {
+            Ok(())
+        } else if let (Some(old), Some(new)) = (items(self), items(after)) {
+            patch.items(0, &Vec::from_iter(&old), &Vec::from_iter(&new))
+        } else if let (Some(old), Some(new)) = (entries(self), entries(after)) {
+            let [old, new] = [&old, &new].map(|all| Vec::from_iter(all.iter().map(|(name, text)| (&**name, text))));
+            patch.entries(&old, &new, after)
+        } else {
+            patch.replace(self, after)
+        }
+    }
+
+    fn has_same_json(&self, other: &Self) -> bool {
+        self == other
+    }
+
+    fn append_json(&self, json: &mut Vec<u8>) {
+        json.extend_from_slice(self.as_bytes());
+    }
 }
 
 impl Diff for Value {

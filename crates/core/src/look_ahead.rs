@@ -24,10 +24,10 @@ pub fn next_wake<C: Container>(
     elapsed: Duration,
 ) -> Result<Option<Wake<C::Method>>, Failure> {
     match panics::caught("wake", || container.wake(state))? {
-        Some(Wake { at, .. }) if at > elapsed.saturating_add(WAKE_MAX) => {
+        Some(ref wake @ Wake { at, .. }) if wake.time_ms().is_none() && at > elapsed.saturating_add(WAKE_MAX) => {
             let message = format!(
                 "wake asks for {} s, and `elapsed` is {} s: `at` counts from the beginning of the cluster, as `elapsed` does, and \
-                 not from 1970, as `time` does",
+                 not from 1970, as `time` does. For a time of the wall clock, return `time` instead (in Rust: `Wake::at_time`)",
                 at.as_secs(),
                 elapsed.as_secs()
             );
@@ -59,7 +59,7 @@ impl<C: Container> Fork<C> {
         let header = self.header(counter, stamps, seed, false);
         // What was forgotten before is forgotten again.
         let sweep = Record::Sweep { sessions_before: self.store.sessions.swept_before(), ids_before: Duration::ZERO };
-        let batch = Batch { header, records: vec![sweep].into() };
+        let batch = self.complete(header, vec![sweep]);
         self.store.advance(&batch, |_, _, _, _| {})?;
         Ok(batch)
     }

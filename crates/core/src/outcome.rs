@@ -1,6 +1,6 @@
 //! What became of calls, as a session holds it.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::batch::{BatchError, Record, Verdict};
 use crate::codec::{CodecError, Reader, Writer};
@@ -9,6 +9,11 @@ use crate::failure::Failure;
 use crate::ids::{CallNumber, Index};
 use crate::payload_error::PayloadError;
 use crate::shared_action::SharedAction;
+
+static FORGOTTEN: LazyLock<Arc<Failure>> = LazyLock::new(|| {
+    let message = "the outcome of this request id is no longer remembered".into();
+    Arc::new(Failure { message, at: Some("the table of request ids".into()) })
+});
 
 /// What finally became of a call.
 #[derive(Debug)]
@@ -59,6 +64,17 @@ impl<C: Container> Clone for Outcome<C> {
 }
 
 impl<C: Container> Outcome<C> {
+    /// Returns the stand-in for an outcome that is no longer remembered. This enum cannot gain a variant for it.
+    pub(crate) fn forgotten() -> Self {
+        Outcome::Failed { index: Index(0), failure: FORGOTTEN.clone() }
+    }
+
+    /// Returns whether this only stands in for the outcome of a repeated call. That call took effect or never will.
+    #[must_use]
+    pub fn is_forgotten(&self) -> bool {
+        matches!(self, Outcome::Failed { index: Index(0), failure } if *failure == *FORGOTTEN)
+    }
+
     /// What a verdict comes to that was judged at this place, or led to it.
     pub(crate) fn of(verdict: &Verdict<C>, index: Index) -> Self {
         match verdict {

@@ -10,6 +10,7 @@ use rmp_serde::decode::Error;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::ser::Formatter;
 
 use crate::call::{self, CallError};
 use crate::context::Random;
@@ -98,6 +99,14 @@ pub trait Payload: Sized + Send + Sync + 'static {
     /// When JSON cannot hold it (a map with keys that are no strings, say).
     fn to_json(&self) -> Result<Value, PayloadError>;
 
+    /// Appends the text of [`to_json`](Self::to_json), without building the value if possible.
+    ///
+    /// # Errors
+    /// When JSON cannot hold the value. Then `text` may end with a part of it.
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        serde_json::to_writer(text, &self.to_json()?).map_err(PayloadError::new)
+    }
+
     /// A digest of the value's canonical bytes, equal on all nodes that hold an equal value.
     ///
     /// # Errors
@@ -160,6 +169,15 @@ pub trait Payload: Sized + Send + Sync + 'static {
     }
 }
 
+/// Writes an `f32` with the digits that it has in a [`Value`].
+struct AsValue;
+
+impl Formatter for AsValue {
+    fn write_f32<W: Write + ?Sized>(&mut self, writer: &mut W, value: f32) -> std::io::Result<()> {
+        self.write_f64(writer, value.into())
+    }
+}
+
 /// Reads a value a piece at a time.
 fn read<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, PayloadError> {
     let last = Cell::new(0);
@@ -217,6 +235,11 @@ where
 
     fn to_json(&self) -> Result<Value, PayloadError> {
         stack::through(self, || serde_json::to_value(self))?.map_err(PayloadError::new)
+    }
+
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let write = || self.serialize(&mut serde_json::Serializer::with_formatter(text, AsValue));
+        stack::through(self, write)?.map_err(PayloadError::new)
     }
 
     fn digest(&self) -> Result<Digest, PayloadError> {

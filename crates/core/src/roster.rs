@@ -9,6 +9,7 @@ use std::fmt;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::edition::Upgrade;
 use crate::ids::{Incarnation, NodeName};
+use crate::level::Addendum;
 
 /// The most names that may have a seat.
 pub const SEATS_MAX: usize = 64;
@@ -22,9 +23,14 @@ pub struct Roster {
     seats: Option<BTreeSet<NodeName>>,
     /// In the order in which they were removed.
     tombstones: Vec<(NodeName, Incarnation)>,
-    /// In a record only. Then nothing else of it counts: this is how an upgrade gets into a batch, as the kinds of records are
-    /// what programs match on.
-    upgrade: Option<Box<Upgrade>>,
+    /// Only in a record, whose other fields are then unused. `Record` cannot gain variants, because programs match on it.
+    carried: Option<Box<Carried>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Carried {
+    Upgrade(Upgrade),
+    Addendum(Addendum),
 }
 
 /// A change of who is meant to vote.
@@ -117,11 +123,21 @@ impl fmt::Display for RosterChange {
 
 impl Roster {
     pub(crate) fn of_upgrade(upgrade: Upgrade) -> Roster {
-        Roster { upgrade: Some(Box::new(upgrade)), ..Roster::default() }
+        Roster { carried: Some(Box::new(Carried::Upgrade(upgrade))), ..Roster::default() }
+    }
+
+    pub(crate) fn of_addendum(addendum: Addendum) -> Roster {
+        Roster { carried: Some(Box::new(Carried::Addendum(addendum))), ..Roster::default() }
     }
 
     pub(crate) fn upgrade(&self) -> Option<&Upgrade> {
-        self.upgrade.as_deref()
+        if let Some(Carried::Upgrade(upgrade)) = self.carried.as_deref() { Some(upgrade) } else { None }
+    }
+
+    /// Returns the addendum of a batch, if this record carries that instead of a roster.
+    #[must_use]
+    pub fn addendum(&self) -> Option<&Addendum> {
+        if let Some(Carried::Addendum(addendum)) = self.carried.as_deref() { Some(addendum) } else { None }
     }
 
     /// The names that are meant to vote; `None` while nothing else was asked for than the founders.
@@ -207,7 +223,7 @@ impl Roster {
             return Err(CodecError::invalid("the removed nodes", count));
         }
         let tombstone = |_| Ok((reader.node_name()?, Incarnation(reader.u64("an incarnation")?)));
-        Ok(Roster { seats, upgrade: None, tombstones: (0..count).map(tombstone).collect::<Result<_, CodecError>>()? })
+        Ok(Roster { seats, carried: None, tombstones: (0..count).map(tombstone).collect::<Result<_, CodecError>>()? })
     }
 }
 
@@ -273,7 +289,7 @@ mod tests {
             let named = |count| (0..count).map(|n| NodeName::from(format!("n{n}")));
             let tombstones = named(removed).map(|name| (name, Incarnation(1))).collect();
             let mut bytes = Vec::new();
-            Roster { seats: seats.map(|count| named(count).collect()), tombstones, upgrade: None }.encode(&mut bytes);
+            Roster { seats: seats.map(|count| named(count).collect()), tombstones, carried: None }.encode(&mut bytes);
             Roster::decode(&mut Reader::new(&bytes)).is_ok()
         };
         assert!(read(None, 0) && read(Some(1), TOMBSTONES_MAX) && read(Some(SEATS_MAX), 1));

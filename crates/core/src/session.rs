@@ -4,21 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::batch::{BatchError, ChosenId, Position, Record, Verdict, chosen_id, elapsed, put_elapsed};
+use crate::batch::{BatchError, ChosenId, Position, Record, Verdict, elapsed, put_elapsed};
+pub use crate::chosen::OUTCOME_BYTES_MAX;
+use crate::chosen::{ChosenIds, is_same_call};
 use crate::codec::{CodecError, Reader, Writer};
 use crate::container::Container;
-use crate::digest::Digest;
 use crate::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::outcome::{Outcome, Run};
 use crate::payload_error::PayloadError;
-
-/// The fingerprint of a call that was decided by an earlier edition.
-const ANY_CALL: Digest = Digest(0);
-
-/// Whether a call is the one that an id was remembered for.
-pub(crate) fn is_same_call(known: Digest, came: Digest) -> bool {
-    known == ANY_CALL || known == came
-}
 
 /// A batch that fits the chain but not the table. Every replica would find the same, so nothing can be right: stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -186,13 +179,7 @@ pub struct Sessions<C: Container> {
     expired: VecDeque<SessionId>,
     /// No open session was seen last before this instant: most sweeps need not look at each of them. Not replicated.
     seen_since: Duration,
-    /// The fingerprint of the call that each chosen id names, and what became of it.
-    chosen: BTreeMap<Arc<str>, (Digest, Outcome<C>)>,
-    /// The chosen ids in the order in which they were decided, and when.
-    chosen_order: VecDeque<(Duration, Arc<str>)>,
-    /// No chosen id that was decided later than this has been forgotten. Snapshots do not have it: a store that begins with one takes
-    /// the latest instant that it can have been.
-    chosen_forgotten: Duration,
+    pub(crate) chosen: ChosenIds<C>,
 }
 
 impl<C: Container> Clone for Sessions<C> {
@@ -202,7 +189,6 @@ impl<C: Container> Clone for Sessions<C> {
             keys: self.keys.clone(),
             expired: self.expired.clone(),
             chosen: self.chosen.clone(),
-            chosen_order: self.chosen_order.clone(),
             ..*self
         }
     }
@@ -217,9 +203,7 @@ impl<C: Container> Default for Sessions<C> {
             swept_before: Duration::ZERO,
             expired: VecDeque::new(),
             seen_since: Duration::MAX,
-            chosen: BTreeMap::new(),
-            chosen_order: VecDeque::new(),
-            chosen_forgotten: Duration::ZERO,
+            chosen: ChosenIds::default(),
         }
     }
 }
@@ -248,9 +232,10 @@ impl<C: Container> Sessions<C> {
     }
 
     /// What became of a call that was named by its user; `None` when the id is not known (yet, or any more).
+    /// The outcome may be [forgotten](Outcome::is_forgotten).
     #[must_use]
     pub fn find_chosen(&self, id: &str) -> Option<Outcome<C>> {
-        self.chosen.get(id).map(|(_, outcome)| outcome.clone())
+        self.chosen.find(id).map(|(_, outcome)| outcome)
     }
 
     /// How many ids that users chose are remembered.
@@ -266,25 +251,16 @@ impl<C: Container> Sessions<C> {
     /// a caller has a say in this, and neither has how long the cluster was idle.
     #[must_use]
     pub fn chosen_forgotten(&self) -> Duration {
-        self.chosen_forgotten
+        self.chosen.forgotten
     }
 
-    /// What [`chosen_forgotten`](Self::chosen_forgotten) is in a store that begins with a snapshot of this one, whose clock is at `now`:
-    /// ids are forgotten in the order in which they were decided, and none in the batch that decides it.
+    /// An upper bound of [`chosen_forgotten`](Self::chosen_forgotten) in a store that begins with a snapshot of this one, whose clock is at `now`:
+    /// ids are forgotten in the order in which they were decided, and none in the batch that decides it. Snapshots have the exact value from
+    /// [format level](crate::level) 3 on.
     #[must_use]
     pub fn chosen_forgotten_by_snapshots(&self, now: Duration) -> Duration {
-        let oldest = self.chosen_order.front().map_or(now, |(decided, _)| *decided);
+        let oldest = self.chosen.oldest().unwrap_or(now);
         oldest.saturating_sub(Duration::from_nanos(1))
-    }
-
-    /// From now on the ids that are remembered name their calls alone: another edition may write the same call otherwise.
-    pub(crate) fn trust_ids(&mut self) {
-        self.chosen.values_mut().for_each(|(call, _)| *call = ANY_CALL);
-    }
-
-    /// The fingerprint of the call that a chosen id names.
-    pub(crate) fn chosen_call(&self, id: &str) -> Option<Digest> {
-        self.chosen.get(id).map(|(call, _)| *call)
     }
 
     /// The instant up to which sessions have expired. A session that was opened later is open.
@@ -300,8 +276,7 @@ impl<C: Container> Sessions<C> {
         if self.seen_since < sessions_before {
             self.seen_since = self.open.values().map(|session| session.last_seen).min().unwrap_or(Duration::MAX);
         }
-        let due = self.seen_since < sessions_before
-            || self.chosen_order.front().is_some_and(|(decided, _)| *decided < ids_before);
+        let due = self.seen_since < sessions_before || self.chosen.oldest().is_some_and(|decided| decided < ids_before);
         due.then_some(Record::Sweep { sessions_before, ids_before })
     }
 
@@ -328,13 +303,7 @@ impl<C: Container> Sessions<C> {
                     self.expired.push_back(session.id);
                 }
                 self.expired.drain(..self.expired.len().saturating_sub(EXPIRED_MAX));
-                while let Some((decided, id)) = self.chosen_order.front()
-                    && decided < ids_before
-                {
-                    self.chosen_forgotten = self.chosen_forgotten.max(*decided);
-                    self.chosen.remove(id);
-                    self.chosen_order.pop_front();
-                }
+                self.chosen.expire(*ids_before);
             }
             // Not of this table.
             Record::Roster(_) | Record::Call { .. } | Record::Void { .. } => {}
@@ -384,23 +353,22 @@ impl<C: Container> Sessions<C> {
         let outcome = self.outcome(verdict, chosen.as_deref(), index)?;
         let session = self.open.get_mut(session).ok_or(Corrupt::UnknownSession(*session))?;
         session.check_next(*number)?;
-        if let Some(ChosenId { id, call }) = chosen.as_deref()
+        if let Some(chosen) = chosen.as_deref()
             && !matches!(verdict, Verdict::Repeated | Verdict::Conflict)
         {
-            self.chosen.insert(id.clone(), (*call, outcome.clone()));
-            self.chosen_order.push_back((now, id.clone()));
+            self.chosen.insert(chosen, outcome.clone(), now);
         }
         Ok(session.decided(Run::one(*number, outcome), (*floor).min(*number), now))
     }
 
     fn outcome(&self, verdict: &Verdict<C>, chosen: Option<&ChosenId>, index: Index) -> Result<Outcome<C>, Corrupt> {
         let known = chosen.and_then(|chosen| {
-            let (call, outcome) = self.chosen.get(&chosen.id)?;
-            Some((outcome, is_same_call(*call, chosen.call)))
+            let (call, outcome) = self.chosen.find(&chosen.id)?;
+            Some((outcome, is_same_call(call, chosen.call)))
         });
         let id = || chosen.map(|chosen| chosen.id.clone()).unwrap_or_default();
         match (verdict, known) {
-            (Verdict::Repeated, Some((outcome, true))) => Ok(outcome.clone()),
+            (Verdict::Repeated, Some((outcome, true))) => Ok(outcome),
             (Verdict::Conflict, Some((_, false))) => Ok(Outcome::Conflict),
             (Verdict::Repeated | Verdict::Conflict, _) => Err(Corrupt::NotRemembered(id())),
             (_, Some(_)) => Err(Corrupt::Remembered(id())),
@@ -426,15 +394,7 @@ impl<C: Container> Sessions<C> {
         for id in &self.expired {
             bytes.put_session_id(id);
         }
-        bytes.put_varint(self.chosen_order.len() as u64);
-        for (decided, id) in &self.chosen_order {
-            let (call, outcome) = self.chosen.get(id).expect("every id in the order is remembered");
-            bytes.put_bytes(id.as_bytes());
-            bytes.put_digest(*call);
-            put_elapsed(bytes, *decided);
-            outcome.encode(bytes)?;
-        }
-        Ok(())
+        self.chosen.encode(bytes)
     }
 
     /// `now` is the clock of the history, `expired`: whether the bytes tell of the sessions that have.
@@ -462,15 +422,8 @@ impl<C: Container> Sessions<C> {
             let count = reader.count("the expired sessions", 16)?;
             sessions.expired = (0..count).map(|_| reader.session_id()).collect::<Result<_, _>>()?;
         }
-        for _ in 0..reader.count("the chosen request ids", 8)? {
-            let ChosenId { id, call } = chosen_id(reader)?;
-            let decided = elapsed(reader)?;
-            sessions.chosen_order.push_back((decided, id.clone()));
-            if sessions.chosen.insert(id.clone(), (call, Outcome::decode(reader)?)).is_some() {
-                return Err(CodecError::invalid("the chosen request ids", format!("{id:?} twice")).into());
-            }
-        }
-        sessions.chosen_forgotten = sessions.chosen_forgotten_by_snapshots(now);
+        sessions.chosen = ChosenIds::decode(reader)?;
+        sessions.chosen.forgotten = sessions.chosen_forgotten_by_snapshots(now);
         Ok(sessions)
     }
 }

@@ -88,6 +88,10 @@ impl<C: Container> Container for Arc<C> {
         (**self).take_over(before, state, is_trial)
     }
 
+    fn ignored_version(&self) -> Option<u32> {
+        (**self).ignored_version()
+    }
+
     fn migrates(&self) -> bool {
         (**self).migrates()
     }

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! layout u8  version u32  code u128  generation u64  index u64     what it says of itself
-//! length u64  head  time u64  elapsed u64  sessions  roster        the table, of so many bytes; in layout 5 it ends with
+//! length u64  head  time u64  elapsed u64  sessions  roster        the table, of so many bytes; in layouts 5 and 7 it ends with
 //!   code  editions                                                what the history runs, and ran
+//!   level u8  forgotten u64  settled files                         and in layouts 6 and 7 with these
 //! state                                                            as the container writes it, up to
 //! digest u128                                                      that of the state
 //! ```
@@ -22,6 +23,7 @@ use crate::context::Stamps;
 use crate::digest::Digest;
 use crate::edition::Editions;
 use crate::ids::Index;
+use crate::level::{FORMAT_LEVEL_MIN, SettledFiles, read_level};
 use crate::message_pack::Outline;
 use crate::panics;
 use crate::payload::Payload;
@@ -35,6 +37,10 @@ const LAYOUT: u8 = 4;
 
 /// The same with the code that the history runs. Releases that know no editions refuse it.
 const WITH_CODE: u8 = 5;
+
+/// Layouts 4 and 5 with a format level.
+const WITH_LEVEL: u8 = 6;
+const WITH_CODE_AND_LEVEL: u8 = 7;
 
 /// What it says of itself, and the length of the table.
 const BEGIN_BYTES: usize = 1 + 4 + DIGEST_BYTES + 8 + 8 + 8;
@@ -98,8 +104,19 @@ impl<C: Container> Store<C> {
         if has_editions {
             self.write_editions(carried.as_deref().unwrap_or_default(), &mut table);
         }
+        let has_level = self.level > FORMAT_LEVEL_MIN;
+        if has_level {
+            table.put_u8(self.level);
+            crate::batch::put_elapsed(&mut table, self.sessions.chosen.forgotten);
+            self.settled.encode(&mut table);
+        }
         let mut begin = Vec::with_capacity(BEGIN_BYTES);
-        begin.put_u8(if has_editions { WITH_CODE } else { LAYOUT });
+        begin.put_u8(match (has_editions, has_level) {
+            (false, false) => LAYOUT,
+            (true, false) => WITH_CODE,
+            (false, true) => WITH_LEVEL,
+            (true, true) => WITH_CODE_AND_LEVEL,
+        });
         begin.put_u32(self.container.version());
         begin.put_digest(self.code);
         begin.put_u64(self.generation);
@@ -145,7 +162,7 @@ impl<C: Container> Store<C> {
         let check = |container: &C| Halt::check_code(container, version, came);
         let maker = match Halt::maker(&*container, version, came) {
             Ok(earlier) => Ok(earlier.map_or_else(|| container.clone(), Arc::new)),
-            Err(halt) if code == Code::Same && layout != WITH_CODE => return Err(halt.into()),
+            Err(halt) if code == Code::Same && !carries_code(&begin) => return Err(halt.into()),
             Err(halt) => Err(halt),
         };
         let table_length = reader.u64("the length of a table")?;
@@ -160,15 +177,21 @@ impl<C: Container> Store<C> {
         let elapsed: Duration = crate::batch::elapsed(&mut reader)?;
         let sessions = Sessions::decode(&mut reader, elapsed, layout >= LAYOUT);
         // Another version may have other actions: then that is why they cannot be read.
-        let sessions = sessions.map_err(|error| match &maker {
+        let mut sessions = sessions.map_err(|error| match &maker {
             Err(halt) if code == Code::Same => RestoreError::Halt(halt.clone()),
             _ => error.into(),
         })?;
         let roster = Roster::decode(&mut reader)?;
-        let (carried, editions) = match layout {
-            WITH_CODE => Store::<C>::read_editions(&mut reader)?,
-            _ => ([].into(), Editions::default()),
+        let (carried, editions) = match carries_code(&begin) {
+            true => Store::<C>::read_editions(&mut reader)?,
+            false => ([].into(), Editions::default()),
         };
+        let (mut level, mut settled) = (FORMAT_LEVEL_MIN, SettledFiles::default());
+        if layout >= WITH_LEVEL {
+            level = read_level(&mut reader)?;
+            sessions.chosen.forgotten = crate::batch::elapsed(&mut reader)?;
+            settled = SettledFiles::decode(&mut reader)?;
+        }
         reader.end()?;
         drop(table);
         let maker = match maker {
@@ -217,7 +240,10 @@ impl<C: Container> Store<C> {
             code: known_by,
             reshaped: false,
             editions: if code == Code::Same { editions } else { Editions::default() },
+            level,
+            settled,
         };
+        store.raise(level);
         let is = store.digest()?;
         if code == Code::Same && is != came_with {
             // The bytes are those that were saved, and are read into another shape. Or the state has another digest each time.
@@ -251,7 +277,7 @@ impl Origins {
 /// Whether a snapshot brings the code along that it is of.
 #[must_use]
 pub fn carries_code(bytes: &[u8]) -> bool {
-    bytes.first() == Some(&WITH_CODE)
+    matches!(bytes.first(), Some(&(WITH_CODE | WITH_CODE_AND_LEVEL)))
 }
 
 /// Takes the digest of a state's bytes while they are read.
@@ -287,7 +313,7 @@ fn read(input: &mut dyn Read, length: u64) -> Result<Vec<u8>, RestoreError> {
 /// The layout of a snapshot, its beginning, and its generation.
 fn origins(reader: &mut Reader<'_>) -> Result<(u8, Origins, u64), CodecError> {
     let layout = match reader.u8("the layout of a snapshot")? {
-        layout @ (3 | LAYOUT | WITH_CODE) => layout,
+        layout @ 3..=WITH_CODE_AND_LEVEL => layout,
         other => return Err(CodecError::invalid("the layout of a snapshot", other)),
     };
     let (version, code) = (reader.u32("the container's version")?, reader.digest("the container's code")?);

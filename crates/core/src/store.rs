@@ -11,9 +11,11 @@ use crate::digest::Digest;
 use crate::edition::Editions;
 use crate::failure::Failure;
 use crate::ids::{BatchId, CallNumber, Index, NodeName, SessionId, SessionKey};
+use crate::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, SettledFiles};
 use crate::outcome::{Outcome, Run};
 use crate::payload::Payload;
 use crate::payload_error::PayloadError;
+use crate::random::{self, RandomKey};
 use crate::roster::Roster;
 use crate::session::{Corrupt, Sessions};
 use crate::shared_action::SharedAction;
@@ -55,6 +57,8 @@ pub struct Store<C: Container> {
     pub(crate) reshaped: bool,
     /// See [`Store::editions`].
     pub(crate) editions: Editions,
+    pub(crate) level: u8,
+    pub(crate) settled: SettledFiles,
 }
 
 impl<C: Container> Clone for Store<C> {
@@ -65,6 +69,7 @@ impl<C: Container> Clone for Store<C> {
             sessions: self.sessions.clone(),
             roster: self.roster.clone(),
             editions: self.editions.clone(),
+            settled: self.settled.clone(),
             ..*self
         }
     }
@@ -87,6 +92,13 @@ pub struct Committed<C: Container> {
 struct Shared {
     session: SessionId,
     batch: BatchContext,
+    key: Option<RandomKey>,
+}
+
+impl Shared {
+    fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
+        random::scope(self.batch.seed, self.key, || work(&self.batch))
+    }
 }
 
 impl<C: Container> Clone for Committed<C> {
@@ -119,7 +131,7 @@ impl<C: Container> Committed<C> {
     /// # Errors
     /// When the reducer breaks, which it did not in the store: it is not deterministic.
     pub fn reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
-        container.reduce_batch(state, &self.shared.batch, &[self.reduction()])
+        self.shared.with_context(|batch| container.reduce_batch(state, batch, &[self.reduction()]))
     }
 
     /// Takes a state through it by other code than made it: see [`Container::try_reduce`].
@@ -127,7 +139,7 @@ impl<C: Container> Committed<C> {
     /// # Errors
     /// When that reducer fails, or reaches a limit.
     pub fn try_reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
-        container.try_reduce(state, &self.shared.batch, &self.reduction())
+        self.shared.with_context(|batch| container.try_reduce(state, batch, &self.reduction()))
     }
 
     fn reduction(&self) -> Reduction<'_, C::Action> {
@@ -360,6 +372,8 @@ impl<C: Container> Store<C> {
             generation: 0,
             reshaped: false,
             editions: Editions::default(),
+            level: FORMAT_LEVEL_MIN,
+            settled: SettledFiles::default(),
         }
     }
 
@@ -423,6 +437,31 @@ impl<C: Container> Store<C> {
         self.code = self.container.code();
         self.reshaped = false;
         self
+    }
+
+    /// The [format level](crate::level) of the history.
+    #[must_use]
+    pub fn level(&self) -> u8 {
+        self.level
+    }
+
+    /// The files to which no restart may upgrade the cluster.
+    #[must_use]
+    pub fn settled_files(&self) -> &SettledFiles {
+        &self.settled
+    }
+
+    /// Prepares the store of a restored or recovered cluster. It has the highest level, and the files of its first leader are no deploy.
+    #[must_use]
+    pub fn for_new_cluster(mut self) -> Self {
+        self.raise(FORMAT_LEVEL);
+        self.settled.await_leader();
+        self
+    }
+
+    pub(crate) fn raise(&mut self, level: u8) {
+        self.level = self.level.max(level);
+        self.sessions.chosen.is_bounded = self.level > FORMAT_LEVEL_MIN;
     }
 
     /// The same store with a time that is at most so late, in milliseconds since 1970. For a history that begins anew: a clock may
@@ -559,8 +598,8 @@ impl<C: Container> Store<C> {
             reductions.extend(changes.changes().map(Change::reduction));
             if !reductions.is_empty() {
                 let state = Arc::make_mut(&mut self.state);
-                self.container
-                    .reduce_batch(state, &header.context(), &reductions)
+                batch
+                    .with_context(|context| self.container.reduce_batch(state, context, &reductions))
                     .map_err(|failure| Halt::Reducer { index: header.base, failure })?;
             }
         }
@@ -602,7 +641,7 @@ impl<C: Container> Store<C> {
         self.advance(batch, |session, run, by, actions| {
             decided(session, run);
             if actions > 0 {
-                let of = || Arc::new(Shared { session: by.clone(), batch: batch.header.context() });
+                let of = || Arc::new(Shared { session: by.clone(), batch: batch.header.context(), key: batch.key() });
                 shared.entry(session).or_insert_with(of);
             }
         })?;
@@ -628,10 +667,14 @@ impl<C: Container> Store<C> {
         while let Some(record) = records.get(at) {
             let (Record::Call { session, .. } | Record::Void { session, .. }) = record else {
                 if let Record::Roster(roster) = record {
-                    match roster.upgrade() {
+                    match (roster.upgrade(), roster.addendum()) {
                         // It has a place of its own: who knows the state before it, does not know the one after.
-                        Some(_) => self.index = self.index.next(),
-                        None => self.roster = roster.clone(),
+                        (Some(_), _) => self.index = self.index.next(),
+                        (_, Some(addendum)) => {
+                            self.raise(addendum.level);
+                            self.settled.add(&addendum.settled);
+                        }
+                        (None, None) => self.roster = roster.clone(),
                     }
                 }
                 self.sessions.change(record, now)?;

@@ -210,6 +210,37 @@ impl fmt::Display for Seems {
     }
 }
 
+/// Escapes line breaks and other control characters as JSON does, so that the text can neither forge a line of a log nor control a terminal.
+#[must_use]
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    escaped(text, &[])
+}
+
+/// Like [`one_line`], but keeps line feeds and tabs.
+#[must_use]
+pub fn printable(text: &str) -> Cow<'_, str> {
+    escaped(text, &['\n', '\t'])
+}
+
+fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
+    // Beside control characters: line separators, and marks that reorder text.
+    let is_unsafe = |c: char| {
+        (c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')) && !kept.contains(&c)
+    };
+    if !text.contains(is_unsafe) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len() + 8);
+    for c in text.chars() {
+        match c {
+            c if !is_unsafe(c) => escaped.push(c),
+            '\n' => escaped.push_str("\\n"),
+            c => escaped.push_str(&format!("\\u{:04x}", u32::from(c))),
+        }
+    }
+    Cow::Owned(escaped)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -23,6 +23,7 @@ impl<C: Container> Batch<C> {
     pub fn upgrade(&self) -> Option<&Upgrade> {
         match &**self.records {
             [Record::Roster(roster)] => roster.upgrade(),
+            [Record::Roster(roster), last] if last.addendum().is_some() => roster.upgrade(),
             _ => None,
         }
     }
@@ -161,7 +162,7 @@ impl<C: Container> Store<C> {
         self.code = container.code();
         (self.container, self.state) = (container, state);
         // The same call may be written otherwise from now on.
-        self.sessions.trust_ids();
+        self.sessions.chosen.trust_ids();
         Ok(Changes::of_upgrade(batch.records.clone(), base, self.index))
     }
 
@@ -183,7 +184,7 @@ impl<C: Container> Fork<C> {
     /// Why the code does not load, or does not take up the state.
     pub fn upgrade(&mut self, counter: u64, stamps: Stamps, seed: u64, upgrade: Upgrade) -> Result<Batch<C>, Failure> {
         let header = self.header(counter, stamps, seed, false);
-        let batch = Batch { header, records: Arc::new(vec![Record::Roster(Roster::of_upgrade(upgrade))]) };
+        let batch = self.complete(header, vec![Record::Roster(Roster::of_upgrade(upgrade))]);
         let mut next = self.store.clone();
         let upgrade = batch.upgrade().expect("it was put in");
         next.go_on_by(&batch, upgrade, None, true).map_err(|halt| match halt {

@@ -1,12 +1,40 @@
-//! Time that acts: a state says when it wants to be woken, and by which call.
+//! Timers: a state names the time at which the leader performs a call for it.
 
 use std::time::Duration;
 
-/// A call that the leader performs by itself once its time has come.
+/// Times of the wall clock count from this value of `at`, which no elapsed time reaches.
+const WALL_CLOCK: Duration = Duration::from_secs(1 << 62);
+
+/// A call that the leader performs by itself once it is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wake<M> {
-    /// When, by the [elapsed time](crate::Context::elapsed) of the cluster.
+    /// When it is due, by the [elapsed time](crate::Context::elapsed) of the cluster. For the wall clock, see [`Wake::at_time`].
     pub at: Duration,
-    /// What is performed then.
+    /// The call.
     pub method: M,
+}
+
+impl<M> Wake<M> {
+    /// Returns a call that is due at a [time](crate::Context::time_ms) in milliseconds since 1970.
+    ///
+    /// Unlike elapsed time, that time passes while the cluster is down. An overdue call is performed at once.
+    #[must_use]
+    pub fn at_time(time_ms: u64, method: M) -> Wake<M> {
+        Wake { at: WALL_CLOCK + Duration::from_millis(time_ms), method }
+    }
+
+    /// Returns the time that was given to [`at_time`](Self::at_time), or `None` for a call that is due by elapsed time.
+    #[must_use]
+    pub fn time_ms(&self) -> Option<u64> {
+        u64::try_from(self.at.checked_sub(WALL_CLOCK)?.as_millis()).ok()
+    }
+
+    /// Returns the time until the call is due, given both clocks.
+    #[must_use]
+    pub fn remaining(&self, time_ms: u64, elapsed: Duration) -> Duration {
+        match self.time_ms() {
+            Some(due) => Duration::from_millis(due.saturating_sub(time_ms)),
+            None => self.at.saturating_sub(elapsed),
+        }
+    }
 }

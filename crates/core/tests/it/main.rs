@@ -11,6 +11,7 @@ mod edges;
 mod elsewhere;
 mod golden;
 mod hostile;
+mod levels;
 mod model;
 mod nesting;
 mod panics;
