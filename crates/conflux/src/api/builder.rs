@@ -74,6 +74,8 @@ impl<C: Container> Node<C> {
             compaction: Compaction { batches_max: 8_192, bytes_max: 16 * 1024 * 1024 },
             digest_every: 1000,
             wall_clock: WallClock::system(),
+            is_seeded: false,
+            starts_at_lowest_level: false,
         };
         let id = id.into();
         NodeBuilder { container, id, size: None, founders: None, channel: None, disk: None, seed: None, options }
@@ -166,9 +168,17 @@ impl<C: Container> NodeBuilder<C> {
     }
 
     /// Makes everything that the node draws follow from a seed. For tests: a node that is opened twice with one seed
-    /// and no disk is taken for the same one, which it is not.
+    /// and no disk is taken for the same one, which it is not. Its random numbers are predictable.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
+        self.options.is_seeded = true;
+        self
+    }
+
+    /// Founds a cluster at the lowest format level, as earlier releases do. For tests.
+    #[doc(hidden)]
+    pub fn lowest_format_level(mut self) -> Self {
+        self.options.starts_at_lowest_level = true;
         self
     }
 

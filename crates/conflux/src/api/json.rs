@@ -153,16 +153,16 @@ pub enum JsonEvent {
 /// A committed state that a later one can be compared with.
 #[doc(hidden)]
 pub trait JsonState: Any + Send + Sync {
-    /// Returns the whole state.
-    fn to_value(self: Arc<Self>) -> Arc<Value>;
+    /// Appends the JSON of the whole state.
+    fn write(&self, text: &mut Vec<u8>);
 
     /// Returns the JSON patch from an earlier state of the same node, or `None` if the whole state should be sent.
     fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>>;
 }
 
 impl JsonState for Value {
-    fn to_value(self: Arc<Self>) -> Arc<Value> {
-        self
+    fn write(&self, text: &mut Vec<u8>) {
+        serde_json::to_writer(text, self).expect("a JSON value can be written to memory");
     }
 
     fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>> {
@@ -299,6 +299,18 @@ pub trait JsonNode: Send + Sync {
     fn serves(&self, time: Duration) -> BoxFuture<'static, Result<(), String>> {
         let _ = time;
         Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the committed or the provisional state, for writing it at once. While it is held, the next batch may have to copy it.
+    #[doc(hidden)]
+    fn writable_state(&self, is_provisional: bool) -> (Index, Arc<dyn JsonState>) {
+        let (index, state) = if is_provisional { self.provisional_state() } else { self.state() };
+        (index, Arc::new(state))
+    }
+
+    /// As [`Node::raise_format_level`](crate::Node::raise_format_level).
+    fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
+        Box::pin(std::future::ready(Err(UpgradeError::Refused("this node has no format level".into()))))
     }
 
     /// How the node is.

@@ -5,6 +5,7 @@ use std::fmt::{Debug, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::json_patch::patch_between_texts;
 use conflux_core::{CallError, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -33,6 +34,15 @@ use crate::replica::subscription::Next;
 /// The value as JSON, or what stands in for one that JSON cannot hold.
 fn json(value: &impl Payload) -> Value {
     value.to_json().unwrap_or_else(|error| serde_json::json!({ "unprintable": error.to_string() }))
+}
+
+/// Appends the text of [`json`].
+fn write_json(value: &impl Payload, text: &mut Vec<u8>) {
+    let start = text.len();
+    if value.write_json(text).is_err() {
+        text.truncate(start);
+        JsonState::write(&json(value), text);
+    }
 }
 
 /// What a perform came to, in JSON; an action or rejection that JSON cannot hold is `{"unprintable": why}`.
@@ -89,12 +99,25 @@ impl JsonChange {
 struct SharedState<S>(Snapshot<S>);
 
 impl<S: Payload> JsonState for SharedState<S> {
-    fn to_value(self: Arc<Self>) -> Arc<Value> {
-        Arc::new(json(&*self.0))
+    fn write(&self, text: &mut Vec<u8>) {
+        write_json(&*self.0, text);
     }
 
     fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>> {
         S::patch_from(&self.0, &(earlier as &dyn Any).downcast_ref::<Self>()?.0)
+    }
+}
+
+/// The JSON of a state that does not share its parts.
+struct StateText(String);
+
+impl JsonState for StateText {
+    fn write(&self, text: &mut Vec<u8>) {
+        text.extend_from_slice(self.0.as_bytes());
+    }
+
+    fn patch_from(&self, earlier: &dyn JsonState) -> Option<Vec<u8>> {
+        patch_between_texts(&(earlier as &dyn Any).downcast_ref::<Self>()?.0, &self.0)
     }
 }
 
@@ -182,8 +205,23 @@ impl<C: Container> JsonNode for Node<C> {
     fn comparable_state(&self) -> (Index, Arc<dyn JsonState>) {
         let state = Node::state(self);
         let index = state.index();
+        if C::State::shares_parts() {
+            return (index, Arc::new(SharedState(state)));
+        }
         // Holding any other state would make the next batch copy it.
-        (index, if C::State::shares_parts() { Arc::new(SharedState(state)) } else { Arc::new(json(&*state)) })
+        let mut text = Vec::new();
+        write_json(&*state, &mut text);
+        (index, Arc::new(StateText(String::from_utf8(text).expect("JSON is UTF-8"))))
+    }
+
+    fn writable_state(&self, is_provisional: bool) -> (Index, Arc<dyn JsonState>) {
+        let state = if is_provisional { Node::provisional_state(self) } else { Node::state(self) };
+        (state.index(), Arc::new(SharedState(state)))
+    }
+
+    fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
+        let node = self.clone();
+        async move { Node::raise_format_level(&node).await }.boxed()
     }
 
     fn provisional_state(&self) -> (Index, Value) {

@@ -143,6 +143,7 @@ impl<C: Container> Node<C> {
             RequestId::Chosen(text) => store.sessions().find_chosen(text).map_or(Found::Undecided, Found::Decided),
         };
         Ok(match found {
+            Found::Decided(outcome) if outcome.is_forgotten() => PastOutcome::Forgotten,
             Found::Decided(outcome) => PastOutcome::Decided(answer(outcome, || id.clone())),
             Found::Undecided => PastOutcome::Undecided,
             Found::Forgotten => PastOutcome::Forgotten,
@@ -224,11 +225,10 @@ impl<C: Container> Node<C> {
     /// For how long the cluster has served, about as [`Context::elapsed`](conflux_core::Context::elapsed) would tell a method that is
     /// performed now: for readers that compare it with what the state has of it, such as the end of a lease.
     ///
-    /// It goes on while the cluster is idle. The next leader may not have known of that, and then it goes back by as much.
+    /// It continues while the cluster is idle, pauses while this node has no leader, and never goes back while the node is open.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        let news = self.core().published.news_now();
-        news.elapsed.saturating_add(news.at.elapsed())
+        self.core().published.clock().read(tokio::time::Instant::now())
     }
 
     /// The committed state, now and whenever it has changed, until the node is closed. Costs no reducing, as a

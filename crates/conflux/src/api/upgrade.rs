@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::container::holds;
-use conflux_core::difference::{Difference, paths_that_differ};
+use conflux_core::difference::Difference;
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, Index, NodeName, Payload, next_wake};
+use conflux_core::{Container, Digest, Edition, Index, NodeName, next_wake};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -15,6 +15,7 @@ use crate::message::Source;
 use crate::node::reads::ReadError;
 use crate::node::upgrades::UpgradeError;
 use crate::node::upgrading::UpgradeWanted;
+use crate::replica::fit;
 
 /// Another edition that a cluster is to go on with, for [`Node::upgrade`].
 #[derive(Clone, Debug)]
@@ -117,6 +118,8 @@ pub struct UpgradeTrial {
     pub wake_failure: Option<String>,
     /// Why the members could not upgrade now, if so: one of them is down, say.
     pub obstacle: Option<String>,
+    /// Other problems: `version` and `migrate` are inconsistent, or the state would lack new fields.
+    pub warnings: Vec<String>,
 }
 
 impl<C: Container> Node<C> {
@@ -174,6 +177,24 @@ impl<C: Container> Node<C> {
         Ok(UpgradeTrial { obstacle: self.core().upgrade_obstacle(to, &edition.without).await, ..trial })
     }
 
+    /// The [format level](crate::level) of the history, as far as this node knows. `None` before its first batch.
+    #[must_use]
+    pub fn format_level(&self) -> Option<u8> {
+        self.core().published.news_now().level
+    }
+
+    /// Raises the history to [`FORMAT_LEVEL`](crate::FORMAT_LEVEL) now. Earlier releases of conflux cannot run the cluster after that.
+    ///
+    /// A new cluster starts at that level. Others get there a day after all members run this release, or with an upgrade by command.
+    ///
+    /// # Errors
+    /// When a member is down or runs an earlier release, or no leader answers in time.
+    pub async fn raise_format_level(&self) -> Result<(), UpgradeError> {
+        self.catch_up().await?;
+        self.core().request_level().await?;
+        self.catch_up().await
+    }
+
     /// A late node would take an earlier edition for the present one.
     async fn catch_up(&self) -> Result<(), UpgradeError> {
         let patience = self.core().options.deadline;
@@ -217,7 +238,7 @@ impl<C: Container> Node<C> {
         let without = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
         };
-        let json = |state: &C::State| state.to_json().unwrap_or_default();
+        let warnings = [fit::version_mismatch(&store, &new, &taken_up), fit::missing_fields(&store, &new, &taken_up)];
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
             code: new.code(),
@@ -225,13 +246,14 @@ impl<C: Container> Node<C> {
             took,
             new_methods: without(&after, &before),
             gone_methods: without(&before, &after),
-            differences: paths_that_differ(&json(state), &json(&taken_up)),
+            differences: fit::differences(&**state, &*taken_up),
             tried: ignored.tried,
             ignored: ignored.kinds,
             untried: ignored.untried,
             broken: holds(&new, &taken_up).err(),
             wake_failure: next_wake(&new, &taken_up, store.stamps().elapsed).err().map(|failure| failure.to_string()),
             obstacle: None,
+            warnings: warnings.into_iter().flatten().collect(),
         })
     }
 }

@@ -344,7 +344,8 @@ impl<C: Container> Recovery<C> {
             removed,
             changed,
         };
-        held.store = Store::reborn(held.store, generation, roster).time_at_most(WallClock::system().now_ms());
+        held.store =
+            Store::reborn(held.store, generation, roster).for_new_cluster().time_at_most(WallClock::system().now_ms());
         let saved = held.save(self.code)?;
         Ok(Planned { held, saved, me, recovered })
     }

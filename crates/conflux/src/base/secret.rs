@@ -136,8 +136,11 @@ pub fn read_token(path: impl AsRef<Path>) -> io::Result<String> {
 
 #[cfg(unix)]
 fn mode_for_others(metadata: &Metadata) -> Option<u32> {
-    let mode = std::os::unix::fs::PermissionsExt::mode(&metadata.permissions()) & 0o777;
-    (mode & 0o077 != 0).then_some(mode)
+    use std::os::unix::fs::MetadataExt;
+    let mode = metadata.mode() & 0o777;
+    // Kubernetes mounts secrets as root, for a group that it gives to the process.
+    let is_granted = metadata.uid() == 0 && metadata.gid() != 0 && mode & 0o037 == 0;
+    (mode & 0o077 != 0 && !is_granted).then_some(mode)
 }
 
 #[cfg(not(unix))]

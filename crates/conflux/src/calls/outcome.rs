@@ -162,6 +162,7 @@ pub(super) fn request_id(session: &SessionId, number: CallNumber, chosen: Option
 /// The answer to a call, from what the log says became of it.
 pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce() -> RequestId) -> Performed<C> {
     match outcome {
+        outcome if outcome.is_forgotten() => Err(PerformError::Unknown { request_id: request_id() }),
         Outcome::Committed { index, action } => Ok(Done { index, action: Some(action) }),
         Outcome::Nothing { index } => Ok(Done { index, action: None }),
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),

@@ -21,7 +21,7 @@ const LATE_MAX: usize = 4096;
 const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// Why a leader passes over a call that has a chosen id. (That it could not read the method cannot be within a cluster.)
-const NO_ROOM_FOR_IDS: &str = "the cluster remembers as many chosen request ids as it may (`Retention::chosen_ids_max`), and \
+const NO_ROOM_FOR_IDS: &str = "the cluster remembers as many chosen request ids as it may (`Retention::chosen_ids_max`, --request-ids-max), and \
      forgets none before its time (`Retention::chosen_id`): perform it later, or without an id of your own";
 
 /// The same, where a caller says when the call was tried first. A leader that began with a snapshot may take an id for forgotten that
@@ -210,6 +210,7 @@ impl<C: Container> Window<C> {
             return None;
         };
         let heard = match (outcome, &pending.chosen) {
+            (outcome, _) if outcome.is_forgotten() => Err(Forgotten),
             // Not given up here, for somebody still waits: the leader passed it over. This try took no effect. Whether an
             // earlier one did is known, unless it may have been forgotten.
             (Outcome::Void, Some(_)) => match pending.first_try.as_deref() {

@@ -1,7 +1,8 @@
 //! TLS with a server that is no node: a proxy in front of a relay, a Redis server.
 
+use std::fmt::Display;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
@@ -12,8 +13,8 @@ use tokio_rustls::TlsConnector;
 
 use super::shared::SharedError;
 use super::stream::Stream;
-use crate::base::pem;
 use crate::base::text_file::{self, CERTIFICATES_BYTES_MAX};
+use crate::base::{pem, secret};
 
 /// How to connect to one server.
 pub(super) struct ServerTls {
@@ -22,9 +23,11 @@ pub(super) struct ServerTls {
 }
 
 impl ServerTls {
-    /// `ca`: the authorities that sign its certificate, those of the web unless given.
+    /// `ca`: the authorities that sign its certificate, those of the web unless given. `identity`: the files of a client
+    /// certificate and its key.
     pub(super) fn new(
         ca: Option<&PathBuf>,
+        identity: Option<&(PathBuf, PathBuf)>,
         name: String,
         bad_name: impl FnOnce() -> SharedError,
     ) -> Result<ServerTls, SharedError> {
@@ -32,19 +35,28 @@ impl ServerTls {
         match ca {
             None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
             Some(file) => {
-                let bad = |reason: String| SharedError::File { file: file.display().to_string(), reason };
-                let bytes = text_file::read_bytes(file, CERTIFICATES_BYTES_MAX);
-                let bytes = bytes.map_err(|error| bad(error.to_string()))?;
-                for certificate in pem::certificates(&bytes).map_err(|error| bad(error.to_string()))? {
-                    roots.add(certificate).map_err(|error| bad(error.to_string()))?;
+                let bytes =
+                    text_file::read_bytes(file, CERTIFICATES_BYTES_MAX).map_err(|error| bad_file(file, &error))?;
+                for certificate in pem::certificates(&bytes).map_err(|error| bad_file(file, &error))? {
+                    roots.add(certificate).map_err(|error| bad_file(file, &error))?;
                 }
             }
         }
         let config = ClientConfig::builder_with_provider(crate::base::crypto::provider())
             .with_protocol_versions(&[&TLS13, &TLS12])
             .expect("the provider has what TLS needs")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+            .with_root_certificates(roots);
+        let config = match identity {
+            None => config.with_no_client_auth(),
+            Some((cert, key)) => {
+                let chain =
+                    text_file::read_bytes(cert, CERTIFICATES_BYTES_MAX).map_err(|error| bad_file(cert, &error))?;
+                let chain = pem::certificates(&chain).map_err(|error| bad_file(cert, &error))?;
+                let secret = secret::read(key, CERTIFICATES_BYTES_MAX).map_err(|error| bad_file(key, &error))?;
+                let secret = pem::private_key(&secret).map_err(|error| bad_file(key, &error))?;
+                config.with_client_auth_cert(chain, secret).map_err(|error| bad_file(key, &error))?
+            }
+        };
         let name = ServerName::try_from(name).map_err(|_| bad_name())?;
         Ok(ServerTls { connector: Arc::new(config).into(), name })
     }
@@ -54,6 +66,10 @@ impl ServerTls {
         let connected = self.connector.connect(self.name.clone(), stream).await;
         Ok(Box::new(connected.map_err(|error| problem(&error))?))
     }
+}
+
+fn bad_file(file: &Path, error: &dyn Display) -> SharedError {
+    SharedError::File { file: secret::shown(file), reason: error.to_string() }
 }
 
 /// Why there is no TLS with a server, in words for people.

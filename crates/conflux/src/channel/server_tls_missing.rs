@@ -13,6 +13,7 @@ pub(super) enum ServerTls {}
 impl ServerTls {
     pub(super) fn new(
         _: Option<&PathBuf>,
+        _: Option<&(PathBuf, PathBuf)>,
         _: String,
         _: impl FnOnce() -> SharedError,
     ) -> Result<ServerTls, SharedError> {

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use crate::StatusWatch;
 use crate::base::clock;
 use crate::member::Member;
@@ -55,7 +57,7 @@ impl Core {
             role,
             term,
             leader: leader.map(|leader| leader.name),
-            has_quorum: self.quorum.notice.get().is_none(),
+            has_quorum: cluster != 0 && self.quorum.notice.get().is_none(),
             index,
             agreed,
             parted,
@@ -97,6 +99,8 @@ impl Core {
     pub(crate) fn look_around(&self) {
         let (node, timing) = (&*self.me().name, &self.options.timing);
         self.quorum.look(&self.engine.view(), self.me(), timing, |patience| self.meeting.elsewhere(patience));
+        let is_served = self.engine.view().leader.is_some() && self.quorum.notice.get().is_none();
+        self.published.clock().set_running(is_served && self.published.news_now().level.is_some(), Instant::now());
         self.published.watchdog.look(node, timing, || self.published.index());
         let ahead = self.published.news_now().time_ms.saturating_sub(self.options.wall_clock.now_ms());
         clock::look(&self.clock_notice, node, Duration::from_millis(ahead), self.engine.leading().is_some());

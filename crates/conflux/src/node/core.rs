@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::{Digest, NodeName, Random, Retention};
+use conflux_core::{Digest, NodeName, Random, RandomKey, Retention};
+use rand::TryRng;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -22,6 +23,7 @@ use crate::message::Source;
 use crate::node::agreement::Comparison;
 use crate::node::inbound::{Inbound, SequencerMeters};
 use crate::node::joining::Joining;
+use crate::node::marks::Marks;
 use crate::node::meeting::Meeting;
 use crate::node::quorum::Quorum;
 use crate::node::read_queue::Reads;
@@ -44,6 +46,9 @@ pub(crate) struct Options {
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,
     pub(crate) wall_clock: WallClock,
+    /// Whether keys follow from the seed of a test, and not from the operating system.
+    pub(crate) is_seeded: bool,
+    pub(crate) starts_at_lowest_level: bool,
 }
 
 /// Everything a node is made of that is the same for all containers. It is compiled once; what knows the container is in
@@ -62,6 +67,7 @@ pub(crate) struct Core {
     pub(crate) meeting: Meeting,
     pub(crate) joining: Joining,
     pub(crate) upgrading: Upgrading,
+    pub(crate) marks: Marks,
     pub(crate) quorum: Quorum,
     pub(crate) unreachable: Unreachable,
     pub(crate) comparison: Comparison,
@@ -69,6 +75,8 @@ pub(crate) struct Core {
     pub(crate) clock_notice: Notice,
     /// What the state wants done by itself, and cannot be.
     pub(crate) waking_notice: Notice,
+    /// Whether `wake`, or the call that it names, fails on this leader.
+    pub(crate) is_wake_failing: AtomicBool,
     pub(crate) cluster: ClusterId,
     /// Wakes the sequencer, and the task that forwards calls to a leader elsewhere: only one of them has work.
     pub(crate) wake: Arc<Notify>,
@@ -119,6 +127,18 @@ impl Core {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
         batches.0 += 1;
         (batches.0, batches.1.next_u64())
+    }
+
+    /// Draws the random key of a batch.
+    pub(crate) fn next_key(&self) -> RandomKey {
+        let mut key = [0; 32];
+        if self.options.is_seeded {
+            let random = &mut self.batches.lock().unwrap_or_else(PoisonError::into_inner).1;
+            key.chunks_mut(8).for_each(|part| part.copy_from_slice(&random.next_u64().to_le_bytes()));
+        } else {
+            rand::rngs::SysRng.try_fill_bytes(&mut key).expect("the operating system provides random bytes");
+        }
+        RandomKey(key)
     }
 
     fn head(&self, kind: Kind) -> Head {

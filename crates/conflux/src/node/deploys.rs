@@ -5,12 +5,14 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::Edition;
+use conflux_core::{Edition, FORMAT_LEVEL};
 use tokio::time::{Instant, sleep};
 
 use crate::message::{Message, Source};
 use crate::node::core::Core;
+use crate::node::marks::Mark;
 use crate::node::members::Asked;
+use crate::node::status::NOTICES;
 use crate::node::upgrades::Cause;
 use crate::node::upgrading::{DeployNews, UpgradeWanted};
 use crate::node::way_back::WayBack;
@@ -29,12 +31,17 @@ const EARLIER_FILES: &str = "this node was started with files that the cluster r
 const OVERTAKEN_FILES: &str = "the cluster was upgraded to other files than this node was started with, and this node runs those \
                                (`conflux upgrade --list`): put them on this machine, too";
 
+const SETTLED_FILES: &str = "this node was started with files that the cluster does not run, and no restart deploys them: their deploy \
+                             was refused or superseded, or the cluster was restored or recovered since. Upgrade to them by `conflux \
+                             upgrade APP.js`, or put the cluster's files on this machine";
+
 /// What a node knows of the deploy that it is a part of.
 #[derive(Default)]
 struct Seen {
     /// Why the cluster does not upgrade by itself. It is not tried again, as each try makes calls wait.
     refused: Option<String>,
     way_back: WayBack,
+    level: WayBack,
 }
 
 impl Core {
@@ -45,7 +52,13 @@ impl Core {
             if self.cluster() == 0 {
                 continue;
             }
-            let notice = self.look_at_deploy(&mut seen).await;
+            let mut notice = self.look_at_deploy(&mut seen).await;
+            // A history without its script has a notice of its own, and gets the level with the script.
+            if (!self.started_with.follows || self.published.running().carried.is_some())
+                && let Some(level) = self.look_at_level(&mut seen.level).await
+            {
+                notice = Some(notice.map_or_else(|| level.clone(), |deploy| format!("{deploy}{NOTICES}{level}")));
+            }
             if self.upgrading.notice.say(notice.clone())
                 && let Some(notice) = notice
             {
@@ -98,6 +111,9 @@ impl Core {
             let own = if self.has_earlier_files() { EARLIER_FILES } else { OVERTAKEN_FILES };
             return self.heard_of_deploy().or_else(|| Some(own.into()));
         }
+        if self.started_with.follows && seen.refused.is_none() && self.replica.settled_files().contains(self.own_code) {
+            return self.heard_of_deploy().or_else(|| Some(SETTLED_FILES.into()));
+        }
         let Some(text) = self.advance_deploy(running.source, seen).await else { return self.heard_of_deploy() };
         let news = DeployNews { running: running.source, text };
         self.broadcast(kind::DEPLOY, news.encode());
@@ -124,7 +140,7 @@ impl Core {
                  started with the same{command}"
             ));
         }
-        self.engine.leading()?;
+        let term = self.engine.leading()?;
         let all = format!("all voters were started with {what}");
         if let Err(why) = self.can_all_follow(self.own_source(), &offers) {
             return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
@@ -134,6 +150,14 @@ impl Core {
             && self.source() == from
         {
             seen.refused = Some(why);
+        }
+        if seen.refused.is_some()
+            && self.published.news_now().level == Some(FORMAT_LEVEL)
+            && !self.replica.settled_files().contains(self.own_code)
+        {
+            // After a restart the reason may be gone, such as the recent actions that the new code ignores.
+            let mark = Mark { settled: vec![self.own_code], ..Mark::default() };
+            self.commit_mark(term, mark, self.options.timing.election_timeout_max).await;
         }
         seen.refused.as_ref().map(|why| format!("{all}, and the cluster does not upgrade by itself: {why}"))
     }
@@ -150,7 +174,7 @@ impl Core {
             return Some(format!("{open} (down, or not on this release: {})", names.join(", ")));
         }
         let left = way_back.all_follow(Instant::now());
-        if left.is_zero() {
+        if left.is_zero() || self.published.news_now().level == Some(FORMAT_LEVEL) {
             let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
             if let Asked::Done = self.lead_upgrade(&wanted, Cause::Command).await {
                 return None;

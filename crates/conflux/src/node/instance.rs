@@ -20,6 +20,7 @@ use crate::node::agreement::Comparison;
 use crate::node::core::{Core, Options};
 use crate::node::inbound::Inbound;
 use crate::node::joining::Joining;
+use crate::node::marks::Marks;
 use crate::node::meeting::{Founders, Meeting};
 use crate::node::quorum::Quorum;
 use crate::node::read_queue::Reads;
@@ -110,12 +111,14 @@ impl<C: Container> Instance<C> {
             meeting: Meeting::new(founders, Random::new(random.next_u64())),
             joining: Joining::default(),
             upgrading: Upgrading::new(wake.clone()),
+            marks: Marks::new(wake.clone()),
             quorum: Quorum::default(),
             unreachable: Unreachable::default(),
             comparison: Comparison::default(),
             reads: Reads::default(),
             clock_notice: Notice::default(),
             waking_notice: Notice::default(),
+            is_wake_failing: AtomicBool::new(false),
             inbound: Inbound::new(wake.clone()),
             meters: Arc::default(),
             first_snapshot: Mutex::default(),

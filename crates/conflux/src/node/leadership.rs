@@ -8,10 +8,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-#[cfg(feature = "bugs")]
 use conflux_core::bugs::{self, Bug};
-use conflux_core::{Batch, CallNumber, Container, FirstTries, Fork, Record, Request, SessionId, SessionKey, Stamps};
+use conflux_core::{
+    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, SessionId, SessionKey,
+    Stamps,
+};
 use futures_util::stream::FuturesOrdered;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::calls::call_queue::{AnyCalls, CallQueue};
@@ -19,6 +22,7 @@ use crate::calls::trace;
 use crate::message::{Expect, Message, Predicted};
 use crate::node::core::Core;
 use crate::node::instance::Instance;
+use crate::node::marks::Mark;
 use crate::node::waking::Waking;
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Made};
@@ -32,6 +36,9 @@ const BATCH_CALLS_MIN: usize = 16;
 /// Only where commits are as quick as this, and for no longer.
 pub(super) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
+/// One run of `wake` counts for at most this in the average: the machine may have stalled.
+const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
+
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
 
 pub(super) struct Leadership<'a, C: Container> {
@@ -42,6 +49,12 @@ pub(super) struct Leadership<'a, C: Container> {
     /// How often this replica's state had been replaced when it was forked.
     pub(super) resets: u64,
     pub(super) since: Instant,
+    /// For how long the cluster had served since the last batch when this was forked.
+    idle: Duration,
+    /// Whether the first batch of the history gets the highest format level.
+    pub(super) starts_at_highest_level: bool,
+    /// Recent run times of `wake`, as a moving average.
+    pub(super) wake_time: Duration,
     pub(super) in_flight: FuturesOrdered<Ticket>,
     /// After how many more actions states are compared, and not before then.
     pub(super) compare_due: (u64, Instant),
@@ -73,13 +86,19 @@ impl<'a, C: Container> Leadership<'a, C> {
             let store = local.store();
             (store.clone(), local.resets())
         };
+        let since = Instant::now();
+        let idle = core.published.clock().read(since).saturating_sub(store.stamps().elapsed);
+        let idle = if bugs::is(Bug::IdleTimeLost) { Duration::ZERO } else { idle };
         Leadership {
             core,
             local,
             calls,
             fork: Fork::new(store, term, core.me().incarnation, core.options.retention),
             resets,
-            since: Instant::now(),
+            since,
+            idle,
+            starts_at_highest_level: false,
+            wake_time: Duration::ZERO,
             in_flight: FuturesOrdered::new(),
             compare_due: (compare_after, Instant::now()),
             quiet_since: Instant::now(),
@@ -96,20 +115,47 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     pub(super) fn stamps(&self) -> conflux_core::Stamps {
-        self.fork.stamps(self.core.options.wall_clock.now_ms(), self.since.elapsed())
+        self.fork.stamps(self.core.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
+    }
+
+    /// Gives the next batch its addendum, if the history has or gets the highest format level.
+    pub(super) fn attach(&mut self, Mark { raises_level, mut settled }: Mark) {
+        let store = self.fork.store();
+        if store.settled_files().is_pending() {
+            settled.push(self.core.own_code);
+        }
+        let has_level = raises_level || self.starts_at_highest_level || store.level() == FORMAT_LEVEL;
+        self.fork.attach(has_level.then(|| Addendum::new(self.core.next_key(), settled)));
+    }
+
+    /// Proposes a batch without calls.
+    pub(super) async fn mark(&mut self, mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
+        let (counter, seed) = self.core.next_batch();
+        self.attach(mark);
+        let batch = self.fork.tick(counter, self.stamps(), seed)?;
+        let notify = move |proposed| {
+            if let Some(done) = done.filter(|_| proposed == Proposed::Applied) {
+                // The task that asked may have given up.
+                let _ = done.send(());
+            }
+        };
+        self.hand_in(batch, 0, notify).await
     }
 
     pub(super) async fn propose_at(&mut self, requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
         let core = self.core;
         let compare = (self.compare_due.0 == 0 || core.comparison.is_wanted()) && Instant::now() >= self.compare_due.1;
         let (counter, seed) = core.next_batch();
+        self.attach(Mark::default());
         let asked = asked(&requests);
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
         let batch = core.deciding.run_of(&container, || {
             let batch = self.fork.batch_of_tries(counter, stamps, seed, requests, &self.first_tries, compare);
             if !self.fork.is_damaged() {
+                let start = Instant::now();
                 self.fork.look_ahead();
+                self.wake_time = (self.wake_time * 7 + start.elapsed().min(WAKE_TIME_COUNTED_MAX)) / 8;
             }
             batch
         })?;

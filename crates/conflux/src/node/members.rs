@@ -283,6 +283,9 @@ impl Core {
         if kind == kind::UPGRADE {
             return self.answer_upgrade(body).await;
         }
+        if kind == kind::LEVEL {
+            return self.lead_level().await;
+        }
         if kind == kind::HAND_OVER {
             return match HandOver::decode(body) {
                 // The answer to the first asking was lost: another one leads since.
@@ -384,6 +387,7 @@ impl Core {
         if name.is_some_and(|name| *name == *self.me().name) {
             return Asked::Done;
         }
+        self.commit_time_now().await;
         let (asked, timeout) = (Instant::now(), self.options.timing.election_timeout_max);
         loop {
             let view = self.engine.view();

@@ -85,7 +85,7 @@ impl Core {
             kind::RECEIVING => self.engine.is_receiving(&arrival.from),
             kind::RESUME => self.answer_resume(arrival),
             kind::OLDER => self.hear_older(&arrival),
-            kind::ROSTER | kind::HAND_OVER | kind::UPGRADE => self.serve_members(arrival),
+            kind::ROSTER | kind::HAND_OVER | kind::UPGRADE | kind::LEVEL => self.serve_members(arrival),
             kind::CALLS => {
                 if let Ok(calls) = Calls::decode(&arrival.body)
                     && calls.session.node == arrival.from

@@ -43,6 +43,10 @@ pub struct Metrics {
     pub agreed: Option<Index>,
     /// How often the node's state was another than that of most voters, and replaced by theirs.
     pub parted: u64,
+    /// The [format level](crate::level) of its history; `None` before the first batch.
+    pub format_level: Option<u8>,
+    /// Whether it leads and no timer fires, because `wake` or the call that it names fails.
+    pub is_wake_failing: bool,
     /// Its log.
     pub log: LogMetrics,
     /// What became of the performs of this node.
@@ -98,6 +102,8 @@ impl Metrics {
             index: Index::default(),
             agreed: None,
             parted: 0,
+            format_level: None,
+            is_wake_failing: false,
             log: LogMetrics::default(),
             answers: Answers::default(),
             calls_in_flight: 0,
@@ -138,6 +144,8 @@ impl Core {
             index,
             agreed,
             parted,
+            format_level: self.published.news_now().level,
+            is_wake_failing: self.is_wake_failing.load(Ordering::Relaxed),
             log: self.engine.log_metrics(),
             answers,
             calls_in_flight,

@@ -12,6 +12,8 @@ pub(crate) mod inbound;
 pub(crate) mod instance;
 pub(crate) mod joining;
 pub(crate) mod leadership;
+pub(crate) mod level;
+pub(crate) mod marks;
 pub(crate) mod meeting;
 pub(crate) mod members;
 pub(crate) mod messages;

@@ -105,6 +105,7 @@ impl Core {
             }
         };
         reply.send(answer.encode());
+        self.share_time();
     }
 
     /// A leader that could not answer at the start says now that something is missing.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::payload::decode_foreign;
-use conflux_core::{CallNumber, Container, Index, Request, SessionId, SessionKey};
+use conflux_core::{BatchId, CallNumber, Container, Index, Request, SessionId, SessionKey, Stamps};
 use futures_util::StreamExt;
 use tokio::time::Instant;
 
@@ -17,6 +17,7 @@ use crate::calls::call_queue::AnyCalls;
 use crate::message::{Calls, DecidedCalls, Message, SentCall, Source};
 use crate::node::instance::Instance;
 use crate::node::leadership::{Leadership, QUICK_COMMIT};
+use crate::node::marks::{Mark, WantedMark};
 use crate::node::upgrading::ReadyUpgrade;
 use crate::node::waking::{TICK, Waking};
 use crate::raft::{Proposed, View, Watcher};
@@ -51,6 +52,7 @@ impl<C: Container> Instance<C> {
             let _ = watcher.view();
             let Some(term) = self.core.engine.leading() else {
                 self.core.waking_notice.say(None);
+                self.core.is_wake_failing.store(false, Ordering::Relaxed);
                 if watcher.changed().await.is_err() {
                     return;
                 }
@@ -96,9 +98,15 @@ impl<C: Container> Instance<C> {
             let changed = tokio::time::timeout(heartbeat, watcher.changed()).await;
             return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
         }
+        let is_first = self.local.store().head() == BatchId::ROOT;
+        let starts_at_highest_level = is_first && self.core.may_start_at_highest_level().await;
+        if self.core.engine.leading() != Some(term) {
+            return Ok(End::Again);
+        }
         self.core.meters.forks.fetch_add(1, Ordering::Relaxed);
         self.core.meters.in_flight.store(0, Ordering::Relaxed);
         let mut leadership = Leadership::new(self, term, self.compare_after(), waking);
+        leadership.starts_at_highest_level = starts_at_highest_level;
         if *was_damaged {
             leadership.fork.find_out();
         }
@@ -127,6 +135,9 @@ impl<C: Container> Leadership<'_, C> {
         let mut parted = self.core.engine.watch_diverged();
         // A batch came to nothing, or is an upgrade. The rest is waited for, so that the next fork starts from all that came to be.
         let mut has_failed = false;
+        if self.fork.store().settled_files().is_pending() {
+            self.mark(Mark::default(), None).await?;
+        }
         loop {
             if *parted.borrow_and_update() {
                 return Ok(End::Again);
@@ -136,6 +147,12 @@ impl<C: Container> Leadership<'_, C> {
                 && let Some(ready) = self.core.upgrading.take()
             {
                 has_failed |= self.upgrade(ready).await?;
+            }
+            while !has_failed
+                && !self.fork.is_damaged()
+                && let Some(WantedMark { mark, done, .. }) = self.core.marks.take(self.fork.term())
+            {
+                self.mark(mark, done).await?;
             }
             let (mut idle, mut is_held) = (false, false);
             while self.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.fork.is_damaged() {
@@ -183,12 +200,12 @@ impl<C: Container> Leadership<'_, C> {
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
                     // Nobody calls, but something may have to be forgotten, or states to be compared.
-                    let elapsed = self.stamps().elapsed;
+                    let stamps @ Stamps { elapsed, .. } = self.stamps();
                     self.compare_if_idle(elapsed);
-                    if self.fork.is_due(elapsed) || self.core.comparison.is_wanted() || self.due(elapsed).is_some() {
+                    if self.fork.is_due(elapsed) || self.core.comparison.is_wanted() || self.due(stamps).is_some() {
                         self.propose(Vec::new()).await?;
                     } else if self.awaits_a_time() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
-                        self.tick().await?;
+                        self.mark(Mark::default(), None).await?;
                     }
                 }
             }
@@ -340,7 +357,7 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Makes the batch of an upgrade, and hands it to the engine. Says whether there is one.
     async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
-        let ReadyUpgrade { term, from, since, upgrade, is_careful, answer } = ready;
+        let ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer } = ready;
         let store = self.fork.store();
         let running = Source { version: store.container().version(), code: store.code() };
         let is_later = store.editions().last().is_some_and(|edition| edition.index > since);
@@ -350,6 +367,7 @@ impl<C: Container> Leadership<'_, C> {
         }
         let (core, stamps) = (self.core, self.stamps());
         let (counter, seed) = core.next_batch();
+        self.attach(mark);
         let container = self.fork.store().container().clone();
         let begun = Instant::now();
         let made = core.deciding.run_of(&container, || match is_careful {

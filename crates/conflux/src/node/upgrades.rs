@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::{Edition, NodeName, Upgrade};
+use conflux_core::level::FORMAT_LEVEL_MIN;
+use conflux_core::{Edition, FORMAT_LEVEL, NodeName, Upgrade};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -14,6 +15,8 @@ use crate::base::process;
 use crate::member::Member;
 use crate::message::{Message, Source};
 use crate::node::core::Core;
+use crate::node::level::behind;
+use crate::node::marks::Mark;
 use crate::node::members::{Asked, MemberError};
 use crate::node::reads::ReadError;
 use crate::node::upgrading::{Offer, ReadyUpgrade, UpgradeWanted};
@@ -171,6 +174,9 @@ impl Core {
                  at `conflux upgrade --list`, and try again"
             ));
         }
+        if let Err(why) = self.check_without(&wanted.without) {
+            return Asked::Refused(why);
+        }
         // A Rust program with two versions was written to convert the state.
         let is_careful = cause == Cause::Deploy && self.started_with.follows;
         let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
@@ -190,7 +196,12 @@ impl Core {
                 (Ok(()), _) => {}
             }
             let (answer, answered) = oneshot::channel();
-            self.upgrading.put(ReadyUpgrade { term, from, since, upgrade, is_careful, answer });
+            let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
+            let mark = Mark {
+                raises_level: cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty(),
+                settled: others.chain([self.own_code]).filter(|_| cause == Cause::Command).collect(),
+            };
+            self.upgrading.put(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
             let mut watcher = self.engine.watch();
             let deposed = async { while self.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
             tokio::select! {
@@ -208,21 +219,37 @@ impl Core {
 
     /// Why a leader would refuse an upgrade for the sake of its members, as far as this node can tell.
     pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
-        self.can_all_follow(to, &self.offers(without).await).err()
+        let offers = self.offers(without).await;
+        self.check_without(without).and_then(|()| self.can_all_follow(to, &offers)).err()
+    }
+
+    fn check_without(&self, without: &[NodeName]) -> Result<(), String> {
+        let View { voters, learners, .. } = self.engine.view();
+        let members: Vec<&str> = voters.iter().chain(&learners).map(|member| &*member.name).collect();
+        match without.iter().find(|name| !members.contains(&&***name)) {
+            Some(name) => {
+                Err(format!("--without names {name:?}, which is not a member; the members are {}", members.join(", ")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Asks the other members what they were started with.
     pub(super) async fn offers(&self, without: &[NodeName]) -> Offers {
+        self.offers_within(without, self.options.timing.election_timeout_max).await
+    }
+
+    pub(super) async fn offers_within(&self, without: &[NodeName], patience: Duration) -> Offers {
         let View { voters, learners, .. } = self.engine.view();
         let members = voters.into_iter().chain(learners);
         let members = members.filter(|member| member != self.me() && !without.contains(&member.name));
         // All are asked before the first answer is waited for.
         let ask = |member: Member| {
-            let answer = self.request(&member.name, kind::EDITION, Bytes::new());
+            let answer = self.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL]));
             (member, answer)
         };
         let asked: Vec<_> = members.map(ask).collect();
-        let until = Instant::now() + self.options.timing.election_timeout_max;
+        let until = Instant::now() + patience;
         let mut started = Vec::new();
         for (member, answer) in asked {
             let answer = timeout_at(until, answer).await;
@@ -299,7 +326,9 @@ impl Core {
         if let Some(reply) = arrival.reply {
             let (running, follows) = (self.published.running(), self.started_with.follows);
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
-            reply.send(Offer { source: self.own_source(), follows, is_fresh: self.is_fresh(), methods }.encode());
+            let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
+            reply
+                .send(Offer { source: self.own_source(), follows, is_fresh: self.is_fresh(), methods, level }.encode());
         }
     }
 

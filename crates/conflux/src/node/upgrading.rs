@@ -1,17 +1,20 @@
 //! The upgrade that this leader was asked for, on its way to the sequencer; and the messages of upgrades.
 
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::edition::NOTE_BYTES_MAX;
+use conflux_core::level::FORMAT_LEVEL_MIN;
 use conflux_core::{Index, NodeName, Upgrade};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::base::notice::Notice;
 use crate::message::{Message, Source};
+use crate::node::marks::Mark;
 
 /// The most methods that a node names, and members that an upgrade goes without.
 const NAMES_MAX: usize = 1024;
@@ -41,6 +44,8 @@ pub(crate) struct Offer {
     pub(crate) is_fresh: bool,
     /// The methods of the script that its history carries; none where it carries no script.
     pub(crate) methods: Vec<String>,
+    /// The highest format level that both it and the asking node support. The lowest is not sent: earlier releases would refuse the field.
+    pub(crate) level: u8,
 }
 
 /// How far a deploy is, for the status of nodes that cannot see it.
@@ -93,6 +98,9 @@ impl Message for Offer {
         for method in self.methods.iter().take(NAMES_MAX) {
             bytes.put_bytes(cut(method, NAME_BYTES_MAX));
         }
+        if self.level > FORMAT_LEVEL_MIN {
+            bytes.put_u8(self.level);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
@@ -103,7 +111,9 @@ impl Message for Offer {
             return Err(CodecError::invalid("the methods of a node", count));
         }
         let method = |_| reader.text("a method's name", NAME_BYTES_MAX).map(str::to_owned);
-        Ok(Offer { source, follows, is_fresh, methods: (0..count).map(method).collect::<Result<_, _>>()? })
+        let methods = (0..count).map(method).collect::<Result<_, _>>()?;
+        let level = if reader.left() == 0 { FORMAT_LEVEL_MIN } else { reader.u8("a format level")? };
+        Ok(Offer { source, follows, is_fresh, methods, level })
     }
 }
 
@@ -147,6 +157,7 @@ pub(crate) struct ReadyUpgrade {
     pub(crate) upgrade: Upgrade,
     /// Only if nothing is lost.
     pub(crate) is_careful: bool,
+    pub(crate) mark: Mark,
     /// Told once it is applied, or why it is refused. Dropped where the leadership ends before.
     pub(crate) answer: oneshot::Sender<Result<(), String>>,
 }
@@ -160,6 +171,8 @@ pub(crate) struct Upgrading {
     pub(super) started_after: OnceLock<Index>,
     /// The latest news from another node, and when it came.
     pub(super) heard: Mutex<Option<(DeployNews, Instant)>>,
+    /// This node wrote the first batch below the highest format level, only because a member did not answer.
+    pub(super) is_level_overdue: AtomicBool,
     ready: Mutex<Option<ReadyUpgrade>>,
     wake: Arc<Notify>,
     /// What is to be said of a deploy that is under way.
@@ -173,6 +186,7 @@ impl Upgrading {
             voters: tokio::sync::Mutex::default(),
             started_after: OnceLock::new(),
             heard: Mutex::default(),
+            is_level_overdue: AtomicBool::new(false),
             ready: Mutex::default(),
             wake,
             notice: Notice::default(),
@@ -204,7 +218,8 @@ mod tests {
     fn messages_are_read_back() {
         let source = Source { version: 2, code: Digest(9) };
         let long = "ä".repeat(NAME_BYTES_MAX);
-        let mut offer = Offer { source, follows: true, is_fresh: false, methods: vec!["add".to_owned(), long] };
+        let mut offer =
+            Offer { source, follows: true, is_fresh: false, methods: vec!["add".to_owned(), long], level: 3 };
         let bytes = offer.encode();
         offer.methods[1].truncate(NAME_BYTES_MAX);
         assert_eq!(Offer::decode(&bytes), Ok(offer));

@@ -1,7 +1,9 @@
 //! The calls that the state asks for by itself.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use conflux_core::text::one_line;
 use conflux_core::{Container, Found, Outcome, Payload, Request, SessionId, Stamps, Wake};
 use tokio::time::Instant;
 
@@ -12,6 +14,11 @@ use crate::stop::Stop;
 /// Other calls wait so long at most for calls that are due.
 const HOLD_MAX: Duration = Duration::from_millis(250);
 
+const SLOW: Duration = Duration::from_millis(10);
+
+const TOO_SLOW: &str = "`wake` takes more than 10 ms, and every call waits for it. Keep the timers ordered by their time, so that it \
+                        reads only the first";
+
 impl<C: Container> Leadership<'_, C> {
     /// Makes a batch of requests and hands it to the engine. What the state asked for by then comes first: a lock that expired is not
     /// renewed.
@@ -21,7 +28,7 @@ impl<C: Container> Leadership<'_, C> {
             return Ok(());
         }
         let (stamps, mut begun) = (self.stamps(), None);
-        while let Some(wake) = self.due(stamps.elapsed).cloned() {
+        while let Some(wake) = self.due(stamps).cloned() {
             let now = Instant::now();
             if now - *begun.get_or_insert(now) > HOLD_MAX {
                 self.waking.exhaust(now);
@@ -39,15 +46,19 @@ impl<C: Container> Leadership<'_, C> {
     }
 
     /// What the state wants done by now, if that may be tried. Otherwise the status says why not.
-    pub(super) fn due(&self, elapsed: Duration) -> Option<&Wake<C::Method>> {
+    pub(super) fn due(&self, Stamps { time_ms, elapsed }: Stamps) -> Option<&Wake<C::Method>> {
         let notice = match self.fork.next_wake() {
-            Ok(Some(wake)) if wake.at <= elapsed => match self.waking.waits(key(wake), Instant::now()) {
-                Some((_, why)) => Some(why.to_owned()),
-                None => return Some(wake),
-            },
+            Ok(Some(wake)) if wake.remaining(time_ms, elapsed).is_zero() => {
+                match self.waking.waits(key(wake), Instant::now()) {
+                    Some((_, why)) => Some(why.to_owned()),
+                    None => return Some(wake),
+                }
+            }
             Ok(_) => None,
-            Err(failure) => Some(failure.to_string()),
+            Err(failure) => Some(one_line(&failure.to_string()).into_owned()),
         };
+        self.core.is_wake_failing.store(notice.as_ref().is_some_and(|why| why != TOO_MANY), Ordering::Relaxed);
+        let notice = notice.or_else(|| (self.wake_time > SLOW).then(|| TOO_SLOW.into()));
         if self.core.waking_notice.say(notice.clone())
             && let Some(notice) = notice
         {
@@ -57,7 +68,7 @@ impl<C: Container> Leadership<'_, C> {
     }
 
     pub(super) fn awaits_a_time(&self) -> bool {
-        matches!(self.fork.next_wake(), Ok(Some(_)))
+        matches!(self.fork.next_wake(), Ok(Some(wake)) if wake.time_ms().is_none())
     }
 
     /// For how long nothing is to be done where nobody calls.
@@ -65,7 +76,8 @@ impl<C: Container> Leadership<'_, C> {
         match self.fork.next_wake() {
             Ok(Some(wake)) => {
                 let pause = self.waking.waits(key(wake), Instant::now()).map_or(Duration::ZERO, |(pause, _)| pause);
-                let until = wake.at.saturating_sub(self.stamps().elapsed).max(pause);
+                let Stamps { time_ms, elapsed } = self.stamps();
+                let until = wake.remaining(time_ms, elapsed).max(pause);
                 until.clamp(Duration::from_millis(1), tick)
             }
             _ => tick,
@@ -108,15 +120,9 @@ impl<C: Container> Leadership<'_, C> {
                 let call = wake.method.to_json().unwrap_or_default();
                 let why =
                     format!("the call {call} that `wake` asks for came to nothing, and is tried again later: {why}");
-                self.waking.stood_still(key(&wake), now, why);
+                self.waking.stood_still(key(&wake), now, one_line(&why).into_owned());
             }
         }
         Ok(())
-    }
-
-    pub(super) async fn tick(&mut self) -> Result<(), Stop> {
-        let (counter, seed) = self.core.next_batch();
-        let batch = self.fork.tick(counter, self.stamps(), seed)?;
-        self.hand_in(batch, 0, drop).await
     }
 }

@@ -22,6 +22,9 @@ const TYPE_BYTES: u64 = 128 << 20;
 /// The same once the type is known to have an effect.
 const KNOWN_TYPE_BYTES: u64 = 16 << 20;
 
+/// The cost of comparing two states by identity, as a number of digested bytes.
+const COMPARISON_BYTES: u64 = 1 << 10;
+
 /// Actions of more types are not told apart.
 const TYPES_MAX: usize = 1024;
 
@@ -168,13 +171,13 @@ impl Effects {
     }
 
     /// Takes the state of the code that runs, and that of another one, through an action. It is looked at if the first one has an
-    /// effect of it. A reducer that fails has no effect.
+    /// effect of it. A reducer that fails has no effect. Returns whether only the first one had an effect.
     pub(crate) fn look_beside<C: Container>(
         &mut self,
         action: &Committed<C>,
         running: (&C, &mut C::State),
         other: (&C, &mut C::State),
-    ) {
+    ) -> bool {
         let (name, texts) = described(&*action.action);
         let mut untold = Type { digested: TYPE_BYTES, ..Type::default() };
         let has_room = self.types.len() < TYPES_MAX || self.types.contains_key(&name);
@@ -182,6 +185,12 @@ impl Effects {
         let budget = if seen.is_open(&texts) || seen.all.is_ignored() { TYPE_BYTES } else { KNOWN_TYPE_BYTES };
         let looks = seen.digested < budget;
         let mut has_effect = |(container, state): (&C, &mut C::State)| {
+            if looks && C::State::shares_parts() {
+                let before = state.clone();
+                let reduced = action.try_reduce(container, state);
+                seen.digested += COMPARISON_BYTES;
+                return Some(reduced.is_ok() && state.patch_from(&before).is_none_or(|patch| patch != b"[]"));
+            }
             let before = looks.then(|| digest(state, &mut seen.digested));
             let reduced = action.try_reduce(container, state);
             before.map(|before| reduced.is_ok() && before != digest(state, &mut seen.digested))
@@ -190,6 +199,7 @@ impl Effects {
         if had != Some(false) {
             seen.add(texts, has);
         }
+        (had, has) == (Some(true), Some(false))
     }
 
     /// Counts an action that cannot be tried.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conflux_core::level::SettledFiles;
 use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade};
 
 use crate::base::offload::Offload;
@@ -32,7 +33,11 @@ pub(crate) trait AnyReplica: Send + Sync {
     fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
 
     /// Tries an upgrade on a copy. Gives the kinds of recent actions that would have no effect. Takes long.
+    ///
+    /// Fails if the state would lack fields.
     fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String>;
+
+    fn settled_files(&self) -> SettledFiles;
 
     /// Everything applied, as it is now.
     fn freeze(&self) -> Box<dyn Frozen>;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
@@ -20,6 +21,7 @@ use crate::calls::trace;
 use crate::message::{Place, Source};
 use crate::raft::{Effects, Ignored, Install, Proposal, Replica, Saved, Verdict};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
+use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
 use crate::stop::Stop;
 
@@ -179,13 +181,23 @@ impl<C: Container> Local<C> {
             let begins = history.path_to(history.first()).map(|(state, _)| state);
             (begins, history.tail(usize::MAX).collect::<Vec<_>>())
         });
-        let Some(begins) = begins else { return Ignored::default() };
-        let (mut by_running, mut by_new) = (C::State::clone(&begins), C::State::clone(&begins));
-        let is_taken_up = store.goes_back_to(new) || new.take_over(running, &mut by_new, true).is_ok();
-        let (mut effects, begun) = (Effects::default(), Instant::now());
+        let Some(begins) = begins.filter(|_| !actions.is_empty()) else { return Ignored::default() };
+        let converted = |state: &C::State| {
+            let mut state = state.clone();
+            (store.goes_back_to(new) || new.take_over(running, &mut state, true).is_ok()).then_some(state)
+        };
+        let (mut by_running, by_new) = (C::State::clone(&begins), converted(&begins));
+        let (is_taken_up, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
+        let (mut effects, begun, mut converting) = (Effects::default(), Instant::now(), Duration::ZERO);
         for action in &actions {
             if is_taken_up && begun.elapsed() <= REHEARSAL_MAX {
-                effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
+                let is_lost = effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
+                // Later actions may depend on the lost effect. They get a state that has it, so that they are not reported.
+                if is_lost && converting < REHEARSAL_MAX / 4 {
+                    let start = Instant::now();
+                    by_new = converted(&by_running).unwrap_or(by_new);
+                    converting += start.elapsed();
+                }
             } else {
                 effects.skip(action);
             }
@@ -347,7 +359,9 @@ impl<C: Container> Local<C> {
             if is_upgraded {
                 let (node, running) = (&**self.calls.node(), store.container().version());
                 tracing::info!(
-                    "{node} runs another edition of the container (version {running}) since index {}",
+                    target: "conflux::upgrades",
+                    "{node}: upgraded to version {running}, code {:.12}, at index {}",
+                    store.code().to_string(),
                     store.index()
                 );
                 // Each node converted the state for itself.
@@ -489,7 +503,14 @@ impl<C: Container> AnyReplica for Local<C> {
         let new = upgrade.container(&**store.container())?;
         let state = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
         next_wake(&*new, &state, store.stamps().elapsed).map_err(|failure| failure.to_string())?;
+        if let Some(missing) = fit::missing_fields(&store, &new, &state) {
+            return Err(format!("{missing}. If this is intended, upgrade by `conflux upgrade APP.js`"));
+        }
         Ok(self.ignored_by(&store, &new))
+    }
+
+    fn settled_files(&self) -> SettledFiles {
+        self.store().settled_files().clone()
     }
 
     fn freeze(&self) -> Box<dyn Frozen> {

@@ -1,16 +1,17 @@
 //! How far a replica is, for all who do not know its container. Known without a wait for reducers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use conflux_core::{Container, Edition, Index, Roster, Stamps, Store};
+use conflux_core::{BatchId, Container, Edition, Index, Roster, Stamps, Store};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::base::histogram::Histogram;
 use crate::base::watch;
 use crate::message::Source;
+use crate::replica::elapsed::ElapsedClock;
 use crate::replica::watchdog::Watchdog;
 use crate::stop::Stop;
 
@@ -25,6 +26,8 @@ pub(crate) struct StateInfo {
     pub(crate) at: Instant,
     /// The time of the history, in milliseconds since 1970.
     pub(crate) time_ms: u64,
+    /// The format level; `None` before the first batch.
+    pub(crate) level: Option<u8>,
     pub(crate) closed: bool,
 }
 
@@ -32,7 +35,8 @@ impl StateInfo {
     pub(super) fn of<C: Container>(store: &Store<C>) -> StateInfo {
         let Stamps { time_ms, elapsed } = store.stamps();
         let (index, generation) = (store.index(), store.generation());
-        StateInfo { index, generation, elapsed, at: Instant::now(), time_ms, closed: false }
+        let level = (store.head() != BatchId::ROOT).then(|| store.level());
+        StateInfo { index, generation, elapsed, at: Instant::now(), time_ms, level, closed: false }
     }
 }
 
@@ -70,6 +74,7 @@ pub(crate) struct Published {
     /// The index of the last upgrade whose code is in a snapshot; 0 for the first code.
     saved: Mutex<Option<Index>>,
     news: watch::Sender<StateInfo>,
+    clock: Mutex<ElapsedClock>,
     /// Who is meant to vote.
     roster: watch::Sender<Roster>,
     stopped: OnceLock<Stop>,
@@ -92,6 +97,7 @@ impl Published {
             running: Mutex::new(Arc::new(Running::of(store))),
             saved: Mutex::default(),
             news: watch::channel(StateInfo::of(store)).0,
+            clock: Mutex::default(),
             roster: watch::channel(Roster::default()).0,
             stopped: OnceLock::new(),
             reshaped: AtomicBool::new(false),
@@ -129,6 +135,10 @@ impl Published {
 
     pub(crate) fn news_now(&self) -> StateInfo {
         *self.news.borrow()
+    }
+
+    pub(crate) fn clock(&self) -> MutexGuard<'_, ElapsedClock> {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn roster(&self) -> Roster {
@@ -184,6 +194,7 @@ impl Published {
 
     /// Tells how far the state is; `another`, when it took the place of the one before.
     pub(super) fn publish(&self, present: StateInfo, another: bool) {
+        self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {
             let moved = news.index != present.index;
             *news = StateInfo { closed: news.closed, ..present };

@@ -24,6 +24,8 @@ pub(crate) const EDITION: Kind = Kind(25);
 pub(crate) const UPGRADE: Kind = Kind(26);
 /// How far a deploy is.
 pub(crate) const DEPLOY: Kind = Kind(27);
+/// Asks the leader to raise the format level.
+pub(crate) const LEVEL: Kind = Kind(28);
 pub(crate) const CALLS: Kind = Kind(32);
 pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
@@ -56,6 +58,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         EDITION => "edition",
         UPGRADE => "upgrade",
         DEPLOY => "deploy",
+        LEVEL => "level",
         CALLS => "calls",
         EXPECT => "expect",
         LEADING => "leading",

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use conflux::{MemoryChannel, MemoryDisk, Node, Role};
+use conflux::{Backup, MemoryChannel, MemoryDisk, Node, Random, Recovery, Role};
 use tokio::time::{advance, sleep};
 
 use crate::common::adding::{Adding, FEWER_METHODS, LOSES, RELEASED, STRICT, to};
-use crate::common::{runs, says, serving};
+use crate::common::{close, runs, says, serving};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -46,6 +46,21 @@ impl Machines {
         }
     }
 
+    /// Replaces the cluster by a backup of `edition`. The machines keep their files.
+    async fn restore(&mut self, backup: &Backup, edition: u8, files: [u8; 3]) {
+        close(self.nodes.drain(..)).await;
+        self.disks = NAMES.map(|_| MemoryDisk::new());
+        Recovery::new(Adding(edition), NAMES[0]).restore(&self.disks[0], backup).expect("the disk is empty");
+        for (at, name) in NAMES.into_iter().enumerate() {
+            let node = self.start(name, self.disks[at].clone(), files[at]).await;
+            self.nodes.push(node);
+            sleep(LONG).await;
+            if at > 0 {
+                self.nodes[0].add_member(name).await.expect("it has joined");
+            }
+        }
+    }
+
     async fn all_say(&self, what: &str) {
         for node in &self.nodes {
             says(node, what).await;
@@ -55,6 +70,63 @@ impl Machines {
     async fn stay_with(&self, edition: u8) {
         sleep(LONG).await;
         assert_eq!(self.nodes.iter().map(|node| node.container().0).collect::<Vec<_>>(), [edition; 3]);
+    }
+}
+
+/// Only a command, a restore, or new files on all nodes may change the code. `DEPLOY_SEEDS=1000` runs more seeds.
+#[tokio::test(start_paused = true)]
+async fn reboots_deploys_commands_and_restores_in_any_order() {
+    let seeds = std::env::var("DEPLOY_SEEDS").map_or(40, |seeds| seeds.parse().expect("DEPLOY_SEEDS is a number"));
+    for seed in 0..seeds {
+        let mut random = Random::new(seed);
+        let mut machines = Machines::founded_by(1).await;
+        let (mut files, mut edition, mut sum, mut is_deploy_open) = ([1; 3], 1, 0, false);
+        let (mut backups, mut steps) = (Vec::new(), Vec::new());
+        for next in 2..14 {
+            let at = random.below(3) as usize;
+            backups.push((machines.nodes[at].backup().await.expect("it serves"), edition, sum));
+            match random.below(6) {
+                0 => {
+                    steps.push(format!("reboot from node {at} on"));
+                    for (at, files) in files.into_iter().enumerate().skip(at) {
+                        machines.restart([at], files).await;
+                    }
+                }
+                1 | 2 => {
+                    steps.push(format!("files {next} up to node {at}"));
+                    machines.restart(0..=at, next).await;
+                    files[..=at].fill(next);
+                    is_deploy_open = true;
+                }
+                3 => {
+                    steps.push(format!("files {} on all nodes", files[0]));
+                    files = [files[0]; 3];
+                    machines.restart(0..3, files[0]).await;
+                }
+                4 => {
+                    steps.push(format!("command for {next} at node {at}"));
+                    machines.nodes[at].upgrade(to(next)).await.expect("it loads");
+                    (edition, is_deploy_open) = (next, false);
+                }
+                _ => {
+                    let nth = random.below(backups.len() as u64) as usize;
+                    steps.push(format!("restore of backup {nth}"));
+                    (edition, sum, is_deploy_open) = (backups[nth].1, backups[nth].2, false);
+                    machines.restore(&backups[nth].0, edition, files).await;
+                }
+            }
+            if is_deploy_open && files == [files[0]; 3] {
+                (edition, is_deploy_open) = (files[0], false);
+            }
+            sleep(LONG).await;
+            machines.nodes[at].perform(1).await.expect("it serves");
+            sum += u64::from(edition);
+            for node in &machines.nodes {
+                let state = node.linearizable_state().await.expect("it serves");
+                assert_eq!((node.container().0, state.0), (edition, sum), "seed {seed}: {steps:?}");
+            }
+        }
+        close(&machines.nodes).await;
     }
 }
 
@@ -75,7 +147,9 @@ async fn a_late_deploy_does_not_undo_a_command() {
     machines.all_say("missing: c").await;
     machines.nodes[0].upgrade(to(3)).await.expect("it loads");
     machines.restart([2], 2).await;
-    machines.all_say("missing: a, b").await;
+    says(&machines.nodes[0], "the cluster was upgraded to other files").await;
+    says(&machines.nodes[2], "no restart deploys them").await;
+    machines.restart(0..3, 2).await;
     machines.stay_with(3).await;
 }
 

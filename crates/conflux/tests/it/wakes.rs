@@ -197,3 +197,37 @@ async fn a_flood_is_slowed_and_shown() {
     let index = nodes[1].perform(Method::Cancel("again".into())).await.expect("calls go first").index.0;
     assert!((1_250..1_350).contains(&index), "{index}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_cluster_keeps_its_time_across_leaders() {
+    let channel = MemoryChannel::new();
+    let nodes = three_on(&channel).await;
+    nodes[0].perform(remind(8_000, "due")).await.expect("it serves");
+    let start = tokio::time::Instant::now();
+    for _ in 0..2 {
+        tokio::time::sleep(Duration::from_millis(3_500)).await;
+        let before: Vec<_> = nodes.iter().map(Node::elapsed).collect();
+        nodes[0].transfer_leadership(None).await.expect("all are there");
+        assert!(nodes.iter().zip(before).all(|(node, before)| node.elapsed() >= before));
+    }
+    given(&nodes[0], 1).await;
+    assert!((7_900..8_200).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_level_rises_only_when_all_members_answer() {
+    let channel = MemoryChannel::new();
+    let builder = |name: &str| Node::builder(Reminders, name).cluster_size(3).channel(channel.clone());
+    let nodes = open_each(&["a", "b", "c"], |name| builder(name).lowest_format_level()).await;
+    nodes[0].perform(remind(60_000, "later")).await.expect("it serves");
+    assert_eq!(nodes[0].format_level(), Some(2));
+    nodes[2].close().await;
+    let refused = nodes[0].raise_format_level().await.expect_err("c is down").to_string();
+    assert!(refused.contains("earlier release of conflux: c."), "{refused}");
+    nodes[0].remove_member("c").await.expect("two are left");
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    nodes[1].raise_format_level().await.expect("all are there");
+    assert_eq!(nodes[1].format_level(), Some(3));
+    close(&nodes).await;
+}

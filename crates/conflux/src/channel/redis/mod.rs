@@ -73,6 +73,7 @@ pub struct RedisOptions {
     address: String,
     key: Option<ClusterKey>,
     ca: Option<PathBuf>,
+    identity: Option<(PathBuf, PathBuf)>,
     insecure: bool,
 }
 
@@ -80,7 +81,7 @@ impl RedisOptions {
     /// The server and the channel there: `redis://HOST:PORT/?channel=NAME`, or `rediss://` for TLS. Clusters are told apart
     /// by the channel's name and the number of the database.
     pub fn new(address: impl Into<String>) -> RedisOptions {
-        RedisOptions { address: address.into(), key: None, ca: None, insecure: false }
+        RedisOptions { address: address.into(), key: None, ca: None, identity: None, insecure: false }
     }
 
     /// What the nodes sign with.
@@ -92,6 +93,12 @@ impl RedisOptions {
     /// The authorities that sign the server's certificate, in a PEM file, for `rediss://`. Those of the web unless given.
     pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
         self.ca = Some(file.into());
+        self
+    }
+
+    /// For `rediss://`: the files of a client certificate and its key, in PEM. Redis requires one unless `tls-auth-clients` is off.
+    pub fn client_certificate(mut self, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        self.identity = Some((cert.into(), key.into()));
         self
     }
 
@@ -174,7 +181,10 @@ impl RedisChannel {
         let place = place(channel, database);
         let signer = shared::signer(options.key.as_ref(), &host, &place, options.insecure)?;
         let tls = match secure {
-            true => Some(ServerTls::new(options.ca.as_ref(), host.clone(), || bad(&host))?),
+            true => Some(ServerTls::new(options.ca.as_ref(), options.identity.as_ref(), host.clone(), || bad(&host))?),
+            false if options.identity.is_some() => {
+                return Err(bad("redis:// with a client certificate, which needs rediss://"));
+            }
             false => None,
         };
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };

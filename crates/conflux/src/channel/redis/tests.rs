@@ -188,10 +188,13 @@ async fn a_server_with_tls_is_reached_by_its_certificate() {
     for version in ["TLSv1.2", "TLSv1.3"] {
         let port = free_port();
         let tls = ["--port", "0", "--tls-port", &port.to_string(), "--tls-protocols", version];
-        let files = ["--tls-cert-file", &cert, "--tls-key-file", &cert_key, "--tls-auth-clients", "no"];
+        let files = ["--tls-cert-file", &cert, "--tls-key-file", &cert_key, "--tls-ca-cert-file", &cert];
         let Some(_server) = RunningServer::start_with(port, &[&tls[..], &files].concat()).await else { return };
         let options = || RedisOptions::new(format!("rediss://localhost:{port}/?channel=words")).key(key());
-        let channel = RedisChannel::new(options().ca(Path::new(&cert))).expect("the options are good");
+        let anonymous = RedisChannel::new(options().ca(Path::new(&cert))).expect("the options are good");
+        assert!(anonymous.attach("d".into()).await.is_err(), "Redis requires a client certificate by default");
+        let channel = options().ca(Path::new(&cert)).client_certificate(&cert, &cert_key);
+        let channel = RedisChannel::new(channel).expect("the options are good");
         assert_eq!(channel.address(), format!("rediss://localhost:{port}/?channel=words"));
         let (a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
         reach(&a, &mut b).await;

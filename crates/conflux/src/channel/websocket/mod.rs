@@ -144,7 +144,7 @@ impl WebsocketChannel {
         let signer = shared::signer(options.key.as_ref(), &host, place, options.insecure)?;
         let tls = if secure {
             let name = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-            Some(ServerTls::new(options.ca.as_ref(), name, bad)?)
+            Some(ServerTls::new(options.ca.as_ref(), None, name, bad)?)
         } else {
             None
         };

@@ -1,0 +1,69 @@
+//! Checks whether new code is compatible with the state that it would continue with.
+
+use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
+use conflux_core::{Container, Payload, Store};
+
+fn text(state: &impl Payload) -> String {
+    let mut text = Vec::new();
+    state.write_json(&mut text).ok().and_then(|()| String::from_utf8(text).ok()).unwrap_or_else(|| "null".into())
+}
+
+/// Returns the first places at which two states differ.
+pub(crate) fn differences<S: Payload>(before: &S, after: &S) -> Vec<Difference> {
+    match after.patch_from(before) {
+        Some(patch) if patch == b"[]" => Vec::new(),
+        _ => paths_in_texts(&text(before), &text(after)),
+    }
+}
+
+/// Describes the fields that are new in the initial state, and that the converted state lacks.
+pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
+    let [earlier, initial] = [&**store.container(), new].map(|it| it.initial().to_json().unwrap_or_default());
+    if earlier == initial || store.goes_back_to(new) {
+        return None;
+    }
+    let missing = missing_paths(&earlier, &initial, &text(converted));
+    (!missing.is_empty()).then(|| {
+        format!(
+            "the state would lack state{}, which is new in the initial state. Only top-level keys are added automatically: raise \
+             `version`, and add it in `migrate`",
+            missing.join(", state")
+        )
+    })
+}
+
+/// Describes how `version` and `migrate` contradict each other, if they do.
+pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
+    let (running, version) = (store.container(), new.version());
+    if store.goes_back_to(new) {
+        return None;
+    }
+    if let Some(ignored) = new.ignored_version().filter(|ignored| Some(*ignored) != running.ignored_version()) {
+        return Some(format!(
+            "`version` {ignored} has no effect without `migrate`, and the cluster records version {version}: export `migrate` too, or \
+             leave `version` out"
+        ));
+    }
+    if version < running.version() {
+        let present = running.version();
+        return Some(format!(
+            "the version falls from {present} to {version}: keep `version` and `migrate` in all later code"
+        ));
+    }
+    if version > running.version() || !new.migrates() {
+        return None;
+    }
+    let is_harmless = || {
+        let mut again = converted.clone();
+        new.extends(store.state(), converted)
+            && new.take_over(new, &mut again, true).is_ok()
+            && new.extends(converted, &again)
+    };
+    (!is_harmless()).then(|| {
+        format!(
+            "`migrate` changes the state while `version` stays {version}, so the next upgrade would convert it again: export \
+             `version` {}, and convert only states of earlier versions",
+            version.saturating_add(1)
+        )
+    })
+}
