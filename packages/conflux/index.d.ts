@@ -29,6 +29,8 @@ declare namespace conflux {
     readonly origin: string
     /** A number from 0 to 1, without 1. */
     random(): number
+    /** A UUID of version 4, from the same random numbers. */
+    uuid(): string
   }
 
   /** The first argument of methods, where `initialState` is given. */
@@ -49,8 +51,8 @@ declare namespace conflux {
   type Channel =
     /** Between nodes of this process. */
     | { name: 'memory', channelName?: string }
-    /** By a Redis server: that of `REDIS_URL`, or this machine's. */
-    | ({ name: 'redis', connectionString?: string, channelName?: string } & Signed)
+    /** By a Redis server: that of `REDIS_URL`, or this machine's. `cert` and `key` are the files of a client certificate. */
+    | ({ name: 'redis', connectionString?: string, channelName?: string, cert?: string, key?: string } & Signed)
     /** By a relay, such as `attachRelay` makes of a server: `ws://HOST:PORT/ROOM`. */
     | ({ name: 'relay', url: string, token?: string } & Signed)
     /** The same, as it was written for conflux 1. */
@@ -93,6 +95,10 @@ declare namespace conflux {
     heartbeatInterval?: number
     /** How long a perform may take unless it says so itself, in milliseconds: 10,000. */
     timeout?: number
+    /** How long the cluster remembers a request id, or the last call of a client, in milliseconds: 300,000. */
+    requestIdTime?: number
+    /** How many of those it remembers at most: 1,048,576. */
+    requestIdsMax?: number
     /** The version of the container: 1. It must be higher than that of `previous`. */
     version?: number
     /** A text that is the same where the functions do the same. Their source, unless given. */
@@ -110,10 +116,15 @@ declare namespace conflux {
     args?: readonly unknown[]
   }
 
+  /** The same for a `time` in milliseconds since 1970, which also passes while the cluster is down. */
+  interface WakeAtTime extends Omit<Wake, 'at'> {
+    time: number
+  }
+
   /** The optional functions of a container. */
   interface Hooks<State> {
     /** Returns the call that a state waits for. */
-    wake?: (state: State) => Wake | null | undefined
+    wake?: (state: State) => Wake | WakeAtTime | null | undefined
     /** Returns `false`, a reason or an `Error` for an invalid state. The development check and upgrades ask it. */
     invariant?: (state: State) => boolean | string | Error | null | undefined | void
     /** Converts a state of an earlier version. */
@@ -193,6 +204,10 @@ declare namespace conflux {
     learners: string[]
     notice: string | null
     stopped: string | null
+    /** The format level of the history; `null` before its first batch. */
+    formatLevel: number | null
+    /** Whether this node leads and no timer fires, because `wake` or its call fails. */
+    wakeFailing: boolean
   }
 
   interface Member {
@@ -238,6 +253,8 @@ declare namespace conflux {
     status(): Promise<Status>
     /** Writes everything that is committed to a new file, for `conflux.restore`. */
     backup(file: string): Promise<{ index: number }>
+    /** Raises the format level now, and resolves with it. Earlier releases cannot run the cluster after that. */
+    raiseFormatLevel(): Promise<number>
     members(): Promise<Member[]>
     /** Gives a node its vote, once it has joined and caught up. */
     addMember(id: string): Promise<void>

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conflux::{
     BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Index, Origin, Payload,
-    PayloadError, Random, Reduction, Reject, Wake, long,
+    PayloadError, Random, RandomKey, Reduction, Reject, Wake, long,
 };
 use conflux_script::{Action, Method};
 use serde_json::Value;
@@ -67,10 +67,17 @@ impl JsContainer {
     }
 }
 
-/// The clocks and the seed of a batch.
+/// The clocks of a batch, and its seed in decimal digits or its key in 64 hex digits.
 fn clocks(batch: &BatchContext) -> String {
     let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
-    format!("{time},{elapsed},\"{}\"", batch.seed)
+    match RandomKey::in_scope(batch.seed) {
+        Some(RandomKey(key)) => {
+            let [first, second] =
+                [&key[..16], &key[16..]].map(|half| u128::from_be_bytes(half.try_into().expect("16 bytes")));
+            format!("{time},{elapsed},\"{first:032x}{second:032x}\"")
+        }
+        None => format!("{time},{elapsed},\"{}\"", batch.seed),
+    }
 }
 
 /// Writes the index, the position in the batch, the origin, the recorded effect or -1, and the JSON of each action.
@@ -177,9 +184,14 @@ impl Container for JsContainer {
             return None;
         }
         let answer = self.ask("wake", format_args!("{}", state.number())).ok().filter(|answer| !answer.is_empty())?;
-        let wake = answer.strip_prefix('W').and_then(|wake| {
+        let wake = answer.strip_prefix(['W', 'T']).and_then(|wake| {
             let (at, call) = wake.split_once(' ')?;
-            Some(Wake { at: Duration::from_millis(at.parse().ok()?), method: Method::decode(call.as_bytes()).ok()? })
+            let (at, method) = (at.parse().ok()?, Method::decode(call.as_bytes()).ok()?);
+            Some(if answer.starts_with('T') {
+                Wake::at_time(at, method)
+            } else {
+                Wake { at: Duration::from_millis(at), method }
+            })
         });
         wake.or_else(|| std::panic::panic_any(failure(answer.trim_start_matches('F'))))
     }

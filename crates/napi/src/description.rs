@@ -35,6 +35,8 @@ pub(crate) struct Description {
     election_timeout: Option<Range>,
     heartbeat_interval: Option<f64>,
     timeout: Option<f64>,
+    request_id_time: Option<f64>,
+    request_ids_max: Option<usize>,
 }
 
 #[derive(Deserialize)]
@@ -53,6 +55,7 @@ enum ChannelOptions {
         url: String,
         cluster_key: Option<String>,
         ca: Option<String>,
+        identity: Option<(String, String)>,
         #[serde(default)]
         insecure: bool,
     },
@@ -108,13 +111,16 @@ impl ChannelOptions {
     async fn open(self, builder: Builder) -> Result<Builder, String> {
         match self {
             ChannelOptions::Memory { channel_name } => Ok(builder.channel(memory_channel(channel_name))),
-            ChannelOptions::Redis { url, cluster_key: key, ca, insecure } => {
+            ChannelOptions::Redis { url, cluster_key: key, ca, identity, insecure } => {
                 let mut options = RedisOptions::new(url).insecure(insecure);
                 if let Some(key) = cluster_key(key)? {
                     options = options.key(key);
                 }
                 if let Some(ca) = ca {
                     options = options.ca(ca);
+                }
+                if let Some((cert, key)) = identity {
+                    options = options.client_certificate(cert, key);
                 }
                 Ok(builder.channel(RedisChannel::new(options).map_err(|error| error.to_string())?))
             }
@@ -187,6 +193,12 @@ pub(crate) async fn open(
     if let Some(timeout) = described.timeout {
         builder = builder.default_deadline(milliseconds("timeout", timeout)?);
     }
+    let mut retention = conflux::Retention::default();
+    if let Some(time) = described.request_id_time {
+        retention.chosen_id = milliseconds("requestIdTime", time)?;
+    }
+    retention.chosen_ids_max = described.request_ids_max.unwrap_or(retention.chosen_ids_max);
+    builder = builder.retention(retention);
     if let Some(directory) = described.disk {
         builder = builder.disk(file_disk(&directory, described.moved, described.machine));
     }

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conflux::{Event, Index, Node, PastOutcome, RequestId, Subscription};
-use conflux_http::{Access, MemberReport, Options, StatusReport, Tokens, router, serve, with_pages};
+use conflux_http::{Access, MemberReport, NodeReport, Options, Tokens, router, serve, with_pages_except};
 use futures_util::FutureExt;
 use serde::Deserialize;
 use tokio::net::TcpListener;
@@ -34,6 +34,7 @@ pub(crate) enum Question {
     /// Writes a backup to this file.
     Backup(String),
     Compact,
+    RaiseFormatLevel,
     AddMember(String),
     DemoteMember(String),
     RemoveMember(String),
@@ -52,6 +53,8 @@ pub(crate) enum Question {
         #[serde(default)]
         cors: Vec<String>,
         www: Option<String>,
+        /// Files that `www` must not serve.
+        private: Vec<PathBuf>,
     },
 }
 
@@ -108,7 +111,17 @@ impl Asked {
                 Ok("null".into())
             }
             Question::Outcome(id) => self.outcome(&RequestId::parse(&id)).await,
-            Question::Status => json(&StatusReport::from(node.status())),
+            Question::Status => {
+                let NodeReport { status, format_level, wake_failing, .. } = NodeReport::of(node);
+                let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
+                (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
+                json(&status)
+            }
+            Question::RaiseFormatLevel => node
+                .raise_format_level()
+                .await
+                .map(|()| conflux::FORMAT_LEVEL.to_string())
+                .map_err(|error| error.to_string()),
             Question::Members => json(&node.members().into_iter().map(MemberReport::from).collect::<Vec<_>>()),
             Question::Backup(file) => {
                 let backup = node.backup().await.map_err(|error| error.to_string())?;
@@ -129,8 +142,8 @@ impl Asked {
                 self.streams.lock().unwrap_or_else(PoisonError::into_inner).remove(&stream);
                 Ok("null".into())
             }
-            Question::Listen { host, port, tokens, cors, www } => {
-                self.listen((&host, port), tokens.as_deref(), cors, www).await
+            Question::Listen { host, port, tokens, cors, www, private } => {
+                self.listen((&host, port), tokens.as_deref(), cors, (www, private)).await
             }
         }
     }
@@ -180,7 +193,7 @@ impl Asked {
         (host, port): (&str, u16),
         tokens: Option<&str>,
         cors: Vec<String>,
-        www: Option<String>,
+        (www, private): (Option<String>, Vec<PathBuf>),
     ) -> Result<String, String> {
         let access = match tokens {
             None => Access::Loopback,
@@ -199,7 +212,7 @@ impl Asked {
         let routes = router(Arc::new(self.node.clone()), &options);
         let router = match www {
             None => routes,
-            Some(directory) if Path::new(&directory).is_dir() => with_pages(routes, directory),
+            Some(directory) if Path::new(&directory).is_dir() => with_pages_except(routes, directory, private),
             Some(directory) => return Err(format!("there is no directory {directory}")),
         };
         let server = tokio::spawn(async move {

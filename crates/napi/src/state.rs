@@ -65,6 +65,11 @@ impl Payload for JsState {
         serde_json::from_str(&self.text(true)?).map_err(PayloadError::new)
     }
 
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        text.extend_from_slice(self.text(true)?.as_bytes());
+        Ok(())
+    }
+
     fn digest(&self) -> Result<Digest, PayloadError> {
         Ok(Digest::of_bytes(self.text(false)?.as_bytes()))
     }

@@ -272,6 +272,10 @@ impl Container for ScriptContainer {
         self.migrate_within(before.version(), Some(before), state, is_trial)
     }
 
+    fn ignored_version(&self) -> Option<u32> {
+        self.engine.script.ignored_version
+    }
+
     fn migrates(&self) -> bool {
         self.engine.script.has_migrator
     }

@@ -232,6 +232,8 @@ impl Engine {
         #[derive(serde::Deserialize)]
         struct Written {
             at: f64,
+            #[serde(rename = "isWall")]
+            is_wall: bool,
             call: Vec<Value>,
         }
         if !self.script.has_waker {
@@ -240,12 +242,14 @@ impl Engine {
         let said = self.enter().next_wake(state).map_err(|cut| cut.into_failure("wake", &self.options));
         let wake = said.and_then(|said| match said.strip_prefix('S').map(serde_json::from_str) {
             _ if said.is_empty() => Ok(None),
-            Some(Ok(Written { at, mut call })) if !call.is_empty() => {
+            Some(Ok(Written { at, is_wall, mut call })) if !call.is_empty() => {
                 let name = call.remove(0);
                 let method = Method::from_call(name.as_str().unwrap_or_default(), call);
                 let method = method.map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?;
                 // The world inside lets no other numbers pass.
-                Ok(Some(Wake { at: Duration::from_secs_f64(at / 1_000.0), method }))
+                #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
+                let (time_ms, at) = (at.ceil() as u64, Duration::from_secs_f64(at / 1_000.0));
+                Ok(Some(if is_wall { Wake::at_time(time_ms, method) } else { Wake { at, method } }))
             }
             _ => Err(failure(&said)),
         });

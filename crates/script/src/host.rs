@@ -62,9 +62,9 @@ impl Chance {
         self.drawing().turn
     }
 
-    fn draw(&self) -> f64 {
+    fn draw<T>(&self, value: fn(&mut Random) -> T) -> T {
         let Drawing { streams, turn, nth, stream } = &mut *self.drawing();
-        stream.get_or_insert_with(|| streams.seed(*turn, *nth)).unit()
+        value(stream.get_or_insert_with(|| streams.seed(*turn, *nth)))
     }
 
     fn drawing(&self) -> MutexGuard<'_, Drawing> {
@@ -134,7 +134,9 @@ pub(crate) fn object<'js>(
     let running = chance.clone();
     host.set("turn", Function::new(ctx.clone(), move || running.turn() as u8)?)?;
     let drawn = chance.clone();
-    host.set("random", Function::new(ctx.clone(), move || drawn.draw())?)?;
+    host.set("random", Function::new(ctx.clone(), move || drawn.draw(Random::unit))?)?;
+    let drawn = chance.clone();
+    host.set("uuid", Function::new(ctx.clone(), move || drawn.draw(Random::uuid))?)?;
     let (watching, running, files) = (watch.clone(), chance.clone(), sources.clone());
     let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
         let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;

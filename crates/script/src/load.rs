@@ -80,6 +80,7 @@ fn adopt<'js>(
         lengths: adopted.get("lengths")?,
         reducer_place: adopted.get("reducerPlace")?,
         version: adopted.get("version")?,
+        ignored_version: adopted.get("ignoredVersion")?,
         invariant_place: adopted.get("invariantPlace")?,
         has_invariant: adopted.get("invariant")?,
         has_migrator: adopted.get("migrator")?,

@@ -22,6 +22,8 @@ pub(crate) struct Script {
     pub(crate) invariant_place: Option<String>,
     /// What the script says its version is.
     pub(crate) version: u32,
+    /// An exported `version` without `migrate`.
+    pub(crate) ignored_version: Option<u32>,
     pub(crate) has_invariant: bool,
     pub(crate) migrator_place: Option<String>,
     pub(crate) has_migrator: bool,

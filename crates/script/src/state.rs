@@ -106,6 +106,10 @@ impl Payload for ScriptState {
         serde_json::from_str(&self.json()?).map_err(PayloadError::new)
     }
 
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.encode(text)
+    }
+
     fn digest(&self) -> Result<Digest, PayloadError> {
         self.pass(&mut io::sink()).map_err(PayloadError::new)
     }

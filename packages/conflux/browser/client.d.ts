@@ -33,6 +33,11 @@ export interface Client {
   close(): Promise<void>
 }
 
+/** Numbers the calls of one series. Each call must be decided before the next is sent. */
+export class CallNumbers {
+  next(): string
+}
+
 /** Freezes a value of JSON, with all that is in it. */
 export function frozen<Value>(value: Value): Value
 

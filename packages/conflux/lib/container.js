@@ -217,7 +217,8 @@ class Container {
     if (method === undefined) return failed(`${name} is not a registered method`)
     let said
     try {
-      said = this.#call(method, state, args, { time, elapsed, index, origin, random: randomOf(seed, nth, DECIDE), reject })
+      const { random, uuid } = randomOf(seed, nth, DECIDE)
+      said = this.#call(method, state, args, { time, elapsed, index, origin, random, uuid, reject })
     } catch (error) {
       return this.#refused(name, error)
     }
@@ -256,7 +257,7 @@ class Container {
     const method = /** @type {Function} */ (this.#methods.get(name))
     try {
       return reduced(state, (draft) => {
-        this.#call(method, draft, args, { time, elapsed, index, origin, random: randomOf(seed, nth, DECIDE), reject })
+        this.#call(method, draft, args, { time, elapsed, index, origin, ...randomOf(seed, nth, DECIDE), reject })
         return draft
       })
     } catch {
@@ -290,7 +291,10 @@ class Container {
    * @param {boolean} isLegacy
    */
   next(state, action, origin, index, { time, elapsed, seed }, nth, isLegacy) {
-    const context = () => ({ index, time, elapsed, origin, random: randomOf(seed, nth, REDUCE) })
+    const context = () => {
+      const { random, uuid } = randomOf(seed, nth, REDUCE)
+      return { index, time, elapsed, origin, random, uuid }
+    }
     try {
       if (isLegacy) return this.#legacyNext(state, action, context())
       if (isObject(action)) freezeAll(action)
@@ -352,13 +356,14 @@ class Container {
     try {
       const wake = this.#hooks.wake?.(state)
       if (wake === null || wake === undefined) return ''
-      const { at, method, args = [] } = Object(wake)
-      if (!(typeof at === 'number' && at >= 0 && at <= ELAPSED_MAX && typeof method === 'string' && Array.isArray(args))) {
-        const expected = 'it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and an array'
+      const { at, time, method, args = [] } = Object(wake)
+      const due = at === undefined ? time : at
+      if (!(Number.isFinite(due) && due <= ELAPSED_MAX && typeof method === 'string' && Array.isArray(args))) {
+        const expected = 'it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` names milliseconds since 1970'
         return failed(`wake returned ${JSON.stringify(wake) ?? String(wake)}; ${expected}`).line
       }
       if (!this.has(method)) return failed(`wake names the unknown method "${method}"; the methods are ${this.names.join(', ')}`).line
-      return `W${Math.ceil(at)} ${JSON.stringify([method, ...copied(args, 'args')])}`
+      return `${at === undefined ? 'T' : 'W'}${Math.ceil(Math.max(0, due))} ${JSON.stringify([method, ...copied(args, 'args')])}`
     } catch (error) {
       return failed(error instanceof Unfit ? `wake returned ${error.message}` : `wake: ${thrownText(error)}`, error).line
     }

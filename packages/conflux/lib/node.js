@@ -53,12 +53,17 @@ class ConfluxNode {
 
   #checks
 
+  /** The disk, and the files that the channel's options name. @type {string[]} */
+  #privateFiles
+
   /** @param {any} given */
   constructor(given) {
     const options = checked(given)
     this.id = options.id
     this.#timeout = options.timeout ?? TIMEOUT_MS
     this.#checks = options.check ?? process.env.NODE_ENV !== 'production'
+    const { disk, channel } = options
+    this.#privateFiles = [disk, channel?.key, channel?.tls?.key].filter((file) => typeof file === 'string')
     const editions = new Editions(options)
     const file = this.#divergenceFile = typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined
     this.#replica = new Replica(editions, {
@@ -131,7 +136,7 @@ class ConfluxNode {
 
   /** @param {string} why */
   waits(why) {
-    if (why !== this.#waitsFor) console.error(`conflux: node ${this.id} cannot open yet, and tries again: ${why}`)
+    if (why !== this.#waitsFor) report(`conflux: node ${this.id} cannot open yet, and tries again: ${why}`)
     this.#waitsFor = why
   }
 
@@ -256,12 +261,18 @@ class ConfluxNode {
     return {
       id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
       incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
+      formatLevel: null, wakeFailing: false,
     }
   }
 
   /** Writes everything that is committed to a new file, for `conflux.restore`. @param {string} file @returns {Promise<{ index: number }>} */
   async backup(file) {
     return this.#ask({ backup: text('backup', 'the path of a file', file) })
+  }
+
+  /** Raises the format level now, and resolves with it. Earlier releases cannot run the cluster after that. */
+  raiseFormatLevel() {
+    return this.#ask('raiseFormatLevel')
   }
 
   /** The members of the cluster. */
@@ -300,7 +311,8 @@ class ConfluxNode {
     checkNames('listen', options, ['host', 'port', 'tokens', 'cors', 'www'])
     const { host = '127.0.0.1', port = 0, tokens, cors = [], www } = options
     if (!Number.isInteger(port) || port < 0 || port > 65_535) throw failure('invalid', `the port is ${String(port)}; it must be 0 to 65535`)
-    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www } }, (address) => ({ host: address.host, port: Number(address.port) }))
+    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles } },
+      (address) => ({ host: address.host, port: Number(address.port) }))
   }
 
   /**
@@ -386,7 +398,7 @@ class ConfluxNode {
   #broke(why) {
     this.#failure = why
     if (this.#phase === 'opening') {
-      if (!this.#isAwaited && this.#calls.size === 0) console.error(`conflux: node ${this.id} cannot open: ${why}`)
+      if (!this.#isAwaited && this.#calls.size === 0) report(`conflux: node ${this.id} cannot open: ${why}`)
       this.#stopping.resolve(why)
     } else this.stoppedBy(why)
     this.close()
@@ -399,7 +411,7 @@ class ConfluxNode {
    * @param {string} why @param {number} index
    */
   #diverged(why, index) {
-    if (!this.#hasDiverged) console.error(`conflux: node ${this.id}: ${why}`)
+    if (!this.#hasDiverged) report(`conflux: node ${this.id}: ${why}`)
     this.#hasDiverged = true
     try {
       if (this.#divergenceFile !== undefined) fs.writeFileSync(this.#divergenceFile, String(index))
@@ -416,7 +428,7 @@ class ConfluxNode {
 
   /** @param {string} why */
   stoppedBy(why) {
-    console.error(`conflux: node ${this.id} has stopped: ${why}`)
+    report(`conflux: node ${this.id} has stopped: ${why}`)
     this.#stopping.resolve(why)
   }
 
@@ -424,7 +436,7 @@ class ConfluxNode {
   opened(error) {
     if (error !== null) {
       const why = failure('invalid', `the node cannot open: ${this.#failure ?? named(error)}`)
-      if (!this.#isAwaited && this.#calls.size === 0) console.error(`conflux: ${why.message}`)
+      if (!this.#isAwaited && this.#calls.size === 0) report(`conflux: ${why.message}`)
       this.#opening.reject(why)
       this.#end(why)
       return
@@ -478,6 +490,11 @@ function tracing(reject) {
 function text(name, what, given) {
   if (typeof given === 'string' && given !== '') return given
   throw failure('invalid', `${name} takes ${what}, which is a string, not ${JSON.stringify(given) ?? String(given)}`)
+}
+
+/** Prints one line. The text may contain that of a caller. @param {string} line */
+function report(line) {
+  console.error(line.replace(/[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu, (unsafe) => `\\u${unsafe.charCodeAt(0).toString(16).padStart(4, '0')}`))
 }
 
 /** @param {unknown} value */

@@ -8,6 +8,7 @@ const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 
 
 const OF_NODE = [
   'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
+  'requestIdTime', 'requestIdsMax',
 ]
 
 /** @param {string} name @param {string} what @returns {never} */
@@ -42,9 +43,12 @@ function checkNames(what, given, known) {
 }
 
 /** @param {any} options */
-function checkTimes({ timeout, heartbeatInterval, electionTimeout }) {
+function checkTimes({ timeout, heartbeatInterval, electionTimeout, requestIdTime, requestIdsMax }) {
+  if (requestIdsMax !== undefined && !(Number.isSafeInteger(requestIdsMax) && requestIdsMax > 0)) {
+    wrong('requestIdsMax', `is ${shown('requestIdsMax', requestIdsMax)}; it must be a whole number above 0`)
+  }
   const { min, max } = electionTimeout ?? {}
-  for (const [name, time] of Object.entries({ timeout, heartbeatInterval, 'electionTimeout.min': min, 'electionTimeout.max': max })) {
+  for (const [name, time] of Object.entries({ timeout, heartbeatInterval, requestIdTime, 'electionTimeout.min': min, 'electionTimeout.max': max })) {
     const isMissing = time === undefined && (electionTimeout === undefined || !name.startsWith('electionTimeout'))
     if (!isMissing && !(typeof time === 'number' && time > 0)) {
       wrong(name, `must be a number of milliseconds above 0, not ${shown(name, time)}`)
@@ -124,8 +128,9 @@ function checked(options) {
 /** @type {Record<string, (channel: any) => object>} */
 const CHANNELS = {
   memory: ({ channelName = 'conflux' }) => ({ channelName }),
-  redis({ connectionString = process.env.REDIS_URL ?? 'redis://127.0.0.1', channelName = 'conflux', clusterKey, ca, insecure }) {
+  redis({ connectionString = process.env.REDIS_URL ?? 'redis://127.0.0.1', channelName = 'conflux', clusterKey, ca, cert, key, insecure }) {
     const url = address('channel.connectionString', connectionString)
+    if ((cert === undefined) !== (key === undefined)) wrong('channel', 'has only one of "cert" and "key": pass both')
     // With `family=0`, other clients try IPv4 and IPv6, as conflux always does.
     const [other] = [...url.searchParams].find(([name, value]) => name !== 'channel' && `${name}=${value}` !== 'family=0') ?? []
     if (other !== undefined) wrong('channel.connectionString', `has the parameter "${other}", which conflux does not support: remove it`)
@@ -133,7 +138,7 @@ const CHANNELS = {
       wrong('channel.channelName', `is ${shown('channelName', channelName)}; for Redis it may have letters, digits and _ . : / - only`)
     }
     url.search = `channel=${channelName}`
-    return { url: url.href, clusterKey, ca, insecure }
+    return { url: url.href, clusterKey, ca, identity: cert === undefined ? undefined : [cert, key], insecure }
   },
   relay: ({ url, clusterKey, token, ca, insecure }) => ({ url: address('channel.url', url).href, clusterKey, token, ca, insecure }),
   'socket.io'({ host, channel = 'conflux', ...more }) {
@@ -171,9 +176,9 @@ function describedChannel(channel) {
  * @param {object} program
  */
 function described(options, program) {
-  const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout } = options
+  const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
   return {
-    id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, program,
+    id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
     channel: describedChannel(channel),
   }
 }

@@ -191,6 +191,31 @@ test('wake performs its call once, also after the leader has closed', async () =
   assert.deepEqual(await other.linearizableState(), { at: null, rings: 1 })
 })
 
+test('wake performs a call that is overdue by the wall clock at once', async () => {
+  const [node] = cluster({
+    initialState: [],
+    methods: { set: ({ time }, ms) => time + ms, ring: () => 0 },
+    reduce: (times, time) => (time === 0 ? times.slice(1) : [...times, time]),
+    wake: ([time]) => (time === undefined ? null : { time, method: 'ring' }),
+  })
+  for (const ms of [-3_600_000, 100, 3_600_000]) await node.perform('set', [ms])
+  await until(() => node.getState().length === 1)
+  assert.ok(node.getState()[0] > Date.now())
+})
+
+test('the client and the store need one request id for each concurrent call', async (t) => {
+  const node = onDisks('numbered')({ ...adding(1), requestIdsMax: 5 })
+  const url = `http://127.0.0.1:${(await node.listen()).port}`
+  const [client, store] = [(await import('../browser/client.js')).default(url), connect(url)]
+  t.after(() => Promise.all([client.close(), store.close()]))
+  await node.perform('add')
+  assert.deepEqual([(await node.status()).formatLevel, await node.raiseFormatLevel()], [3, 3])
+  await Promise.all([client, client, client, store].map(async (caller) => {
+    for (let n = 0; n < 25; n++) await caller.perform('add')
+  }))
+  assert.equal(node.getState(), 101)
+})
+
 test('a copied directory opens only with moved', async () => {
   const [open, copy] = [await booked('original'), onDisks('copy')]
   fs.cpSync(open.disk(), copy.disk(), { recursive: true })

@@ -13,8 +13,8 @@ const lend = (context, functions) => {
   for (const name of keys(functions)) defineProperty(context, name, { value: functions[name], enumerable: true });
   return Object.seal(context);
 };
-const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0 }, { random, reject });
-const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random });
+const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0 }, { random, uuid, reject });
+const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random, uuid });
 const samplerContext = lend({}, { random });
 
 // Frozen, as all that is lent to methods: what they could set on it would be state outside the state.
@@ -24,7 +24,7 @@ const plainThis = freeze({
     throw new TypeError('a method cannot know the committed state; this.getProvisionalState() is what it is judged on');
   },
 });
-for (const lent of [plainThis.getProvisionalState, plainThis.getState, random, reject]) {
+for (const lent of [plainThis.getProvisionalState, plainThis.getState, random, uuid, reject]) {
   if (lent.prototype !== undefined) freeze(lent.prototype);
   freeze(lent);
 }
@@ -109,19 +109,20 @@ function nextWake(state) {
   try {
     const wake = waker(state);
     if (wake === null || wake === undefined) return '';
-    const { at, method, args = [] } = Object(wake);
+    const { at, time, method, args = [] } = Object(wake);
+    const isWall = at === undefined && time !== undefined, due = isWall ? time : at;
     if (wake instanceof Promise) return failed('wake returned a Promise; it is synchronous');
     const wrong = typeof wake !== 'object' ? show(wake)
-      : typeof at !== 'number' || !(at >= 0 && at <= ELAPSED_MAX) ? show(at) + ' as `at`'
+      : typeof due !== 'number' || !(due > -Infinity && due <= ELAPSED_MAX) ? show(due) + (isWall ? ' as `time`' : ' as `at`')
         : typeof method !== 'string' ? show(method) + ' as `method`'
           : isArray(args) ? null : show(args) + ' as `args`';
     if (wrong !== null) {
-      return failed('wake returned ' + wrong + '; it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and a list');
+      return failed('wake returned ' + wrong + '; it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and a list. `time` in place of `at` names milliseconds since 1970');
     }
     if (!apply(ArrayPrototype_includes, names, [method])) {
       return failed('wake names the method ' + show(method) + ', which there is not; the methods are ' + join(names, ', '));
     }
-    const text = host.text({ at, call: [method, ...args] });
+    const text = host.text({ at: due > 0 ? due : 0, isWall, call: [method, ...args] });
     return text === undefined ? failed('wake returned ' + complaint(args, 'call')) : 'S' + text;
   } catch (error) {
     if (isOutOfMemory(error)) throw error;

@@ -69,6 +69,7 @@ function adopt(exports, isPlain, mayHaveAccessors) {
   if (initial.problem !== undefined) return initial;
   return {
     initial: initial.state, names, places, lengths, version, reducerPlace: place(reducer),
+    ignoredVersion: migrator === null && typeof source.version === 'number' && source.version > 1 ? source.version >>> 0 : undefined,
     migrator: migrator !== null, migratorPlace: place(migrator),
     waker: waker !== null, wakerPlace: place(waker),
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),

@@ -8,6 +8,7 @@ function clock(now, since) {
 }
 
 const random = () => host.random();
+const uuid = () => host.uuid();
 
 function clockError(what, instead) {
   if (host.turn() === INVARIANT) {

@@ -47,6 +47,7 @@ export const SUCCEEDING = lines(`
   s.rows.push(a.row)
   s.out = CONSTANT
   s.out = [random(), random()]; s.list.push(random())
+  s.out = [uuid(), random(), uuid(), ...Array.from({ length: 40 }, random), uuid()]
   s.out = [-0, 1e21, 2 ** 53, 1.5, 'Zoë 名 👩‍👩‍👧']
   s.list.push(4); return s
   s.map.a = 5; return { ...s, out: 1 }

@@ -10,7 +10,7 @@ const firstState = (size) => ({
 })
 
 /**
- * A body sees the state as `s`, the action as `a`, and `random`. The state is reset after each `period` bodies.
+ * A body sees the state as `s`, the action as `a`, `random` and `uuid`. The state is reset after each `period` bodies.
  * `size` adds entries: scripts store large lists and objects in another way than small ones.
  */
 export function packed(bodies, { period = 1, size = 0, imports = '' } = {}) {
@@ -18,11 +18,11 @@ export function packed(bodies, { period = 1, size = 0, imports = '' } = {}) {
 const first = () => (${JSON.stringify(firstState(size))})
 const CONSTANT = { n: 1, tags: ['constant'] }
 const bodies = [
-${bodies.map((body) => `(s, a, random) => { ${body} },`).join('\n')}
+${bodies.map((body) => `(s, a, random, uuid) => { ${body} },`).join('\n')}
 ]
 export const initialState = first()
 export const methods = { run: (_, n) => ({ type: 'run', n, row: { id: n, tags: ['new'] } }), reset: () => ({ type: 'reset' }) }
-export const reduce = (state, action, { random }) => (action.type === 'reset' ? first() : bodies[action.n](state, action, random))
+export const reduce = (state, action, { random, uuid }) => (action.type === 'reset' ? first() : bodies[action.n](state, action, random, uuid))
 `
   const calls = bodies.flatMap((_, n) => (n % period === 0 ? [['reset'], ['run', n]] : [['run', n]]))
   return { source, calls, describe: ([name, n]) => bodies[n] ?? name }

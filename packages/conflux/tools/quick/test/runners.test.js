@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runTool } from './support.js'
 
-// Neither runner is told to force its exit, so a handle that stays open fails the test.
+// Neither runner forces its exit, so a handle that stays open fails the test.
 test('jest passes in Node and in jsdom', () => {
   const { status, output } = runTool('jest', ['--config', 'runners/jest.config.cjs', '--runInBand'])
   assert.equal(status, 0, output)
