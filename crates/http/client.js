@@ -68,6 +68,18 @@ export class ConfluxError extends Error {
 }
 
 /**
+ * Request ids for calls that follow each other. The cluster remembers only the last one, so take the next only once that is decided.
+ */
+export class CallNumbers {
+  #client = randomId()
+  #number = 0
+
+  next() {
+    return `client:${this.#client}:${(this.#number += 1).toString(16).padStart(16, '0')}`
+  }
+}
+
+/**
  * A client of one cluster.
  *
  * @param {string | URL | (string | URL)[]} [addresses] of one or more nodes, which are tried in turn; where the module
@@ -101,6 +113,8 @@ class Client {
   #told = null
   /** Settled when every address was asked for it once. */
   #asking = null
+  /** The series of request ids that no perform uses at present. */
+  #numbers = []
 
   constructor(addresses, options = {}) {
     // Not `new URL('.', import.meta.url)`: bundlers take that for an import of a file.
@@ -281,7 +295,21 @@ class Client {
     if (this.#bases[this.#turn] === from) this.#turn = (this.#turn + 1) % this.#bases.length
   }
 
-  async #perform(method, args, timeout, { requestId = randomId(), firstTry: earlierTry } = {}) {
+  async #perform(method, args, timeout, { requestId, firstTry } = {}) {
+    if (requestId !== undefined) return this.#performAs(requestId, method, args, timeout, firstTry)
+    const numbers = this.#numbers.pop() ?? new CallNumbers()
+    try {
+      const answer = await this.#performAs(numbers.next(), method, args, timeout, firstTry)
+      this.#numbers.push(numbers)
+      return answer
+    } catch (error) {
+      // A series ends with an unknown outcome: the caller may ask for that, so no later call may replace it.
+      if (error.code !== 'unknown' && error.code !== 'not_visible') this.#numbers.push(numbers)
+      throw error
+    }
+  }
+
+  async #performAs(requestId, method, args, timeout, earlierTry) {
     if (this.#closed) throw closed()
     if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a perform are an array')
     checkedTimeout(timeout)

@@ -10,9 +10,9 @@
  * The committed state comes from the cluster only, as patches. The container's `methods` and `reduce` predict the effect of this store's
  * own calls until the cluster's state contains it. The store sends one call at a time, so its calls take effect in the order shown.
  */
-import conflux, { ConfluxError, frozen, reusing } from './client.js'
+import conflux, { CallNumbers, ConfluxError, frozen, reusing } from './client.js'
 import { reduced } from './draft.js'
-import { isObject } from './values.js'
+import { isObject, uuidOf } from './values.js'
 
 export { ConfluxError }
 
@@ -39,7 +39,7 @@ export { ConfluxError }
  * @typedef {object} Call a perform whose effect is not part of the committed state yet
  * @property {string} name
  * @property {any[]} args
- * @property {string} requestId
+ * @property {string} requestId empty until it is sent, unless the application chose it
  * @property {string} [firstTry] the cluster's time before its first try, once its outcome is unknown
  * @property {Prediction | null} [prediction] `undefined` until the method has run; `null` if there is nothing to show
  * @property {boolean} isSent
@@ -102,7 +102,8 @@ class Prediction {
     try {
       this.#last.after = reduced(before, (draft) => {
         let drawn = 0
-        return reduce(draft, this.action, { ...this.world, random: () => this.#draws[drawn++] ??= Math.random() })
+        const random = () => this.#draws[drawn++] ??= Math.random()
+        return reduce(draft, this.action, { ...this.world, random, uuid: () => uuidOf(random) })
       })
     } catch {
       // The leader decides, and says why.
@@ -133,6 +134,7 @@ class Store {
   #undecided = null
   /** The last request ids that the application chose. @type {string[]} */
   #givenIds = []
+  #numbers = new CallNumbers()
   /** The state that `getState` returns. */
   #shown
   #initial
@@ -220,12 +222,11 @@ class Store {
     const { timeout = this.#timeout, requestId } = checkedCall(name, args, options)
     if (this.#isClosing) throw new ConfluxError('the store is closed', 'closed')
     this.#connect()
-    const id = requestId ?? Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join('-')
     /** @type {Call} */
-    const call = { name, args: JSON.parse(JSON.stringify(args)), requestId: id, isSent: false, index: null, onVisible: () => {} }
+    const call = { name, args: JSON.parse(JSON.stringify(args)), requestId: requestId ?? '', isSent: false, index: null, onVisible: () => {} }
     // The state may already contain a call that is repeated.
-    if (id === this.#undecided?.requestId || this.#givenIds.includes(id)) call.prediction = null
-    else if (requestId !== undefined) this.#givenIds = [...this.#givenIds.slice(1 - GIVEN_IDS_MAX), id]
+    if (call.requestId === this.#undecided?.requestId || this.#givenIds.includes(call.requestId)) call.prediction = null
+    else if (requestId !== undefined) this.#givenIds = [...this.#givenIds.slice(1 - GIVEN_IDS_MAX), requestId]
     const visible = new Promise((resolve) => { call.onVisible = () => resolve(null) })
     const answer = this.#sendInTurn(call, timeout)
     this.#calls.push(call)
@@ -236,7 +237,7 @@ class Store {
       const deadline = performance.now() + STREAM_MS + timeout
       if (!this.#isClosing) {
         await inTime(visible, () => deadline - performance.now()).catch(() => {
-          throw new ConfluxError('the call is committed, but its state has not arrived in time', 'not_visible', { index, requestId: id })
+          throw new ConfluxError('the call is committed, but its state has not arrived in time', 'not_visible', { index, requestId: call.requestId })
         })
       }
       clearTimeout(timer)
@@ -327,6 +328,7 @@ class Store {
   /** @param {Call} call @param {number} timeout */
   async #send(call, timeout) {
     call.isSent = true
+    call.requestId ||= this.#numbers.next()
     const { name, args, requestId, firstTry } = call
     try {
       const answer = await this.#client.performWithIndex(name, args, timeout, { requestId, firstTry })
@@ -337,7 +339,9 @@ class Store {
     } catch (thrown) {
       const error = /** @type {ConfluxError} */ (thrown)
       if (error.code === 'unknown') this.#undecided = { ...call, firstTry: error.firstTry }
-      if (!UNDECIDED.has(error.code)) {
+      // The application may ask for the outcome, so no later call may replace it.
+      if (UNDECIDED.has(error.code)) this.#numbers = new CallNumbers()
+      else {
         this.#undecided = null
         this.#progressAt = performance.now()
       }
@@ -480,7 +484,7 @@ class Store {
     const { methods, hasContext } = this.#container
     if (methods === undefined || !Object.hasOwn(methods, name)) return null
     const world = { index, origin: '', time: Date.now(), elapsed: Math.round(performance.now() + this.#elapsedOffset) }
-    const context = { ...world, random: Math.random, reject: refuseCall }
+    const context = { ...world, random: Math.random, uuid: () => uuidOf(Math.random), reject: refuseCall }
     const getState = () => state
     try {
       const given = JSON.parse(JSON.stringify(args))

@@ -195,3 +195,10 @@ export function copied(value, path, depth = 0) {
 
 /** Most values are: their paths need not be made. @param {any} value */
 const isSimple = (value) => (typeof value === 'number' ? value - value === 0 && value !== 0 : typeof value === 'string' && value.isWellFormed())
+
+/** Returns a UUID of version 4 from four draws, as `Random::uuid` does in Rust. @param {() => number} random */
+export function uuidOf(random) {
+  const digits = Array.from({ length: 4 }, () => Math.floor(random() * 2 ** 32).toString(16).padStart(8, '0')).join('')
+  const variant = '89ab'[Number.parseInt(digits[16], 16) & 3]
+  return `${digits.slice(0, 8)}-${digits.slice(8, 12)}-4${digits.slice(13, 16)}-${variant}${digits.slice(17, 20)}-${digits.slice(20)}`
+}

@@ -60,6 +60,9 @@ impl Refused {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response<Body> {
+        if matches!(self.code, "busy" | "too_large" | "too_slow") {
+            crate::refusals::record(self.code, &self.message);
+        }
         let mut error = Map::new();
         error.insert("code".into(), self.code.into());
         error.insert("message".into(), self.message.into());

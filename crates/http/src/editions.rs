@@ -76,12 +76,22 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
     let report = if dry_run {
         let tried = front.node.try_upgrade(new).await.map_err(refused)?;
-        serde_json::to_value(TrialReport::from(tried))
+        let warnings = json!(tried.warnings);
+        serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
+            report["warnings"] = warnings;
+            report
+        })
     } else {
         let edition = front.node.upgrade(new).await.map_err(refused)?;
         serde_json::to_value(EditionReport::from(edition))
     };
     Ok(answer::value(StatusCode::OK, &report.expect("it is made of texts and numbers")))
+}
+
+/// `POST /format-level`.
+pub(crate) async fn raise_level(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
+    front.node.raise_format_level().await.map_err(refused)?;
+    Ok(answer::value(StatusCode::OK, &json!({"format_level": conflux::FORMAT_LEVEL})))
 }
 
 fn refused(error: UpgradeError) -> Refused {

@@ -141,7 +141,7 @@ impl Followed {
             }
             (told.number, told.history, told.index, told.state.clone())
         };
-        let text = states.unshared(async { Ok((index, blocking(|| state.to_value()).await?)) }).await?;
+        let text = states.unshared(async { Ok((index, state)) }).await?;
         let whole = Arc::new(Whole { number, history, text });
         *shared = Arc::downgrade(&whole);
         Ok(whole)

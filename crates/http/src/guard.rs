@@ -233,7 +233,10 @@ fn pass<'a>(front: &'a Front, need: Need, headers: &HeaderMap) -> Result<Option<
     }
     let Some(place) = need.place else { return Ok(None) };
     let busy = || Refused::busy("too many requests are under way; try again in a moment");
-    front.in_flight.of(place).try_acquire().map(Some).map_err(|_| busy())
+    let body_bytes_max = front.options.limits.body_bytes_max;
+    let declared = headers.get("content-length").and_then(|length| length.to_str().ok()?.parse().ok());
+    let permits = front.in_flight.permits(place, declared.unwrap_or(body_bytes_max).min(body_bytes_max));
+    front.in_flight.of(place).try_acquire_many(permits).map(Some).map_err(|_| busy())
 }
 
 /// Whether a request carries a token of such a role, where there are tokens.

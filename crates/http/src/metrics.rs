@@ -11,6 +11,8 @@ use conflux::{Metrics, Role};
 
 use crate::counters::Counters;
 use crate::front::Front;
+use crate::refusals;
+use crate::resources::{self, Memory};
 
 /// `GET /metrics`.
 pub(crate) async fn metrics(State(front): State<Arc<Front>>) -> impl IntoResponse {
@@ -51,6 +53,18 @@ fn render(front: &Front) -> String {
     let events = events.load(Ordering::Relaxed);
     page.counter("conflux_http_events_total", "Events that were sent to subscribers.", events);
     page.counter("conflux_http_resets_total", "Resets among those events.", resets.load(Ordering::Relaxed));
+    page.gauge("conflux_http_connections", "HTTP connections of the process.", resources::connections());
+    page.family("conflux_http_refusals_total", "counter", "Clients of the process that exceeded a limit, by code.");
+    for (code, count) in refusals::counts() {
+        page.sample("conflux_http_refusals_total", &[("code", code)], count);
+    }
+    if let Some(Memory { resident, limited }) = Memory::now() {
+        page.gauge("conflux_process_resident_bytes", "The resident memory of the process.", resident);
+        if let Some((used, limit)) = limited {
+            page.gauge("conflux_process_memory_limit_bytes", "The memory limit that the process is closest to.", limit);
+            page.gauge("conflux_process_memory_used_bytes", "The memory that counts towards that limit.", used);
+        }
+    }
     page.text
 }
 
@@ -75,6 +89,10 @@ fn render_node(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_node_agreed_index", help, metrics.agreed.unwrap_or_default());
     let help = "How often the node's state was another than that of most voters, and replaced by theirs.";
     page.counter("conflux_node_parted_total", help, metrics.parted);
+    let help = "The format level of the history; 0 before its first batch.";
+    page.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
+    let help = "Whether the node leads and no timer fires, because wake or its call fails.";
+    page.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
     page.gauge("conflux_node_voters", "How many members vote.", metrics.voters);
     page.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
 

@@ -77,9 +77,10 @@ impl From<Vec<String>> for Cors {
 pub struct Limits {
     /// The largest body of a request, in bytes. 1 MiB.
     pub body_bytes_max: usize,
-    /// Connections at once; more wait to be accepted. 4,096. For [`serve`](crate::serve).
+    /// Connections at once, if the limit of open files allows so many; more are refused as `busy`. 4,096. For [`serve`](crate::serve).
     pub connections_max: usize,
-    /// Performs at once that have not been answered; more are told `busy`. 1,024. Reads have 256 places of their own, and
+    /// Performs at once that have not been answered; more are refused as `busy`. 1,024. Each 128 KiB of a body count as one
+    /// more. Reads have 256 places of their own, and
     /// status, metrics, members and what is for administrators 32, or as many as this where that is less.
     pub in_flight_max: usize,
     /// Subscribers at once; more are told `busy`. 1,024.

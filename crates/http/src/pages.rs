@@ -1,22 +1,34 @@
 //! The files of an application's pages, beside a node's routes.
 
-use std::path::Path;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{HeaderValue, Method, Response, Uri, header};
+use axum::http::{HeaderValue, Method, Response, header};
 use axum::response::IntoResponse;
+use percent_encoding::percent_decode_str;
 use tower_http::services::ServeDir;
 use tower_service::Service;
+
+use crate::blocking::blocking;
+use crate::tokens::Tokens;
+
+/// This many bytes of a file are searched for signs of a secret.
+const HEAD_BYTES: u64 = 16 << 10;
 
 /// Marks the answer to a path that a node does not have.
 #[derive(Clone, Copy)]
 pub(crate) struct NoSuchPath;
 
 /// Serves the files of a directory where the routes of [`router`](crate::router) have nothing: `index.html` at `/`, and so on. The same
-/// connections may ask, but no token is needed, as a browser has none when it opens a page. Files whose name begins with a dot
-/// are not served.
+/// connections may ask, but no token is needed, as a browser has none when it opens a page.
+///
+/// These are never served: links that lead out of the directory, names that start with a dot (except `.well-known`), `conflux.toml`, private
+/// keys in PEM, files of tokens, and the data, backups and incidents of nodes.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -27,29 +39,97 @@ pub(crate) struct NoSuchPath;
 /// # }
 /// ```
 pub fn with_pages(routes: Router, directory: impl AsRef<Path>) -> Router {
-    let files = ServeDir::new(directory);
+    with_pages_except(routes, directory, Vec::new())
+}
+
+/// Like [`with_pages`], and never serves the files and directories in `private`.
+pub fn with_pages_except(routes: Router, directory: impl AsRef<Path>, private: Vec<PathBuf>) -> Router {
+    let files = ServeDir::new(&directory);
+    let folder = Arc::new(Folder { directory: directory.as_ref().into(), private });
     Router::new().fallback(move |request: Request| {
-        let (mut routes, mut files) = (routes.clone(), files.clone());
+        let (mut routes, mut files, folder) = (routes.clone(), files.clone(), folder.clone());
         async move {
             let wanted = wanted(&request);
             let Ok(answer) = routes.call(request).await;
             let Some(wanted) = wanted.filter(|_| answer.extensions().get::<NoSuchPath>().is_some()) else {
                 return answer;
             };
+            let path = wanted.uri().path().to_owned();
+            if !matches!(blocking(move || folder.is_public(&path)).await, Ok(Some(true))) {
+                return answer;
+            }
             let Ok(file) = files.call(wanted).await;
             if file.status().is_client_error() { answer } else { checked_at_each_use(file.into_response()) }
         }
     })
 }
 
+struct Folder {
+    directory: PathBuf,
+    private: Vec<PathBuf>,
+}
+
+impl Folder {
+    /// Returns whether the file at a path of a URL may be served, or `None` if there is none.
+    fn is_public(&self, path: &str) -> Option<bool> {
+        let path = percent_decode_str(path).decode_utf8().ok()?;
+        let (named, root) = (Path::new(path.trim_start_matches('/')), self.directory.canonicalize().ok()?);
+        if !is_visible(named) {
+            return Some(false);
+        }
+        let mut file = root.join(named).canonicalize().ok()?;
+        if file.is_dir() {
+            file = file.join("index.html").canonicalize().ok()?;
+        }
+        let is_data = |directory: &Path| ["disk", "lock"].iter().all(|name| directory.join(name).is_file());
+        let is_private =
+            |private: &PathBuf| private.canonicalize().is_ok_and(|it| file.starts_with(&it) && !is_above(&it, &root));
+        // Kubernetes and pnpm link to files in hidden directories.
+        let is_store =
+            |part: &Component<'_>| part.as_os_str().to_str().is_some_and(|it| it.starts_with("..") || it == ".pnpm");
+        let within: PathBuf = file.strip_prefix(&root).ok()?.components().filter(|part| !is_store(part)).collect();
+        Some(
+            is_visible(&within)
+                && file.is_file()
+                && !self.private.iter().any(is_private)
+                && !file.parent().is_some_and(is_data)
+                && !is_secret(&file, named.starts_with(".well-known"))?,
+        )
+    }
+}
+
+/// Pages may lie below a data directory.
+fn is_above(directory: &Path, root: &Path) -> bool {
+    root != directory && root.starts_with(directory)
+}
+
+fn is_visible(path: &Path) -> bool {
+    path.components().all(|part| match part {
+        Component::Normal(name) if name == ".well-known" => true,
+        Component::Normal(name) => {
+            !name.as_encoded_bytes().starts_with(b".")
+                && !name.to_ascii_lowercase().as_encoded_bytes().starts_with(b"conflux.toml")
+        }
+        _ => false,
+    })
+}
+
+/// Recognizes secrets by their contents. They may be copies, or belong to another node.
+fn is_secret(file: &Path, is_well_known: bool) -> Option<bool> {
+    let mut head = Vec::new();
+    File::open(file).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+    let text = conflux::text::decode(&head).unwrap_or_else(|_| String::from_utf8_lossy(&head));
+    let is_key = |line: &str| line.starts_with("-----BEGIN ") && line.contains("PRIVATE KEY");
+    let is_data = [&b"CNFLX"[..], b"conflux\0", b"conflux\x01"].iter().any(|magic| head.starts_with(magic));
+    // A challenge for a certificate is a single word, too.
+    let is_bare = !is_well_known && file.extension().is_none_or(|it| it == "key" || it == "token");
+    let is_token = is_bare && Tokens::parse(&format!("read {}", text.trim())).is_ok();
+    Some(is_data || is_token || text.lines().any(is_key) || Tokens::parse(&text).is_ok())
+}
+
 /// The request for a file, if it can be one.
 fn wanted(request: &Request) -> Option<Request> {
-    // An encoded slash would begin a name, too.
-    let is_hidden = |uri: &Uri| {
-        let path = uri.path().to_ascii_lowercase().replace("%2f", "/").replace("%5c", "/");
-        path.split('/').any(|name| name.starts_with('.') || name.starts_with("%2e"))
-    };
-    if !matches!(*request.method(), Method::GET | Method::HEAD) || is_hidden(request.uri()) {
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return None;
     }
     let mut wanted = Request::new(Body::empty());

@@ -16,6 +16,7 @@ pub(crate) struct Places {
     performs: Semaphore,
     reads: Semaphore,
     operating: Semaphore,
+    performs_max: usize,
     total: usize,
 }
 
@@ -24,6 +25,9 @@ const READS_MAX: usize = 256;
 
 const OPERATING_MAX: usize = 32;
 
+/// A perform takes one more permit for each so many bytes of its body. That limits the memory of all performs.
+const PERMIT_BYTES: usize = 128 << 10;
+
 impl Places {
     pub(crate) fn new(in_flight_max: usize) -> Places {
         let (reads, operating) = (in_flight_max.min(READS_MAX), in_flight_max.min(OPERATING_MAX));
@@ -31,6 +35,7 @@ impl Places {
             performs: Semaphore::new(in_flight_max),
             reads: Semaphore::new(reads),
             operating: Semaphore::new(operating),
+            performs_max: in_flight_max,
             total: in_flight_max.saturating_add(reads + operating),
         }
     }
@@ -39,6 +44,12 @@ impl Places {
     pub(crate) fn taken(&self) -> usize {
         let free = [&self.performs, &self.reads, &self.operating].map(Semaphore::available_permits);
         self.total.saturating_sub(free.iter().sum())
+    }
+
+    /// Returns how many permits a request with a body of this size takes.
+    pub(crate) fn permits(&self, place: Place, body_bytes: usize) -> u32 {
+        let permits = if matches!(place, Place::Performs) { 1 + body_bytes / PERMIT_BYTES } else { 1 };
+        u32::try_from(permits.min(self.performs_max.div_ceil(2)).max(1)).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn of(&self, place: Place) -> &Semaphore {

@@ -14,7 +14,7 @@ use crate::answer::{self, Refused};
 use crate::blocking::blocking;
 use crate::front::Front;
 use crate::guard::may_read;
-use crate::report::StatusReport;
+use crate::report::NodeReport;
 
 /// The parameters of a request: all of them known, none twice.
 pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<[Option<String>; N], Refused> {
@@ -61,7 +61,7 @@ pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
 /// `GET /provisional`.
 pub(crate) async fn provisional(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     let node = front.node.clone();
-    let bytes = front.states.unshared(heavy(&front, move || node.provisional_state())).await?;
+    let bytes = front.states.unshared(heavy(&front, move || node.writable_state(true))).await?;
     Ok(answer::written(StatusCode::OK, bytes))
 }
 
@@ -104,7 +104,7 @@ pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Bod
 
 /// `GET /status`.
 pub(crate) async fn status(State(front): State<Arc<Front>>) -> Response<Body> {
-    let report = StatusReport::from(front.node.status());
+    let report = NodeReport::of(&*front.node);
     let value = serde_json::to_value(report).expect("it is made of texts and numbers");
     answer::value(StatusCode::OK, &value)
 }

@@ -42,6 +42,30 @@ pub struct StatusReport {
     pub stopped: Option<String>,
 }
 
+/// The whole answer of `GET /status`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeReport {
+    /// The fields that all releases report.
+    #[serde(flatten)]
+    pub status: StatusReport,
+    /// The format level of the history. `None` before its first batch, and from earlier releases.
+    #[serde(default)]
+    pub format_level: Option<u8>,
+    /// Whether the node leads and no timer fires, because `wake` or the call that it names fails.
+    #[serde(default)]
+    pub wake_failing: bool,
+}
+
+impl NodeReport {
+    /// Returns the present report of a node.
+    #[must_use]
+    pub fn of(node: &dyn conflux::JsonNode) -> NodeReport {
+        let conflux::Metrics { format_level, is_wake_failing, .. } = node.metrics();
+        NodeReport { status: node.status().into(), format_level, wake_failing: is_wake_failing }
+    }
+}
+
 impl From<Status> for StatusReport {
     fn from(status: Status) -> StatusReport {
         let Status {

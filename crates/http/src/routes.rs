@@ -75,6 +75,7 @@ fn routes() -> Vec<Route> {
         ("/members", Need::ADMIN, post(cluster::change)),
         ("/editions", Need::LOOK, get(editions::editions)),
         ("/editions", Need::ADMIN, post(editions::upgrade)),
+        ("/format-level", Need::ADMIN, post(editions::raise_level)),
         ("/transfer", Need::ADMIN, post(cluster::transfer)),
         ("/backup", Need::ADMIN, get(cluster::backup)),
         ("/snapshot", Need::ADMIN, post(cluster::snapshot)),

@@ -1,5 +1,6 @@
 //! Serving a router by itself, within limits and to a graceful end.
 
+use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -10,18 +11,22 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
-use axum::http::Request;
+use axum::http::{Request, header};
+use axum::response::IntoResponse;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tower_service::Service;
 
+use crate::answer::Refused;
 use crate::head::HeadTimer;
 use crate::options::{Access, Limits, Options};
+use crate::refusals;
+use crate::resources::{Counted, connections_allowed};
 use crate::stall::Stalling;
 
 /// The longest head of a request, in bytes: its line and all its headers.
@@ -30,6 +35,10 @@ const HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 64;
 /// How long to wait before the next connection is accepted after one that could not be: mostly, files are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Connections beyond the limit get one answer each. This many are open at most, and for this long.
+const EXCESS_MAX: usize = 64;
+const EXCESS_TIME: Duration = Duration::from_secs(2);
 
 /// Why a server did not start, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -81,25 +90,42 @@ pub async fn serve(
     let (end, ending) = watch::channel(false);
     let mut connections = JoinSet::new();
     let mut shutdown = pin!(shutdown);
+    let allowed = connections_allowed();
+    let too_many = format!(
+        "{} connections are open, which is the limit; try again in a moment",
+        allowed.min(limits.connections_max)
+    );
+    let (excess_router, mut excess) = (refusing(router.clone(), too_many.clone()), VecDeque::<AbortHandle>::new());
     loop {
-        let accepted = async {
-            let place = places.clone().acquire_owned().await.expect("it is never closed");
-            (listener.accept().await, place)
-        };
-        let (accepted, place) = tokio::select! {
+        let accepted = tokio::select! {
             biased;
             () = &mut shutdown => break,
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = accepted => accepted,
+            accepted = listener.accept() => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {
                 let ending = Ending(Some(ending.clone()));
-                let connection = connection(stream, peer, router.clone(), limits.clone(), ending);
-                connections.spawn(async move {
-                    connection.await;
-                    drop(place);
-                });
+                if let Some(place) = places.clone().try_acquire_owned().ok().zip(Counted::within(allowed)) {
+                    let connection = connection(stream, peer, router.clone(), limits.clone(), ending);
+                    connections.spawn(async move {
+                        connection.await;
+                        drop(place);
+                    });
+                    continue;
+                }
+                refusals::record("connections", &too_many);
+                let connection = connection(stream, peer, excess_router.clone(), limits.clone(), ending);
+                excess.retain(|task| !task.is_finished());
+                excess
+                    .push_back(connections.spawn(async { drop(tokio::time::timeout(EXCESS_TIME, connection).await) }));
+                // Silent connections must not keep a probe out. Waiting lets the task close its descriptor.
+                if excess.len() > EXCESS_MAX
+                    && let Some(oldest) = excess.pop_front()
+                {
+                    oldest.abort();
+                    while !oldest.is_finished() && connections.join_next().await.is_some() {}
+                }
             }
             Err(error) => {
                 tracing::warn!("a connection could not be accepted: {error}");
@@ -123,6 +149,21 @@ pub async fn serve(
         connections.shutdown().await;
     }
     Ok(())
+}
+
+/// Returns the routes for connections beyond the limit. `/healthz` passes, or a healthy node would be restarted. `/readyz` does not.
+fn refusing(router: Router, message: String) -> Router {
+    Router::new().fallback(move |request: Request<Body>| {
+        let (mut router, message) = (router.clone(), message.clone());
+        async move {
+            let Ok(mut response) = match request.uri().path() {
+                "/healthz" | "/metrics" => router.call(request).await,
+                _ => Ok(Refused::busy(message).into_response()),
+            };
+            response.headers_mut().insert(header::CONNECTION, header::HeaderValue::from_static("close"));
+            response
+        }
+    })
 }
 
 /// Serves one connection to its end.

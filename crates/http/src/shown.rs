@@ -1,14 +1,13 @@
 //! States as JSON. They may be large, so those who read one at the same time share its bytes, and only so many bytes are on
 //! their way at once.
 
-use std::borrow::Borrow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex as Lock, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux::json::JsonState;
 use conflux::{Index, JsonNode, Status};
-use serde_json::{Value, json};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -99,8 +98,11 @@ fn busy() -> Refused {
     Refused::busy("too many states are on their way to readers; try again in a moment")
 }
 
-fn written(index: Index, state: &Value) -> Vec<u8> {
-    serde_json::to_vec(&json!({"index": index, "state": state})).expect("a JSON value is written to memory")
+fn written(index: Index, state: &dyn JsonState) -> Vec<u8> {
+    let mut text = format!("{{\"index\":{index},\"state\":").into_bytes();
+    state.write(&mut text);
+    text.push(b'}');
+    text
 }
 
 impl States {
@@ -133,8 +135,8 @@ impl States {
         self.hold(None);
         let shower = node.clone();
         let (index, bytes) = blocking(move || {
-            let (index, state) = shower.state();
-            (index, written(index, &state))
+            let (index, state) = shower.writable_state(false);
+            (index, written(index, &*state))
         })
         .await?;
         let json = self.with_room(bytes).await?;
@@ -152,13 +154,13 @@ impl States {
     }
 
     /// The text of a state that those who read the newest one do not share.
-    pub(crate) async fn unshared<V: Borrow<Value> + Send + 'static>(
+    pub(crate) async fn unshared(
         &self,
-        make: impl Future<Output = Result<(Index, V), Refused>>,
+        make: impl Future<Output = Result<(Index, Arc<dyn JsonState>), Refused>>,
     ) -> Result<Bytes, Refused> {
         let _one = timeout(self.patience, self.unshared.lock()).await.map_err(|_| busy())?;
         let (index, state) = make.await?;
-        let bytes = blocking(move || written(index, state.borrow())).await?;
+        let bytes = blocking(move || written(index, &*state)).await?;
         Ok(Bytes::from_owner(self.with_room(bytes).await?))
     }
 
@@ -176,20 +178,26 @@ impl States {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+
+    async fn state(text: String) -> Result<(Index, Arc<dyn JsonState>), Refused> {
+        Ok((Index(1), Arc::new(Value::from(text))))
+    }
 
     #[tokio::test]
     async fn only_so_many_bytes_are_on_their_way() {
         let limits = Limits { states_bytes_max: 64 << 10, stall_time: Duration::from_millis(20), ..Limits::default() };
         let states = States::new(&limits);
-        let large = || states.unshared(async { Ok((Index(1), Value::from("x".repeat(40 << 10)))) });
+        let large = || states.unshared(state("x".repeat(40 << 10)));
         let first = large().await.expect("there is room");
         assert_eq!(large().await.expect_err("there is none").code(), "busy");
-        states.unshared(async { Ok((Index(1), Value::Null)) }).await.expect("there is room for a small one");
+        states.unshared(state(String::new())).await.expect("there is room for a small one");
         drop(first);
         drop(large().await.expect("there is room again"));
         // More than there ever is.
-        let whole = states.unshared(async { Ok((Index(1), Value::from("x".repeat(1 << 20)))) }).await;
+        let whole = states.unshared(state("x".repeat(1 << 20))).await;
         let whole = whole.expect("it is alone");
         assert_eq!(large().await.expect_err("there is none").code(), "busy");
         drop(whole);

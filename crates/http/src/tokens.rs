@@ -101,6 +101,19 @@ impl Tokens {
         Tokens::parse(&secret::read_text(path, FILE_BYTES_MAX).map_err(of_file)?)
     }
 
+    /// Like [`load`](Self::load), and also accepts a file that holds only a token, as a mounted secret does.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub fn load_for_client(path: &Path) -> Result<Tokens, TokenError> {
+        let of_file = |cause| TokenError::File { path: path.to_owned(), cause };
+        let text = secret::read_text(path, FILE_BYTES_MAX).map_err(of_file)?;
+        Tokens::parse(&text).or_else(|error| match text.split_whitespace().collect::<Vec<_>>()[..] {
+            [token] => Tokens::parse(&format!("read {token}")).map_err(|_| error),
+            _ => Err(error),
+        })
+    }
+
     /// Reads lines of a role and a token each.
     ///
     /// # Errors

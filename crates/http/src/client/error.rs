@@ -38,7 +38,7 @@ pub enum ClientError {
         /// What was tried.
         why: String,
     },
-    /// Something that must not be done twice was sent, and no answer came.
+    /// A change of the cluster was requested, and no answer came.
     #[error("{address}: {why}; it may have been done, or may still: look at the status before asking again")]
     Lost {
         /// Where it was sent.

@@ -27,11 +27,14 @@ mod perform;
 mod tests;
 mod told_time;
 
+use std::cell::Cell;
 use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use conflux::Index;
+use conflux::ids::NumberedCall;
 use rand::RngExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -42,7 +45,7 @@ use ureq::{Agent, Body, RequestBuilder};
 use self::address::{Address, escaped};
 use self::error::is_outcome;
 use self::told_time::ToldTime;
-use crate::report::{EditionReport, MemberReport, SnapshotReport, StatusReport, TrialReport};
+use crate::report::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
 
 pub use self::error::{ClientError, Refusal};
 pub use self::events::Events;
@@ -85,6 +88,8 @@ pub struct Client {
     /// How long one perform is under way; another in tests.
     under_way: Duration,
     told_time: ToldTime,
+    /// The last call of each series that no perform uses at present. Clones share them.
+    last_calls: Arc<Mutex<Vec<NumberedCall>>>,
 }
 
 /// How a perform differs from the plain one.
@@ -218,6 +223,7 @@ impl Client {
             authorization: None,
             read_time: READ_TIME,
             under_way: UNDER_WAY_TIME,
+            last_calls: Arc::default(),
             told_time: ToldTime::default(),
         })
     }
@@ -299,6 +305,14 @@ impl Client {
         self.get("/status")
     }
 
+    /// Like [`status`](Self::status), with the fields of later releases.
+    ///
+    /// # Errors
+    /// When no node answers, or with something else.
+    pub fn report(&self) -> Result<NodeReport, ClientError> {
+        self.get("/status")
+    }
+
     /// The digest of the state at a place, in hexadecimal digits: equal on all nodes that agree.
     ///
     /// # Errors
@@ -340,12 +354,69 @@ impl Client {
         self.post_upgrade(upgrade, true)
     }
 
+    /// Like [`try_upgrade`](Self::try_upgrade), and also returns the [warnings](conflux::UpgradeTrial::warnings).
+    ///
+    /// # Errors
+    /// As [`upgrade`](Self::upgrade).
+    pub fn try_upgrade_with_warnings(&self, upgrade: &Upgrade) -> Result<(TrialReport, Vec<String>), ClientError> {
+        #[derive(Deserialize)]
+        struct Trial {
+            #[serde(flatten)]
+            report: TrialReport,
+            #[serde(default)]
+            warnings: Vec<String>,
+        }
+        self.post_upgrade(upgrade, true).map(|Trial { report, warnings }| (report, warnings))
+    }
+
+    /// Raises the format level to the highest that the nodes support, and returns it.
+    ///
+    /// # Errors
+    /// When a member is down or runs an earlier release, or no node answers.
+    pub fn raise_format_level(&self) -> Result<u8, ClientError> {
+        #[derive(Deserialize)]
+        struct Raised {
+            format_level: u8,
+        }
+        let ask = |address: &Address, turn| self.post(address, "/format-level", &json!({}), turn);
+        self.change(ask, READ_TIME, read_good).map(|Raised { format_level }| format_level)
+    }
+
+    /// Asks for a change that may be requested twice. If a request was lost and no node confirms the change, the error is
+    /// [`ClientError::Lost`].
+    fn change<T>(
+        &self,
+        ask: impl Fn(&Address, Turn) -> Result<Response<Body>, ureq::Error>,
+        time: Duration,
+        read: impl Fn(&Address, &Answer) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let lost = Cell::new(None);
+        let note = |address: &Address, why: String| {
+            lost.set(Some(ClientError::Lost { address: address.to_string(), why: why.clone() }));
+            Ok(why)
+        };
+        let read = |address: &Address, answer: &Answer| {
+            read(address, answer).inspect_err(|error| {
+                if error.code() == Some("closed") {
+                    drop(note(address, "the node closed while it worked on the request".into()));
+                }
+            })
+        };
+        self.in_turn_until(Need::Leader, ask, time, read, note).map_err(|error| match error.code() {
+            Some("refused" | "not_taken") => error,
+            _ => lost.take().unwrap_or(error),
+        })
+    }
+
     fn post_upgrade<T: DeserializeOwned>(&self, upgrade: &Upgrade, dry_run: bool) -> Result<T, ClientError> {
         let mut body = serde_json::to_value(upgrade).expect("it is made of texts");
         body["dry_run"] = dry_run.into();
         // Asked again, it is found done.
         let ask = |address: &Address, turn| self.post(address, "/editions", &body, turn);
-        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again)
+        if dry_run {
+            return self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again);
+        }
+        self.change(ask, WORK_TIME, read_good)
     }
 
     /// The members of the cluster.
@@ -367,7 +438,7 @@ impl Client {
             StatusCode::ACCEPTED => Ok(None),
             _ => read_good(address, answer).map(|Members { members }| Some(members)),
         };
-        self.in_turn_until(Need::Leader, ask, READ_TIME, read, may_be_asked_again)
+        self.change(ask, READ_TIME, read)
     }
 
     /// Has another voter lead, and says which.

@@ -1,9 +1,11 @@
 //! One perform: at as many nodes, and as often, as it takes.
 
 use std::ops::ControlFlow;
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use conflux::Index;
+use conflux::ids::NumberedCall;
 use rand::RngExt;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -73,7 +75,33 @@ impl Client {
     /// [`ClientError::Refused`] with the code `rejected` when the method refused, and others; all but
     /// [`Unknown`](ClientError::Unknown) and [`NotVisible`](ClientError::NotVisible) mean that it took no effect.
     pub fn perform(&self, method: &str, args: Vec<Value>, options: &PerformOptions) -> Result<Performed, ClientError> {
-        let request_id = options.request_id.clone().unwrap_or_else(random_request_id);
+        if let Some(request_id) = &options.request_id {
+            return self.perform_as(request_id.clone(), method, args, options).map_err(|error| match error.code() {
+                // The caller may have used the id before.
+                Some("forgotten") => ClientError::Unknown { request_id: request_id.clone(), why: error.to_string() },
+                _ => error,
+            });
+        }
+        let last_calls = || self.last_calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let call = match last_calls().pop() {
+            Some(last) => NumberedCall { number: last.number + 1, ..last },
+            None => NumberedCall { client: rand::rng().random(), number: 1 },
+        };
+        let done = self.perform_as(call.to_string(), method, args, options);
+        // A series ends with an unknown outcome: the caller may ask for that, so no later call may replace it.
+        if !matches!(done, Err(ClientError::Unknown { .. } | ClientError::NotVisible { .. })) {
+            last_calls().push(call);
+        }
+        done
+    }
+
+    fn perform_as(
+        &self,
+        request_id: String,
+        method: &str,
+        args: Vec<Value>,
+        options: &PerformOptions,
+    ) -> Result<Performed, ClientError> {
         let body = body_of(method, args, &request_id);
         let mut fate = self.fate(request_id, options);
         let begun = self.first_try(fate.deadline())?;

@@ -181,16 +181,22 @@ async fn more_requests_than_are_taken_at_once_are_told_to_come_again() {
 }
 
 #[tokio::test]
-async fn more_connections_than_are_taken_wait_for_their_turn() {
-    let world = tight_world().await;
-    // Twice as many as are taken, all idle; the idle ones are cut after a while, and the request gets through.
+async fn connections_beyond_the_limit_are_refused_and_probes_pass() {
+    let limits = conflux_http::Limits { connections_max: 8, ..Default::default() };
+    let routes = conflux_http::router(std::sync::Arc::new(crate::scripted::Scripted::default()), &Default::default());
+    let server = crate::world::Server::of(routes, conflux_http::Options { limits, ..Default::default() }).await;
     let mut idle = Vec::new();
     for _ in 0..128 {
-        idle.push(TcpStream::connect(world.server().address).await.expect("the backlog takes it"));
+        idle.push(TcpStream::connect(server.address).await.expect("it listens"));
     }
-    let answer = timeout(PATIENCE, world.server().get("/state")).await.expect("its turn comes");
-    answer.json(200);
-    world.close().await;
+    server.get("/state").await.error(503, "busy");
+    server.get("/healthz").await.json(200);
+    assert!(server.get("/metrics").await.body.contains("code=\"connections\"}"));
+    drop(idle);
+    while server.get("/state").await.status != 200 {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    server.end().await;
 }
 
 #[tokio::test]

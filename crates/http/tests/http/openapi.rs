@@ -205,6 +205,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     {
         let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, Options::default()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
+        walk.ask(&server, "post /format-level", "/format-level", &headers, "{}").await;
         server.end().await;
     }
 
@@ -225,7 +226,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     }
     let authorization = format!("Bearer {READ}");
     let weak = [("authorization", &*authorization)];
-    for path in posts.into_iter().chain(["/backup", "/incident"]) {
+    for path in posts.into_iter().chain(["/backup", "/incident", "post /format-level"]) {
         walk.ask(&guarded, path, &actual(path), &weak, "{}").await;
     }
     full.end().await;

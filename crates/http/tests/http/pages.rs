@@ -15,6 +15,19 @@ async fn files_are_served_where_no_route_is() {
     }
     std::fs::create_dir(directory.path().join("sub")).expect("there is room");
     std::fs::write(directory.path().join("sub/.env"), "a secret").expect("there is room");
+    std::fs::create_dir(directory.path().join(".well-known")).expect("there is room");
+    std::fs::write(directory.path().join(".well-known/security.txt"), "a contact").expect("there is room");
+    #[cfg(unix)]
+    for (name, target) in [("outside", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")), ("inside", ".env")] {
+        std::os::unix::fs::symlink(target, directory.path().join(name)).expect("there is room");
+    }
+    #[cfg(unix)]
+    {
+        let at = |name| directory.path().join(name);
+        std::fs::create_dir(at("..data")).expect("there is room");
+        std::fs::rename(at("app.js"), at("..data/app.js")).expect("it is there");
+        std::os::unix::fs::symlink("..data/app.js", at("app.js")).expect("there is room");
+    }
     let node = Arc::new(Scripted::default());
     let routes = router(node.clone(), &Options::default());
     let server = Server::of(with_pages(routes, directory.path()), Options::default()).await;
@@ -23,6 +36,7 @@ async fn files_are_served_where_no_route_is() {
         assert_eq!((page.status, &*page.body, &*page.headers["content-type"]), (200, "a page", "text/html"), "{path}");
     }
     assert_eq!(server.get("/app.js").await.headers["x-content-type-options"], "nosniff");
+    assert_eq!(server.get("/.well-known/security.txt").await.body, "a contact");
     assert_eq!(server.get("/state").await.json(200)["index"], 3);
     for path in [
         "/.env",
@@ -33,6 +47,9 @@ async fn files_are_served_where_no_route_is() {
         "/%2e%2e/Cargo.toml",
         "/../Cargo.toml",
         "/none",
+        "/outside",
+        "/inside",
+        "/.well-known/../.env",
         "/%00",
     ] {
         server.get(path).await.error(404, "no_such_path");

@@ -289,6 +289,10 @@ impl JsonNode for Scripted {
         Box::pin(async { upgraded })
     }
 
+    fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
+        Box::pin(std::future::ready(self.no_upgrade.clone().map_or(Ok(()), Err)))
+    }
+
     fn edition(&self) -> Option<Arc<[u8]>> {
         Some([1].into())
     }
