@@ -1,6 +1,7 @@
 //! What a line is answered with: one JSON object on one line.
 
 use conflux::json::JsonOutcome;
+use conflux::text::printable;
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -52,12 +53,12 @@ impl Answer {
             Answer::Bad { line: 0, error } => json!({"error": error}),
             Answer::Bad { line, error } => json!({"line": line, "error": error}),
             Answer::Shown(text) => {
-                bytes.extend_from_slice(text.as_bytes());
+                bytes.extend_from_slice(printable(&text).as_bytes());
                 bytes.push(b'\n');
                 return;
             }
         };
-        serde_json::to_writer(&mut *bytes, &value).expect("a JSON value is written to memory");
+        bytes.extend_from_slice(printable(&value.to_string()).as_bytes());
         bytes.push(b'\n');
     }
 }

@@ -70,7 +70,7 @@ impl DevHttp {
         let limits = Limits { grace: GRACE, ..Limits::default() };
         let options = Options { cors: cors.into(), limits, ..Options::default() };
         let servers = addresses.iter().zip(listeners).map(|((name, address), listener)| {
-            (name.clone(), HttpServer::serve((listener, *address, options.clone()), www.as_deref()))
+            (name.clone(), HttpServer::serve((listener, *address, options.clone()), www.as_deref(), Vec::new()))
         });
         Ok(DevHttp { servers: servers.collect(), addresses, options, www })
     }
@@ -86,7 +86,7 @@ impl DevHttp {
         if !self.servers.contains_key(name) {
             let failed = |error| Refusal::new(format!("node {name:?} is up, but cannot listen at {address}: {error}"));
             let listener = TcpListener::bind(address).await.map_err(failed)?;
-            let server = HttpServer::serve((listener, *address, self.options.clone()), self.www.as_deref());
+            let server = HttpServer::serve((listener, *address, self.options.clone()), self.www.as_deref(), Vec::new());
             self.servers.insert(name.clone(), server);
         }
         self.servers[name].opening.opened(node.clone());

@@ -1,9 +1,9 @@
 //! The HTTP server of one node, and the checks of its options.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use conflux_http::{Access, Opening, Options, ServeError, with_pages};
+use conflux_http::{Access, Opening, Options, ServeError, with_pages_except};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -19,14 +19,17 @@ pub(crate) struct HttpServer {
 }
 
 impl HttpServer {
+    /// Starts the server. It serves the pages in `www`, except the files in `private`.
     pub(crate) fn serve(
         (listener, address, options): (TcpListener, SocketAddr, Options),
         www: Option<&Path>,
+        private: Vec<PathBuf>,
     ) -> HttpServer {
+        conflux_http::resources::raise_file_limit();
         let opening = Opening::new(&options);
         let (access, routes) = (access(&options.access), opening.router());
         let router = match www {
-            Some(directory) => with_pages(routes, directory),
+            Some(directory) => with_pages_except(routes, directory, private),
             None => routes,
         };
         let (stop, stopped) = oneshot::channel::<()>();
@@ -45,7 +48,7 @@ impl HttpServer {
 
 pub(crate) fn access(access: &Access) -> &'static str {
     match access {
-        Access::Tokens(_) => "to those who carry a token",
+        Access::Tokens(_) => "to clients with a token",
         Access::Loopback | Access::Application => "to programs of this machine",
     }
 }

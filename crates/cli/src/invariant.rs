@@ -176,6 +176,10 @@ impl<C: Container> Container for Guarded<C> {
         self.container.take_over(&before.container, state, is_trial)
     }
 
+    fn ignored_version(&self) -> Option<u32> {
+        self.container.ignored_version()
+    }
+
     fn migrates(&self) -> bool {
         self.container.migrates()
     }

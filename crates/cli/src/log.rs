@@ -10,12 +10,15 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::output::tell;
+use crate::output::{is_log, tell};
 
 const CONSOLE: &str = "conflux_script::console";
 
 /// What the development check finds is told by itself, once and not by every node.
 const CHECK: &str = "conflux_script::check";
+
+/// Only the log of a server shows these. Other commands report upgrades themselves.
+const UPGRADES: &str = "conflux::upgrades";
 
 /// Notices of a node that are in its status, too.
 const NOTICES: [&str; 5] =
@@ -86,6 +89,7 @@ impl Subscriber for Stderr {
             _ if metadata.is_span() => false,
             CONSOLE => true,
             CHECK => false,
+            UPGRADES => true,
             target => target.starts_with("conflux") && *metadata.level() <= Level::WARN,
         }
     }
@@ -93,6 +97,9 @@ impl Subscriber for Stderr {
     fn event(&self, event: &Event<'_>) {
         // Not in `enabled`, which is asked once for each place.
         if STATUS_IS_TOLD.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
+            return;
+        }
+        if event.metadata().target() == UPGRADES && !is_log() {
             return;
         }
         let mut line = LogLine::default();

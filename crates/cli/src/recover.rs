@@ -4,6 +4,7 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use conflux::level::FORMAT_LEVEL;
 use conflux::{Backup, Changed, FileDisk, Halt, Recovered, Recovery};
 use conflux_core::{Digest, Index, Payload};
 
@@ -188,7 +189,8 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     {
         let (name, file, code) = (factory.name(), file.display(), made.code);
         return Err(Refusal::new(format!(
-            "{file} was made by code {code}, not by {name}: to go on with that, say --changed"
+            "{file} was made by code {code}, not by {name}. To restore it with its own script, leave {name} out of the command. \
+             To continue with {name} instead, add --changed"
         )));
     }
     if *changed && let Ok(made) = backup.origins() {
@@ -221,6 +223,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
 
 fn next(id: &str, recovered: &Recovered) -> Result<(), Refusal> {
     say!("  start {id:?} again as before; it serves alone")?;
+    say!("  the cluster has format level {FORMAT_LEVEL}: all its nodes need a release that supports that level")?;
     let others: Vec<&str> = recovered.voters.iter().map(|name| &**name).filter(|name| name != &id).collect();
     match others.as_slice() {
         [] => say!(

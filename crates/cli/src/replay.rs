@@ -371,7 +371,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             if !is_committed {
                 value["uncommitted"] = true.into();
             }
-            writeln!(self.output, "{value}").map_err(|error| Refusal::of_output(&error))?;
+            writeln!(self.output, "{}", conflux::text::printable(&value.to_string()))
+                .map_err(|error| Refusal::of_output(&error))?;
         }
         Ok(())
     }

@@ -1,10 +1,11 @@
 //! The times of nodes that this program runs.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::Args;
 use conflux::NodeBuilder;
-use conflux_core::Container;
+use conflux_core::{Container, Retention};
 
 use crate::values::duration;
 
@@ -23,6 +24,12 @@ pub(crate) struct Timing {
     /// How long a perform is tried [10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) deadline: Option<Duration>,
+    /// How long the cluster remembers a request id, or the last call of a client [300s]
+    #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
+    pub(crate) request_id_time: Option<Duration>,
+    /// How many of those it remembers at most; further ones are refused [1048576]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) request_ids_max: Option<NonZeroUsize>,
 }
 
 impl Timing {
@@ -39,6 +46,11 @@ impl Timing {
         if let Some(deadline) = self.deadline {
             builder = builder.default_deadline(deadline);
         }
-        builder
+        let default = Retention::default();
+        builder.retention(Retention {
+            chosen_id: self.request_id_time.unwrap_or(default.chosen_id),
+            chosen_ids_max: self.request_ids_max.map_or(default.chosen_ids_max, NonZeroUsize::get),
+            ..default
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use conflux::text::one_line;
 use conflux_core::Index;
 use conflux_http::client::Upgrade;
 use conflux_http::{EditionReport, TrialReport};
@@ -22,6 +23,7 @@ Examples:
   conflux upgrade shop.js --note 'gift cards'
   conflux upgrade                             after a deploy: go on with what the asked node was started with
   conflux upgrade --list                      what the cluster ran, since when, and why
+  conflux upgrade --format-level              after a new release of conflux: use its formats now
   conflux upgrade --back                      the script from before; once more, and the later one is back
 
 No perform fails for it: calls wait while the new script takes up the state. After `migrate(state, version)`, if there is one,
@@ -39,13 +41,13 @@ Examples, of a program `counter`:
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeOptions {
     /// The new script: a JavaScript file. Without one, what the asked node was started with
-    #[arg(value_name = "APP.js", conflicts_with_all = ["list", "back"])]
+    #[arg(value_name = "APP.js", conflicts_with_all = ["list", "back", "format_level"])]
     app: Option<PathBuf>,
     /// Go back to the script from before
-    #[arg(long, conflicts_with = "list")]
+    #[arg(long, conflicts_with_all = ["list", "format_level"])]
     back: bool,
     /// Refuse unless the cluster still runs this code, as --dry-run and --list show it
-    #[arg(long, value_name = "CODE", conflicts_with = "list", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "CODE", conflicts_with_all = ["list", "format_level"], value_parser = NonEmptyStringValueParser::new())]
     tested_on: Option<String>,
     #[command(flatten)]
     flags: UpgradeFlags,
@@ -60,6 +62,9 @@ pub(crate) struct UpgradeFlags {
     /// Show what the cluster ran
     #[arg(long)]
     list: bool,
+    /// Only raise the format level. Earlier releases of conflux cannot run the cluster after that
+    #[arg(long, conflicts_with_all = ["list", "dry_run", "without", "note"])]
+    format_level: bool,
     /// Why, for those who look at the list
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     note: String,
@@ -92,6 +97,9 @@ fn ask(
     tested_on: Option<&str>,
 ) -> Result<Exit, End> {
     let client = flags.at.client()?;
+    if flags.format_level {
+        return print_answer(&format!("the cluster has format level {}", client.raise_format_level()?));
+    }
     let (editions, can_upgrade) = client.editions()?;
     if flags.list {
         return print_answer(&listed(&editions));
@@ -122,9 +130,10 @@ fn ask(
     };
     // On a copy first: a `migrate` that fails or never ends makes no call wait.
     tell!("trying {what} on a copy of the state ...");
-    let trial = client.try_upgrade(&upgrade)?;
+    let (trial, others) = client.try_upgrade_with_warnings(&upgrade)?;
+    let warnings = warnings(&trial, &others);
     if flags.dry_run {
-        print_line(&shown(&trial, &what))?;
+        print_line(&shown(&trial, &warnings, &what))?;
         if factory.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
@@ -132,10 +141,10 @@ fn ask(
             ))?;
         }
         // As `recover --dry-run`: what would lose data is no success.
-        return Ok(if warnings(&trial).is_empty() && trial.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
+        return Ok(if warnings.is_empty() && trial.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
-    for warning in warnings(&trial) {
-        tell!("{warning}");
+    for warning in warnings {
+        tell!("{}", one_line(&warning));
     }
     let now = client.upgrade(&upgrade)?;
     if now.index == present.index {
@@ -159,7 +168,7 @@ fn who() -> String {
     named.or_else(asked).unwrap_or_default().trim().to_owned()
 }
 
-fn shown(trial: &TrialReport, what: &str) -> String {
+fn shown(trial: &TrialReport, warnings: &[String], what: &str) -> String {
     let mut lines =
         vec![format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0))];
     for (said, names) in [("new methods", &trial.new_methods), ("methods that go", &trial.gone_methods)] {
@@ -182,12 +191,12 @@ fn shown(trial: &TrialReport, what: &str) -> String {
         }
         tried => format!("  recent actions that the new reducer was tried on: {tried}"),
     });
-    lines.extend(warnings(trial).into_iter().map(|warning| format!("  {warning}")));
+    lines.extend(warnings.iter().map(|warning| format!("  {warning}")));
     lines.extend(trial.obstacle.iter().map(|obstacle| format!("  warning: it would be refused now: {obstacle}")));
-    lines.join("\n")
+    lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
 }
 
-fn warnings(trial: &TrialReport) -> Vec<String> {
+fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
     let none_of = |(kind, count): &(String, u64), what: &str| {
         let kind = if kind.is_empty() { "without a type" } else { &format!("of type {kind}") };
         format!("warning: none of the {count} recent actions {kind} {what}")
@@ -198,7 +207,12 @@ fn warnings(trial: &TrialReport) -> Vec<String> {
     let untried = trial.untried.iter().map(|actions| none_of(actions, is_untried));
     let broken = trial.broken.iter().map(|broken| format!("warning: the invariant does not hold: {broken}"));
     let wake = trial.wake_failure.iter().map(|failure| format!("warning: nothing would happen by itself: {failure}"));
-    ignored.chain(untried).chain(broken).chain(wake).collect()
+    ignored
+        .chain(untried)
+        .chain(broken)
+        .chain(wake)
+        .chain(others.iter().map(|other| format!("warning: {other}")))
+        .collect()
 }
 
 /// How long ago a time was, in the largest unit that fits.

@@ -4,7 +4,7 @@
 //! cargo run -p conflux-example-reminders
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::Duration;
 
@@ -31,59 +31,70 @@ enum Action {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Due {
-    /// In the time of `elapsed`, which no wall clock changes.
-    at: Duration,
+    /// By the wall clock, which also runs while the cluster is down.
+    time_ms: u64,
     /// The hour (UTC) of a daily job.
     hour: Option<u8>,
 }
 
 impl Due {
-    /// When the wall clock next shows an hour. Asked anew each day, as `elapsed` stands still while the cluster is down.
-    fn daily(hour: u8, skip_ms: u64, context: &Context<'_>) -> Due {
-        let past_ms = (context.time_ms() + skip_ms + DAY_MS - u64::from(hour % 24) * HOUR_MS) % DAY_MS;
-        Due { at: context.elapsed() + Duration::from_millis(skip_ms + DAY_MS - past_ms), hour: Some(hour) }
+    /// Returns the next time at which the clock shows an hour. After a week of downtime a daily job runs once, not seven times.
+    fn daily(hour: u8, now_ms: u64) -> Due {
+        let past_ms = (now_ms + DAY_MS - u64::from(hour % 24) * HOUR_MS) % DAY_MS;
+        Due { time_ms: now_ms + DAY_MS - past_ms, hour: Some(hour) }
     }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct State {
+    waiting: BTreeMap<String, Due>,
+    /// The same by time: `wake` runs after every batch, and must not read all reminders.
+    queue: BTreeSet<(u64, String)>,
 }
 
 struct Reminders;
 
 impl Container for Reminders {
-    type State = BTreeMap<String, Due>;
+    type State = State;
     type Method = Method;
     type Action = Action;
     type Rejection = Never;
 
     fn initial(&self) -> Self::State {
-        BTreeMap::new()
+        State::default()
     }
 
     fn decide(&self, state: &Self::State, method: Method, context: &Context<'_>) -> Result<Option<Action>, Never> {
         Ok(match method {
             Method::Remind { text, minutes } => {
-                let at = context.elapsed() + Duration::from_millis(u64::from(minutes) * MINUTE_MS);
-                Some(Action::Set { text, due: Due { at, hour: None } })
+                let time_ms = context.time_ms() + u64::from(minutes) * MINUTE_MS;
+                Some(Action::Set { text, due: Due { time_ms, hour: None } })
             }
-            Method::Daily { text, hour } => Some(Action::Set { text, due: Due::daily(hour, 0, context) }),
-            Method::Give(text) => state.get(&text).map(|due| {
-                // It skips an hour: a wall clock that is a little late must not give it twice.
-                let again = due.hour.map(|hour| Due::daily(hour, HOUR_MS, context));
+            Method::Daily { text, hour } => Some(Action::Set { text, due: Due::daily(hour, context.time_ms()) }),
+            Method::Give(text) => state.waiting.get(&text).map(|due| {
+                let again = due.hour.map(|hour| Due::daily(hour, context.time_ms()));
                 Action::Given { text, time_ms: context.time_ms(), again }
             }),
         })
     }
 
     fn reduce(&self, state: &mut Self::State, action: &Action, _: &Context<'_>) {
-        match action {
-            Action::Set { text, due } | Action::Given { text, again: Some(due), .. } => {
-                state.insert(text.clone(), *due)
-            }
-            Action::Given { text, again: None, .. } => state.remove(text),
+        let (text, next) = match action {
+            Action::Set { text, due } => (text, Some(*due)),
+            Action::Given { text, again, .. } => (text, *again),
         };
+        if let Some(earlier) = state.waiting.remove(text) {
+            state.queue.remove(&(earlier.time_ms, text.clone()));
+        }
+        if let Some(due) = next {
+            state.waiting.insert(text.clone(), due);
+            state.queue.insert((due.time_ms, text.clone()));
+        }
     }
 
     fn wake(&self, state: &Self::State) -> Option<Wake<Method>> {
-        let (text, due) = state.iter().min_by_key(|(_, due)| due.at)?;
-        Some(Wake { at: due.at, method: Method::Give(text.clone()) })
+        let (time_ms, text) = state.queue.first()?;
+        Some(Wake::at_time(*time_ms, Method::Give(text.clone())))
     }
 }
 

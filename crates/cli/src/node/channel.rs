@@ -41,13 +41,16 @@ pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChann
             let with = if tls.is_some() { ", with certificates" } else { "" };
             return Ok((NodeChannel::Tcp(channel), format!("listens at {address}{with}")));
         }
-        Medium::Redis { url, key_file, ca } => {
+        Medium::Redis { url, key_file, ca, identity } => {
             let mut options = RedisOptions::new(url).insecure(settings.insecure);
             if let Some(key) = key(key_file)? {
                 options = options.key(key);
             }
             if let Some(file) = ca {
                 options = options.ca(file);
+            }
+            if let Some((cert, key)) = identity {
+                options = options.client_certificate(cert, key);
             }
             (NodeChannel::Redis(RedisChannel::new(options).map_err(Refusal::new)?), key_file)
         }

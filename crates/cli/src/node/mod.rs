@@ -17,9 +17,10 @@ use conflux::disk::DiskError;
 use conflux::status::{NOTICES, Role, Status};
 use conflux::{JsonNode, Node, NodeBuilder, OpenError};
 use conflux_core::Container;
+use conflux_http::resources::Memory;
 use conflux_http::{Access, Limits, Options, Tokens};
 use tokio::net::TcpListener;
-use tokio::time::{sleep, timeout};
+use tokio::time::{interval, sleep, timeout};
 
 use self::ports::Ports;
 use self::settings::{Founders, Medium};
@@ -29,7 +30,7 @@ use crate::channel::NodeChannel;
 use crate::exit::{Exit, Refusal};
 use crate::factory::Factory;
 use crate::http_server::{HttpServer, access, check_www};
-use crate::output::{say, tell};
+use crate::output::{LogMode, say, tell};
 use crate::recover::disk;
 use crate::values::meet;
 
@@ -113,8 +114,9 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     let http = http(&settings, Ports::Needed).await?;
     // From the first moment: what is logged while it opens is in its first status.
     crate::log::status_is_told();
+    let _log = LogMode::begin();
     // And whoever asks whether it is alive, or why it is not ready, is answered.
-    let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref()));
+    let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref(), settings.private_files()));
     let Some(node) = open(&factory, &settings, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http), &mut signals).await;
         return Ok(Exit::Good);
@@ -135,11 +137,12 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
 
     let is_told = {
         let mut watch = node.watch_status();
-        let mut diary = Diary::default();
+        let (mut diary, mut seconds) = (Diary::default(), interval(Duration::from_secs(1)));
         loop {
             tokio::select! {
                 biased;
                 () = told_to_end(id, &channel, &mut signals) => break true,
+                _ = seconds.tick() => diary.look_at_memory(id),
                 status = watch.next() => match status {
                     Some(status) => diary.tell(&status),
                     // It has said why.
@@ -312,9 +315,21 @@ struct Diary {
     voters: String,
     notice: Option<String>,
     stopped: bool,
+    /// The use of the memory limit at the last warning, in tenths.
+    memory_tenths: u64,
 }
 
 impl Diary {
+    /// Warns once for each tenth by which the process gets closer to its memory limit.
+    fn look_at_memory(&mut self, id: &str) {
+        let Some(memory @ Memory { limited: Some((used, limit)), .. }) = Memory::now() else { return };
+        let tenths = used * 10 / limit.max(1);
+        if let Some(warning) = memory.warning().filter(|_| tenths > self.memory_tenths) {
+            tell!("{id}: {warning}");
+        }
+        self.memory_tenths = tenths.max(self.memory_tenths.min(tenths + 1));
+    }
+
     fn tell(&mut self, status: &Status) {
         let id = &status.id;
         if let Some(why) = &status.stopped {

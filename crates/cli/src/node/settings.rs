@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, value_name = "DIR")]
     pub(crate) www: Option<PathBuf>,
     /// This node's certificate, whose name is its id
-    #[arg(long, value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
     /// The key of that certificate
     #[arg(long, value_name = "FILE")]
@@ -121,6 +122,8 @@ struct File {
     election_timeout_max: Option<Span>,
     heartbeat_interval: Option<Span>,
     deadline: Option<Span>,
+    request_id_time: Option<Span>,
+    request_ids_max: Option<NonZeroUsize>,
 }
 
 /// A time, written as on the command line.
@@ -156,6 +159,23 @@ pub(crate) struct Settings {
     pub(crate) timing: Timing,
 }
 
+impl Settings {
+    /// Returns the data directory, and the files that may hold secrets.
+    pub(crate) fn private_files(&self) -> Vec<PathBuf> {
+        let of_channel = match &self.medium {
+            Medium::Tcp { tls, .. } => [tls.as_ref().map(|tls| &tls.key), None],
+            Medium::Redis { key_file, identity, .. } => [key_file.as_ref(), identity.as_ref().map(|(_, key)| key)],
+            Medium::Relay { key_file, token_file, .. } => [key_file.as_ref(), token_file.as_ref()],
+        };
+        [&self.file, &self.data, &self.token_file]
+            .into_iter()
+            .flatten()
+            .chain(of_channel.into_iter().flatten())
+            .cloned()
+            .collect()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Medium {
     Tcp {
@@ -169,6 +189,8 @@ pub(crate) enum Medium {
         url: String,
         key_file: Option<PathBuf>,
         ca: Option<PathBuf>,
+        /// A client certificate and its key.
+        identity: Option<(PathBuf, PathBuf)>,
     },
     Relay {
         url: String,
@@ -408,6 +430,8 @@ fn merge(
             election_timeout_max: flags.election_timeout_max.or(file.election_timeout_max.map(|span| span.0)),
             heartbeat_interval: flags.heartbeat_interval.or(file.heartbeat_interval.map(|span| span.0)),
             deadline: flags.deadline.or(file.deadline.map(|span| span.0)),
+            request_id_time: flags.request_id_time.or(file.request_id_time.map(|span| span.0)),
+            request_ids_max: flags.request_ids_max.or(file.request_ids_max),
         },
     })
 }
@@ -438,20 +462,24 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
     let key_file = or(&arguments.cluster_key_file, &file.cluster_key_file);
     let token_file = or(&arguments.room_token_file, &file.room_token_file);
     let ca = or(&arguments.tls_ca, &file.tls_ca);
-    if or(&arguments.tls_cert, &file.tls_cert).is_some() || or(&arguments.tls_key, &file.tls_key).is_some() {
-        let told = "--tls-cert and --tls-key are for nodes that dial each other; on a channel that is shared, nodes know each \
-                    other by --cluster-key-file";
-        return Err(Refusal::new(told));
-    }
     let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
     let scheme = scheme.to_ascii_lowercase();
     let url = format!("{scheme}://{rest}");
+    let identity = match (or(&arguments.tls_cert, &file.tls_cert), or(&arguments.tls_key, &file.tls_key)) {
+        (None, None) => None,
+        (Some(cert), Some(key)) if scheme == "rediss" => Some((cert, key)),
+        _ => {
+            let told = "--tls-cert and --tls-key must both be given, with --listen or rediss://; on a shared channel, nodes \
+                        authenticate with --cluster-key-file";
+            return Err(Refusal::new(told));
+        }
+    };
     match Some(&*scheme) {
         Some("redis" | "rediss") if token_file.is_some() => {
             Err(Refusal::new("--room-token-file is for a relay; Redis takes redis://USER:PASSWORD@HOST/?channel=NAME"))
         }
         Some("redis") if ca.is_some() => Err(Refusal::new("--tls-ca is for rediss://; redis:// goes without TLS")),
-        Some("redis" | "rediss") => Ok(Medium::Redis { url, key_file, ca }),
+        Some("redis" | "rediss") => Ok(Medium::Redis { url, key_file, ca, identity }),
         Some("ws") if ca.is_some() => Err(Refusal::new("--tls-ca is for wss://; ws:// goes without TLS")),
         Some("ws" | "wss") => Ok(Medium::Relay { url, key_file, token_file, ca }),
         Some("tcp") => Err(Refusal::new("nodes that dial each other take --listen tcp://HOST:PORT and --peers")),
@@ -583,7 +611,12 @@ mod tests {
     fn a_channel_stands_in_place_of_addresses() {
         let file = "id = \"a\"\nchannel = \"redis://h/?channel=words\"\ncluster-key-file = \"k\"\ncluster-size = 3\n";
         let settings = merged(&[], file).expect("it is complete");
-        let redis = Medium::Redis { url: "redis://h/?channel=words".into(), key_file: Some("k".into()), ca: None };
+        let redis = Medium::Redis {
+            url: "redis://h/?channel=words".into(),
+            key_file: Some("k".into()),
+            ca: None,
+            identity: None,
+        };
         assert_eq!((settings.medium, settings.founders), (redis, Founders::Size(3)));
         let list =
             ["--id", "a", "--channel", "wss://h/r", "--cluster-size", "3", "--room-token-file", "t", "--tls-ca", "c"];

@@ -22,7 +22,7 @@ pub(crate) struct At {
     /// Where a node serves HTTP; may be given several times, or several with commas
     #[arg(long = "at", value_name = "URL")]
     pub(crate) addresses: Vec<String>,
-    /// A file with a line ROLE TOKEN, where the nodes want a token; of several lines, the strongest role's
+    /// A file with a token, or with lines ROLE TOKEN, of which the strongest role's is used
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) token_file: Option<PathBuf>,
 }
@@ -49,7 +49,8 @@ impl At {
         };
         let client = Client::new(addresses).map_err(Refusal::new)?;
         let Some(path) = &self.token_file else { return Ok(client) };
-        let tokens = Tokens::load(path).map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))?;
+        let tokens =
+            Tokens::load_for_client(path).map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))?;
         Ok(client.token(tokens.strongest()))
     }
 }

@@ -1,13 +1,12 @@
 //! How a command for a node elsewhere ends.
 
-use std::io::{self, Write};
-
+use conflux::text::one_line;
 use conflux_http::client::{ClientError, Performed};
 use serde_json::{Value, json};
 
 use super::at::VARIABLE;
 use crate::exit::{Exit, Refusal};
-use crate::output::tell;
+use crate::output::{say, tell};
 
 /// Says what a command came to.
 pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusal> {
@@ -15,7 +14,7 @@ pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusa
         Ok(exit) => Ok(exit),
         Err(End::Refused(refusal)) => Err(refusal),
         Err(End::Client(error)) => {
-            tell!("{name}: {}", said(&error));
+            tell!("{name}: {}", one_line(&said(&error)));
             Ok(exit_of(&error))
         }
     }
@@ -60,9 +59,7 @@ pub(super) fn print_outcome(performed: Result<Performed, ClientError>) -> Result
 
 /// Prints a line at once: somebody waits for it.
 pub(crate) fn print_line(text: &impl std::fmt::Display) -> Result<(), Refusal> {
-    let mut output = io::stdout().lock();
-    // No usage error: what was asked for was done.
-    writeln!(output, "{text}").and_then(|()| output.flush()).map_err(|error| Refusal::of_output(&error))
+    say!("{text}")
 }
 
 /// Prints what a command was run for.
@@ -97,6 +94,9 @@ pub(super) fn said(error: &ClientError) -> String {
         ClientError::NotVisible { request_id, index } => {
             format!("committed, judged at {index}, but the node has not come so far yet: ask `outcome {request_id}`")
         }
+        ClientError::Lost { address, why } => format!(
+            "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"
+        ),
         ClientError::Unreachable { .. } => {
             format!("{error}; --at or {VARIABLE} says where nodes serve HTTP (conflux node ... --http HOST:PORT)")
         }

@@ -20,7 +20,7 @@ pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
     match at.client()?.change_member(change, &name)? {
         Some(members) => show(&members, false),
         None => {
-            print_line(&format!("{name}: it is written down, and not done yet"))?;
+            print_line(&format!("{}: it is written down, and not done yet", conflux::text::one_line(&name)))?;
             Ok(Exit::Unknown)
         }
     }

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write as _};
 use std::thread;
 use std::time::Duration;
 
+use conflux::text::one_line;
 use conflux_core::Index;
-use conflux_http::StatusReport;
 use conflux_http::client::{Client, ClientError};
+use conflux_http::{NodeReport, StatusReport};
 use serde_json::{Value, json};
 
 use super::ending::{End, print_line};
 use super::table::aligned;
-use crate::exit::Exit;
+use crate::exit::{Exit, Refusal};
 
 /// How often the table is drawn anew.
 const EVERY: Duration = Duration::from_secs(1);
@@ -28,9 +29,15 @@ const DIGEST_TIME: Duration = Duration::from_secs(10);
 /// One node, or why it cannot be shown.
 struct Row {
     address: String,
-    status: Result<StatusReport, ClientError>,
+    report: Result<NodeReport, ClientError>,
     /// Of the state at the place that all have reached, where it was asked for and is still held.
     digest: Option<String>,
+}
+
+impl Row {
+    fn status(&self) -> Result<&StatusReport, &ClientError> {
+        self.report.as_ref().map(|report| &report.status)
+    }
 }
 
 /// All nodes that were named.
@@ -47,7 +54,10 @@ pub(super) fn run(client: &Client, as_json: bool, again: bool) -> Result<Exit, E
         match (as_json, again && io::stdout().is_terminal()) {
             (true, _) => print_line(&rows.to_json())?,
             // From the top of an empty screen.
-            (false, true) => print_line(&format!("\x1b[H\x1b[2J{}", rows.to_table()))?,
+            (false, true) => {
+                write!(io::stdout(), "\x1b[H\x1b[2J").map_err(|error| Refusal::of_output(&error))?;
+                print_line(&rows.to_table())?;
+            }
             (false, false) => print_line(&rows.to_table())?,
         }
         if !again {
@@ -65,14 +75,14 @@ impl Rows {
             .map(|client| {
                 let address = client.addresses().next().unwrap_or_default().to_owned();
                 let asked = client.clone().within(STATUS_TIME);
-                (address, client.within(digest_time), thread::spawn(move || asked.status()))
+                (address, client.within(digest_time), thread::spawn(move || asked.report()))
             })
             .collect();
         let nodes: Vec<_> = asked
             .into_iter()
             .map(|(address, client, status)| (address, client, status.join().expect("the client does not panic")))
             .collect();
-        let reports = || nodes.iter().filter_map(|(_, _, status)| status.as_ref().ok());
+        let reports = || nodes.iter().filter_map(|(_, _, report)| Some(&report.as_ref().ok()?.status));
         // One state alone can be compared with nothing, and those of two histories need not be the same.
         let comparable = reports().count() > 1
             && reports().all(|report| {
@@ -88,7 +98,7 @@ impl Rows {
             .collect();
         let rows = asked.into_iter().map(|(address, status, digest)| {
             let digest = digest.and_then(|digest| digest.join().expect("the client does not panic"));
-            Row { address, status, digest }
+            Row { address, report: status, digest }
         });
         Rows { rows: rows.collect(), at }
     }
@@ -102,7 +112,7 @@ impl Rows {
     /// The clusters that the nodes belong to, and who belongs to each.
     fn clusters(&self) -> BTreeMap<&str, Vec<&str>> {
         let mut clusters = BTreeMap::<_, Vec<_>>::new();
-        for report in self.rows.iter().filter_map(|row| row.status.as_ref().ok()) {
+        for report in self.rows.iter().filter_map(|row| row.status().ok()) {
             if let Some(cluster) = &report.cluster {
                 clusters.entry(&**cluster).or_default().push(&*report.id);
             }
@@ -114,9 +124,12 @@ impl Rows {
         if self.is_split() || self.clusters().len() > 1 {
             return Ok(Exit::Diverged);
         }
+        if self.rows.iter().any(|row| row.report.as_ref().is_ok_and(|report| report.wake_failing)) {
+            return Ok(Exit::BadLines);
+        }
         let mut errors = Vec::new();
         for row in self.rows {
-            match row.status {
+            match row.report {
                 Ok(_) => return Ok(Exit::Good),
                 Err(error) => errors.push(error),
             }
@@ -129,7 +142,7 @@ impl Rows {
     fn to_json(&self) -> Value {
         self.rows
             .iter()
-            .map(|row| match &row.status {
+            .map(|row| match &row.report {
                 Ok(report) => {
                     let mut value = serde_json::to_value(report).expect("it is made of texts and numbers");
                     value["at"] = row.address.as_str().into();
@@ -152,7 +165,7 @@ impl Rows {
         let mut voters: Option<(&[String], &[String])> = None;
         for row in &self.rows {
             let mut cells = vec![row.address.clone()];
-            match &row.status {
+            match row.status() {
                 Ok(report) => {
                     let leader = report.leader.clone().unwrap_or_else(|| "-".into());
                     cells.extend([report.id.clone(), report.role.clone(), report.term.to_string(), leader]);
@@ -161,7 +174,8 @@ impl Rows {
                         cells.push(row.digest.as_ref().map_or("-".into(), |digest| digest.chars().take(12).collect()));
                     }
                     if let Some(note) = report.stopped.as_ref().or(report.notice.as_ref()) {
-                        write!(notes, "\n{}: {note}", report.id).expect("a string takes everything");
+                        write!(notes, "\n{}: {}", one_line(&report.id), one_line(note))
+                            .expect("a string takes everything");
                     }
                     voters.get_or_insert((&report.voters, &report.learners));
                 }
@@ -173,16 +187,16 @@ impl Rows {
                             .map_or_else(|| error.to_string(), |(address, why)| format!("{address}: {why}")),
                         error => error.to_string(),
                     };
-                    write!(notes, "\n{why}").expect("a string takes everything");
+                    write!(notes, "\n{}", one_line(&why)).expect("a string takes everything");
                 }
             }
             table.push(cells);
         }
         let mut text = aligned(&table);
         if let Some((voters, learners)) = voters {
-            write!(text, "\nvoters: {}", voters.join(", ")).expect("a string takes everything");
+            write!(text, "\nvoters: {}", one_line(&voters.join(", "))).expect("a string takes everything");
             if !learners.is_empty() {
-                write!(text, "; learners: {}", learners.join(", ")).expect("a string takes everything");
+                write!(text, "; learners: {}", one_line(&learners.join(", "))).expect("a string takes everything");
             }
         }
         let clusters = self.clusters();

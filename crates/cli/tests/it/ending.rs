@@ -163,6 +163,6 @@ fn a_request_that_never_ends_is_named_and_not_waited_for_too_long() {
     assert_eq!(node.end(), Some(0));
     node.says("is about to end, and waits for requests that are under way");
     // Not before.
-    assert_eq!(node.says("ends"), "a: ends");
+    assert!(node.says("ends").ends_with("Z a: ends"));
     assert!(node.lines.recv_timeout(PATIENCE).is_err(), "that is its last word");
 }

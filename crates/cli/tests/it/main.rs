@@ -14,6 +14,7 @@ mod input;
 mod node;
 #[cfg(target_os = "linux")]
 mod output;
+mod production;
 #[cfg(target_os = "linux")]
 mod prompt;
 mod regression;

@@ -22,12 +22,16 @@ fn reminders_are_given_in_time() {
         let state = node.ask(&["state"]).answers()[0]["state"].clone();
         if state["given"] == serde_json::json!(["tea"]) { Ok(state) } else { Err(state) }
     });
-    let waiting = state["waiting"].as_array().expect("it is a list");
-    assert_eq!(waiting.len(), 2, "{state}");
-    assert!(
-        waiting.iter().any(|one| one["hour"] == 9 && one["at"].as_u64() <= Some(24 * 3600 * 1000 + 60_000)),
-        "{state}"
-    );
+    assert_eq!(state["waiting"].as_object().map(serde_json::Map::len), Some(2), "{state}");
+    assert_eq!(state["waiting"]["stand-up"]["time"].as_u64().map(|time| time % 86_400_000), Some(9 * 3_600_000));
+    for (text, ms) in [("d", "2600"), ("b", "1400"), ("later", "2000"), ("a", "0"), ("e", "3200")] {
+        node.ask(&["perform", "remind", &format!("{text:?}"), ms]).ended_with(0);
+    }
+    within(|| {
+        let state = node.ask(&["state"]).answers()[0]["state"].clone();
+        let is_done = state["given"].as_array().is_some_and(|given| given.len() == 6);
+        if is_done && state["queue"][0]["text"] == "stand-up" { Ok(()) } else { Err(state) }
+    });
 }
 
 #[test]

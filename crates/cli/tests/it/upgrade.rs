@@ -104,7 +104,7 @@ fn data_bring_their_script_along() {
     let named = place.path("named");
     let restore = ["restore", &file, "--id", "a", "--data", &named];
     conflux(&[&restore[..], &["--changed"]].concat(), "").refused_with(&["--changed needs the new script"]);
-    conflux(&[&restore[..], &[&app]].concat(), "").refused_with(&["say --changed"]);
+    conflux(&[&restore[..], &[&app]].concat(), "").refused_with(&["own script, leave", "add --changed"]);
     conflux(&[&restore[..], &[&place.write("before.js", BEFORE)]].concat(), "").ended_with(0);
     Node::start(&app, &["--data", &named]).ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
 
