@@ -36,7 +36,7 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
         steps.step("instructions", |root| instructions::check(root, false));
         // The other kinds of weather look for new faults: `cargo xtask soak` has them.
         steps.cargo("chaos", "cargo xtask chaos --minutes 0.5 --seed 1", &[]);
-        steps.cargo("chaos with the last release", "cargo xtask chaos --minutes 0.4 --seed 3 --old", &[]);
+        steps.cargo("chaos with the last release", "cargo xtask chaos --minutes 0.2 --seed 3 --old", &[]);
         for (what, channel) in [("chaos by Redis", "redis"), ("chaos by a relay", "relay")] {
             let faults = "kill,partition,wipe,server";
             let command = format!("cargo xtask chaos --minutes 0.2 --seed 2 --channel {channel} --faults {faults}");

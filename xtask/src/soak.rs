@@ -62,7 +62,8 @@ impl Options {
 }
 
 /// Runs of real nodes that the tests leave out.
-const CHAOS: [&str; 5] = [
+const CHAOS: [&str; 6] = [
+    "--oldest",
     "--weather far --faults kill,partition,wipe",
     "--weather slow --faults kill,partition,wipe",
     "--weather one-way --faults kill,partition,wipe",

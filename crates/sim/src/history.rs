@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use conflux::container::holds;
 use conflux::disk::EntryId;
+use conflux::level::SettledFiles;
 use conflux::{
     Applied, Batch, Call, CallNumber, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
     Record, SessionId, SessionKey, Store, Verdict,
@@ -17,6 +18,7 @@ use crate::check::{
 };
 use crate::logs::{Line, Voters};
 use crate::observed::{Marked, Observed, Tagged, Trail, is_woken};
+use crate::program::Program;
 use crate::record::Fate;
 use crate::subject::Subject;
 use crate::words;
@@ -39,6 +41,8 @@ pub(crate) struct History<C: Container> {
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
     pub(crate) editions: Editions,
+    /// As they were before the last batch.
+    settled: SettledFiles,
     /// The entry of the last upgrade.
     pub(crate) upgraded_by: Option<EntryId>,
     voters: Voters,
@@ -87,6 +91,7 @@ impl<C: Container> History<C> {
             over: BTreeSet::new(),
             once: ExactlyOnce::default(),
             editions: Editions::default(),
+            settled: SettledFiles::default(),
             upgraded_by: None,
             voters: Voters::new(),
             asked: BTreeMap::new(),
@@ -146,6 +151,7 @@ impl<C: Container> History<C> {
         let Some(bytes) = &line.batch else { return Ok(()) };
         let batch = Batch::<Observed<C>>::decode(bytes).map_err(|error| unreadable(line.id, &error.to_string()))?;
         let (before, container) = (self.store.state().clone(), self.store.container().clone());
+        self.settled.clone_from(self.store.settled_files());
         let mut sessions = Vec::new();
         self.note_sessions(&batch, &mut sessions);
         let mut outcomes = Vec::new();
@@ -198,6 +204,8 @@ impl<C: Container> History<C> {
         let (index, edition) = (self.index(), self.store.container().program.runs());
         self.news.push(format!("{index} is an upgrade to edition {edition}"));
         if self.store.editions().last().is_some_and(|edition| &*edition.by == "conflux") {
+            let is_script = matches!(self.store.container().program, Program::Script(_));
+            Editions::unsettled(edition, is_script && self.settled.contains(self.store.code()))?;
             self.editions.by_itself(edition, self.voters.iter().flatten().map(|(name, _)| &**name))?;
         }
         self.editions.committed(index, edition)
@@ -263,7 +271,8 @@ impl<C: Container> History<C> {
             return Ok(());
         }
         let mut state = Marked::clone(before);
-        let Decided { decisions, .. } = self.container.decide_batch(&mut state, &batch.header.context(), calls);
+        let Decided { decisions, .. } =
+            batch.with_context(|context| self.container.decide_batch(&mut state, context, calls));
         comes_to_the_same::<C>(id, &judged, &decisions)
     }
 

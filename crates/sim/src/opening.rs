@@ -167,6 +167,9 @@ impl<C: Container> World<C> {
             .compaction(settings.compaction.0, settings.compaction.1)
             .history(settings.history)
             .digest_every(settings.digest_every);
+        if self.starts_low() {
+            builder = builder.lowest_format_level();
+        }
         if settings.short_sessions {
             let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);
             builder = builder.retention(Retention { session, chosen_id, ..Retention::default() });

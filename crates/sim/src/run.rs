@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::breaker;
 use crate::callers;
 use crate::check::{
-    BACK_WITHIN, Stand, WITHIN, all_answered, denied_and_done, has_its_part, heard_all, is_one, no_panic, out_of_order,
-    stuck,
+    BACK_WITHIN, Stand, WITHIN, all_answered, denied_and_done, has_its_part, heard_all, is_on_time, is_one, kept_pace,
+    no_panic, out_of_order, stuck,
 };
 use crate::drawing::chance;
 use crate::history::Failures;
@@ -222,6 +222,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     tokio::spawn(listeners::listen(world.clone(), 0, true, chance(&mut random, 50)));
     let callers = tokio::spawn(callers::call_all(world.clone()));
     tokio::spawn(breaker::break_all(world.clone()));
+    tokio::spawn(upgrades::raise_level(world.clone()));
     let operator = tokio::spawn(upgrades::operate(world.clone()));
     tokio::select! {
         biased;
@@ -272,7 +273,7 @@ async fn recover<C: Container>(
     }
     let lively = Instant::now();
     for node in world.open_nodes() {
-        serve(world, node, lively + WITHIN).await?;
+        serve(world, node, 0, lively + WITHIN).await?;
     }
     world.say(Lane::World, format_args!("all serve after {:?}", lively.elapsed()));
     while world.known().waiting > 0 {
@@ -298,7 +299,36 @@ async fn recover<C: Container>(
         }
         heard_all(&known.listeners, answered..=known.history.index())?;
     }
+    if chance(&mut world.random(7001), 30) {
+        hand_over_quietly(world).await?;
+    }
     one_state(world).await
+}
+
+/// Lets the cluster idle, changes its leader, and checks its timers.
+async fn hand_over_quietly<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
+    const IDLE: Duration = Duration::from_secs(4);
+    let logged = || world.known().history.store().stamps().elapsed;
+    let Some((at, (node, _))) = world.leader().and_then(|at| Some((at, world.node(at)?))) else { return Ok(()) };
+    let (before, term) = (logged(), node.status().term);
+    sleep(IDLE).await;
+    let status = node.status();
+    if status.term != term {
+        return Ok(());
+    }
+    let store = world.known().history.store().clone();
+    if let Ok(Some(wake)) = conflux::next_wake(&**store.container(), store.state(), before)
+        && wake.time_ms().is_none()
+        && status.notice.is_none()
+    {
+        is_on_time(node.elapsed().saturating_sub(wake.at.max(before)))?;
+    }
+    if node.transfer_leadership(None).await.is_ok() {
+        serve(world, at, 5_000, Instant::now() + WITHIN).await?;
+        world.count("quiet hand-over");
+        kept_pace(IDLE, logged().saturating_sub(before))?;
+    }
+    Ok(())
 }
 
 fn how_they_are<C: Container>(world: &World<C>) -> String {
@@ -357,9 +387,8 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Performs at a node until it is answered.
-async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, by: Instant) -> Result<(), Wrong> {
-    let mut nth = 0;
+/// Performs at a node until it is answered. The tags of its calls are numbered from `nth`.
+async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by: Instant) -> Result<(), Wrong> {
     loop {
         let served = match world.node(at) {
             Some((node, _)) => node.linearizable_index().await.is_ok() && serves(world, at, nth, &node).await,

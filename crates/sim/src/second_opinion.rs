@@ -59,7 +59,7 @@ fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batc
         Record::Sweep { sessions_before, ids_before } => {
             model::Record::Sweep { sessions_before: nanos(sessions_before), ids_before: nanos(ids_before) }
         }
-        Record::Roster(_) if batch.upgrade().is_some() => model::Record::Upgrade,
+        Record::Roster(it) if batch.upgrade().is_some() && it.addendum().is_none() => model::Record::Upgrade,
         Record::Roster(_) => model::Record::Other,
     });
     let header = &batch.header;

@@ -53,6 +53,20 @@ pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
     }
 }
 
+/// Raises the format level of a cluster that was founded at the lowest, while faults and calls continue.
+pub(crate) async fn raise_level<C: Container>(world: Arc<World<C>>) {
+    let mut random = world.random(DRAWN_AS + 1);
+    while world.starts_low() && world.founded_by() != Program::Released && world.is_going() {
+        sleep(Duration::from_millis(random.below(20_000))).await;
+        let open = world.open_nodes();
+        let Some(at) = (!open.is_empty() && world.is_going()).then(|| pick(&mut random, &open)) else { continue };
+        let Some((node, _)) = world.node(at) else { continue };
+        if let Ok(Ok(())) = world.process(at).spawn(async move { node.raise_format_level().await }).await {
+            return world.count("format level raised");
+        }
+    }
+}
+
 impl<C: Container> Operator<C> {
     async fn pause(&mut self, ms_max: u64) {
         sleep(Duration::from_millis(self.random.below(ms_max))).await;
@@ -70,8 +84,25 @@ impl<C: Container> Operator<C> {
             }
             3..5 => drop(self.ask(NewEdition::former()).await),
             5 => self.ask_for(BROKEN).await,
+            6 if self.is_script_saved => self.overtake(number).await,
             _ => self.ask_for(number).await,
         }
+    }
+
+    /// Overtakes a deploy by a command, completes it, and reboots all nodes. The history checks that the files never run.
+    async fn overtake(&mut self, number: EditionNumber) {
+        let world = self.world.clone();
+        let files = Program::Script(number);
+        self.roll(files, 1).await;
+        self.ask(NewEdition::former()).await;
+        self.roll(files, usize::MAX).await;
+        let slots = world.known().slots.len();
+        for node in 0..slots {
+            if world.is_going() && close_for(&world, node, LOOK).await {
+                world.count("reboot with unchanged files");
+            }
+        }
+        self.settle().await;
     }
 
     async fn next_release(&mut self, number: EditionNumber) {

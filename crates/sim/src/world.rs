@@ -91,6 +91,11 @@ impl<C: Container> World<C> {
         self.subject.founded_by(self.schedule.seed)
     }
 
+    /// Whether the cluster is founded at the lowest format level, as by an earlier release.
+    pub(crate) fn starts_low(&self) -> bool {
+        self.founded_by() == Program::Released || self.schedule.seed % 3 == 2
+    }
+
     /// Whether the cluster is upgraded now and then.
     pub(crate) fn has_editions(&self) -> bool {
         self.founded_by() != Program::Fixed

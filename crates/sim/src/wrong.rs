@@ -32,6 +32,7 @@ pub enum Promise {
     Samples,
     CallsEnd,
     Upgrades,
+    Timers,
 }
 
 impl fmt::Display for Promise {
@@ -62,6 +63,7 @@ impl fmt::Display for Promise {
             Promise::Samples => "the rule that the container makes calls up",
             Promise::CallsEnd => "the rule that the container's calls come to an end",
             Promise::Upgrades => "the rules of upgrades",
+            Promise::Timers => "the rule that timers are late by at most the time without a leader",
         })
     }
 }

@@ -299,6 +299,22 @@ impl Faults<'_> {
         Ok(())
     }
 
+    /// Restarts each node with the present program, and raises the format level.
+    pub(super) fn raise_level(&mut self) -> Result<(), Halt> {
+        self.cluster.programs.retire_release();
+        self.settle()?;
+        for at in self.cluster.world.members() {
+            self.cluster.end(&[at])?;
+            self.cluster.start(at)?;
+            self.settle()?;
+        }
+        let client = &self.cluster.world.slots[self.cluster.world.members()[0]].client;
+        if client.status().is_some_and(|status| status["format_level"] == 3) {
+            return Err(Halt::Failed("the format level rose by itself, and closed the way back".into()));
+        }
+        self.ask_members("/format-level", &json!({}), "raising the format level").map(drop)
+    }
+
     fn upgrade(&mut self) -> Result<(), Halt> {
         self.settle()?;
         let files = json!({"ledger.js": ledger_after(self.tally.done(Kind::Upgrade) + 1)});

@@ -66,7 +66,11 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
     if *medium == Medium::Redis && !tools::on_path("redis-server") {
         return Err("redis-server is missing, for --channel redis: `sudo apt-get install redis-server`".to_owned());
     }
-    let released = if options.old { released::program(root)? } else { None };
+    let released = if options.old {
+        released::program(root, if options.oldest { released::FIRST } else { released::LAST })?
+    } else {
+        None
+    };
     if options.old && released.is_none() {
         println!(
             "     left out: this copy of the repository has no commit of the last release (git fetch --unshallow)"
@@ -125,7 +129,13 @@ fn again(options: &Options) -> String {
     let weather = options.weather.word();
     format!(
         "--minutes {minutes} --seed {seed} --nodes {nodes} --callers {callers} --channel {medium} --weather {weather} --faults {faults}{}",
-        if options.old { " --old" } else { "" }
+        if options.oldest {
+            " --oldest"
+        } else if options.old {
+            " --old"
+        } else {
+            ""
+        }
     )
 }
 

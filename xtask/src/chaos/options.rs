@@ -11,7 +11,7 @@ Starts real nodes, breaks what can be broken while clients call, heals, and chec
 are browser stores in Node; what they show is checked, too.
 
 Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--channel tcp|redis|relay]
-                         [--weather calm|far|slow|one-way] [--faults KIND,...] [--old] [--keep] [--plan]
+                         [--weather calm|far|slow|one-way] [--faults KIND,...] [--old | --oldest] [--keep] [--plan]
 
   --minutes N     how long things are broken; 0.5 is half a minute [1]
   --seed N        draws the plan of faults; time and the system stay real [a new one each time, which is told]
@@ -37,7 +37,8 @@ Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--c
                   upgrade    the cluster upgrades to another reducer, while the stores keep the first. Not with --old
                   server     the redis-server or the relay is killed
   --old           found the cluster with the program of the last release, and start nodes with that or the present one by
-                  turns: both serve together, and the way back is open. With --channel tcp only
+                  turns. Then start all with the present one, raise the format level, and repeat the faults. With --channel tcp only
+  --oldest        the same with the first release, and without raising the level
   --keep          keep the directory of a run in which all went well, too
   --plan          show the plan of faults, and do nothing
 
@@ -55,6 +56,8 @@ pub(crate) struct Options {
     /// Each at most once, and not empty.
     pub(crate) faults: Vec<Kind>,
     pub(crate) old: bool,
+    /// With `old`: the first release instead of the last.
+    pub(crate) oldest: bool,
     pub(crate) keep: bool,
     pub(crate) plan: bool,
 }
@@ -68,7 +71,19 @@ impl Options {
     pub(crate) fn new(length: Duration, seed: u64) -> Options {
         let faults = Kind::of(Medium::Tcp);
         let (medium, weather) = (Medium::Tcp, Weather::Calm);
-        Options { length, seed, nodes: 3, callers: 4, medium, weather, faults, old: false, keep: false, plan: false }
+        Options {
+            length,
+            seed,
+            nodes: 3,
+            callers: 4,
+            medium,
+            weather,
+            faults,
+            old: false,
+            oldest: false,
+            keep: false,
+            plan: false,
+        }
     }
 
     /// Reads the words after `chaos`; the error says what is wrong with them.
@@ -81,6 +96,7 @@ impl Options {
             let mut value = || inline.or_else(|| words.next().copied()).ok_or_else(|| format!("{name} needs a value"));
             match name {
                 "--old" if inline.is_none() => options.old = true,
+                "--oldest" if inline.is_none() => (options.old, options.oldest) = (true, true),
                 "--keep" if inline.is_none() => options.keep = true,
                 "--plan" if inline.is_none() => options.plan = true,
                 "--minutes" => options.length = minutes(value()?)?,
@@ -114,7 +130,7 @@ impl Options {
         }
         if options.old {
             if faults.is_some() && options.faults.contains(&Kind::Upgrade) {
-                return Err("--old excludes --faults upgrade: that release cannot upgrade".into());
+                return Err("--old excludes --faults upgrade: an upgrade may raise the format level".into());
             }
             options.faults.retain(|kind| *kind != Kind::Upgrade);
         }

@@ -8,6 +8,8 @@ use super::random::Random;
 pub(super) struct Programs {
     present: PathBuf,
     released: Option<PathBuf>,
+    /// The release is no longer started.
+    is_retired: bool,
     random: Random,
     /// How many starts there were of each.
     starts: [usize; 2],
@@ -15,7 +17,13 @@ pub(super) struct Programs {
 
 impl Programs {
     pub(super) fn new(present: &Path, released: Option<PathBuf>, seed: u64) -> Programs {
-        Programs { present: present.to_owned(), released, random: Random::new(seed, 900), starts: [0, 0] }
+        Programs {
+            present: present.to_owned(),
+            released,
+            is_retired: false,
+            random: Random::new(seed, 900),
+            starts: [0, 0],
+        }
     }
 
     /// How often each was started; nothing where there is one only.
@@ -27,6 +35,10 @@ impl Programs {
         }
     }
 
+    pub(super) fn retire_release(&mut self) {
+        self.is_retired = true;
+    }
+
     pub(super) fn present(&self) -> &Path {
         &self.present
     }
@@ -34,7 +46,7 @@ impl Programs {
     /// For the next start. A cluster is founded by the last release, if there is one; then each start takes either.
     pub(super) fn next(&mut self, founds: bool) -> &Path {
         match &self.released {
-            Some(released) if founds || self.random.below(2) == 0 => {
+            Some(released) if founds || (!self.is_retired && self.random.below(2) == 0) => {
                 self.starts[0] += 1;
                 released
             }

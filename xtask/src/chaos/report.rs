@@ -81,7 +81,7 @@ pub(super) fn never_happened(options: &Options, tally: &Tally, record: &Record) 
     if !record.calls.iter().any(|call| done(&call)) {
         missing.push("no perform was answered".to_owned());
     }
-    if !options.old && record.stores.last_editions.len() < STORES.len() {
+    if !options.oldest && record.stores.last_editions.len() < STORES.len() {
         missing.push("a store did not report its last state".to_owned());
     }
     if record.reads.is_empty() {

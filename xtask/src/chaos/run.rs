@@ -69,9 +69,13 @@ impl<'a> Run<'a> {
         self.cluster.found()?;
         self.faults().settle().map_err(|halt| failure(halt, "the cluster was not founded"))?;
         let clients = Clients::start(&self.world, self.options.callers);
-        // The last release has no `/follow`.
-        let stores = (!self.options.old).then(|| Stores::start(self.directory, &self.world)).transpose()?;
-        let broke = self.break_things();
+        // The first release has no `/follow`.
+        let stores = (!self.options.oldest).then(|| Stores::start(self.directory, &self.world)).transpose()?;
+        let mut broke = self.break_things();
+        if broke.is_ok() && self.options.old && !self.options.oldest {
+            println!("     {:>7}  raises the format level", seconds(self.world.begun.elapsed()));
+            broke = self.faults().raise_level().and_then(|()| self.break_things());
+        }
         if matches!(broke, Err(Halt::Interrupted)) {
             return Err("interrupted".to_owned());
         }

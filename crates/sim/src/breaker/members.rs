@@ -82,7 +82,9 @@ fn is_changing<C: Container>(world: &World<C>, node: usize) -> bool {
     let open = log.lines.iter().filter(|line| known.logs.committed_at(line.id.index).is_none());
     let changes = |bytes: &Bytes| {
         let batch = Batch::<Observed<C>>::decode(bytes);
-        batch.is_ok_and(|batch| batch.records.iter().any(|record| matches!(record, Record::Roster(_))))
+        batch.is_ok_and(|batch| {
+            batch.records.iter().any(|record| matches!(record, Record::Roster(it) if it.addendum().is_none()))
+        })
     };
     open.into_iter().any(|line| line.voters.is_some() || line.batch.as_ref().is_some_and(changes))
 }

@@ -38,6 +38,11 @@ impl Editions {
         hold!(Upgrades, missing.is_none(), "the cluster upgraded to edition {edition}, which voter {name} never had")
     }
 
+    /// The cluster has upgraded by itself. `is_settled`: a command had overtaken those files before.
+    pub(crate) fn unsettled(edition: EditionNumber, is_settled: bool) -> Checked {
+        hold!(Upgrades, !is_settled, "restarts deployed edition {edition}, which a command had overtaken")
+    }
+
     pub(crate) fn committed(&mut self, index: u64, edition: EditionNumber) -> Checked {
         hold!(Upgrades, self.last() != Some(edition), "the upgrade to edition {edition} is repeated at {index}")?;
         self.upgrades.push((index, edition));

@@ -22,6 +22,7 @@ mod safe_membership;
 mod state_machine_safety;
 pub(crate) mod step;
 mod subscriptions;
+mod timers;
 mod whole_disks;
 
 pub(crate) use editions::Editions;
@@ -38,6 +39,7 @@ pub(crate) use reads::{linearizable, shown, went_on};
 pub(crate) use real_time::in_real_time;
 pub(crate) use safe_membership::{SafeMembership, not_let_in};
 pub(crate) use subscriptions::{heard, heard_all};
+pub(crate) use timers::{is_on_time, kept_pace};
 pub(crate) use whole_disks::reopened;
 
 use conflux::observe::{MemberId, Vote};

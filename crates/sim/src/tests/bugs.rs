@@ -31,7 +31,7 @@ fn found(bug: Option<Bug>, seed: u64) -> Option<Result<Wrong, String>> {
 }
 
 /// The first seed that finds each, and which promise it says is broken.
-const FOUND: [(Bug, u64, Promise); 22] = [
+const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::NoChainCheck, 0, Promise::ExactValidation),
     (Bug::SessionsLostInSnapshot, 0, Promise::Liveness),
     (Bug::SessionsExpireByLocalClock, 0, Promise::Liveness),
@@ -54,6 +54,7 @@ const FOUND: [(Bug, u64, Promise); 22] = [
     (Bug::StaleAcknowledgement, 0, Promise::HostileBytes),
     (Bug::ApplyBeforeCommit, 0, Promise::Subscriptions),
     (Bug::IncarnationOfTheName, 0, Promise::SafeMembership),
+    (Bug::IdleTimeLost, 0, Promise::Timers),
 ];
 
 #[test]

@@ -1,0 +1,30 @@
+//! Timers are late by at most the time without a leader. That holds if elapsed time keeps pace with real time, and due calls are performed.
+
+use std::time::Duration;
+
+use crate::wrong::{Checked, hold};
+
+/// The allowance for the delays of messages and disks.
+const SLACK: Duration = Duration::from_secs(1);
+
+/// The cluster had a leader for `served`, and its batches show that `counted` has elapsed.
+pub(crate) fn kept_pace(served: Duration, counted: Duration) -> Checked {
+    hold!(Timers, counted + SLACK >= served, "the cluster served for {served:?}, and elapsed time grew by {counted:?}")
+}
+
+/// A quiet leader, which reports no problem with `wake`, has not performed a call that is due since `late`.
+pub(crate) fn is_on_time(late: Duration) -> Checked {
+    hold!(Timers, late <= SLACK * 2, "a call that `wake` asks for has been due for {late:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_time_and_late_calls_are_found() {
+        let seconds = Duration::from_secs;
+        assert!(kept_pace(seconds(3), seconds(3)).is_ok() && kept_pace(seconds(3), seconds(1)).is_err());
+        assert!(is_on_time(seconds(1)).is_ok() && is_on_time(seconds(3)).is_err());
+    }
+}
