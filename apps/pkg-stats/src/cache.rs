@@ -1,5 +1,6 @@
 //! What was fetched, and who may fetch it next: a part of the state that all nodes share.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,13 @@ const WEIGHT_MAX: usize = 64 << 20;
 
 /// About how many bytes an entry takes beside its content.
 const ENTRY_WEIGHT: usize = 200;
+
+/// All nodes together send at most this many requests for downloads in this time. One a second is reported to get a site banned.
+const DOWNLOAD_REQUESTS_MAX: usize = 3;
+pub(crate) const DOWNLOAD_WINDOW: Duration = Duration::from_secs(6);
+
+/// The name of the entry that blocks all searches. It is not a [`Key`], so its pause does not block packages.
+pub(crate) const SEARCH_PAUSE: &str = "pause:search";
 
 /// Something that is fetched, was, or could not be.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -92,7 +100,19 @@ impl Cache {
 
     /// For how many seconds its server wants to be left alone.
     pub(crate) fn pause_left(&self, key: &Key, now: Moment) -> u64 {
-        self.paused_until_ms[usize::from(key.is_downloads())].saturating_sub(now.elapsed_ms).div_ceil(1000)
+        let of_search = self.entries.get(SEARCH_PAUSE).filter(|_| key.is_search()).map_or(0, |it| it.blocked_until_ms);
+        self.paused_until_ms[usize::from(key.is_downloads())]
+            .max(of_search)
+            .saturating_sub(now.elapsed_ms)
+            .div_ceil(1000)
+    }
+
+    /// Whether another request for downloads may start. Each request has a claim of its own.
+    pub(crate) fn may_count(&self, now: Moment) -> bool {
+        let is_recent = |(changed_ms, _): &&(u64, String)| changed_ms + milliseconds(DOWNLOAD_WINDOW) > now.time_ms;
+        let recent = self.by_age.iter().rev().take_while(is_recent).filter(|(_, key)| key.starts_with("downloads:"));
+        recent.filter_map(|(_, key)| Some(self.entries.get(key)?.claim)).collect::<BTreeSet<_>>().len()
+            < DOWNLOAD_REQUESTS_MAX
     }
 
     /// Whether nobody will change it for a while: it is there, or was tried in vain just now.

@@ -23,6 +23,9 @@ pub(crate) struct Package {
     /// Addresses of pages.
     pub(crate) repository: Option<String>,
     pub(crate) homepage: Option<String>,
+    /// Where the package lies in its repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) directory: Option<String>,
     /// What the author says to those who use it still.
     pub(crate) deprecated: Option<String>,
     /// Names, and the versions that are asked for.
@@ -47,6 +50,9 @@ pub(crate) struct Summary {
     pub(crate) version: String,
     pub(crate) description: String,
     pub(crate) published_ms: u64,
+    /// The downloads of the last week, if the search reports them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) weekly: Option<u64>,
 }
 
 /// The packages that fit a search, the best first.

@@ -1,16 +1,17 @@
 //! Brings what the pages need: once for all nodes, however many visitors wait for it.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use conflux::{Done, Node, Snapshot};
-use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
-use tokio::time::{Instant, timeout};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::facts::{Found, Results};
+use crate::cache::DOWNLOAD_WINDOW;
+use crate::facts::{Downloads, Found, Results};
 use crate::key::Key;
 use crate::moment::Moment;
 use crate::registry::{DOWNLOADS_MAX, Fetched, Registry, Trouble};
@@ -28,15 +29,23 @@ const ELECTION: Duration = Duration::from_secs(3);
 /// How often a page that waits looks whether another node has given up.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Requests at once for one page. Names with a scope go one by one, and must not keep others waiting.
+/// Requests at once for one page.
 const REQUESTS_MAX: usize = 4;
-const SCOPED_MAX: usize = 2;
+
+/// This many names wait for their downloads at most. Those of the oldest pages are dropped.
+const WAITING_MAX: usize = 2_000;
+
+/// How often a node checks whether the cluster may ask for downloads again.
+const TURN_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) struct Fetcher {
     node: Node<Site>,
     registry: Registry,
     /// What this node is about to fetch.
     here: Mutex<HashSet<Key>>,
+    /// The packages whose downloads are wanted, those of the latest page first.
+    uncounted: Mutex<VecDeque<String>>,
+    has_uncounted: Notify,
     /// The last request failed.
     is_in_trouble: AtomicBool,
 }
@@ -49,7 +58,8 @@ enum Brought {
 
 impl Fetcher {
     pub(crate) fn new(node: Node<Site>, registry: Registry) -> Fetcher {
-        Fetcher { node, registry, here: Mutex::default(), is_in_trouble: AtomicBool::new(false) }
+        let (here, uncounted, has_uncounted) = Default::default();
+        Fetcher { node, registry, here, uncounted, has_uncounted, is_in_trouble: AtomicBool::new(false) }
     }
 
     pub(crate) fn registry(&self) -> &Registry {
@@ -108,25 +118,81 @@ impl Fetcher {
     /// Begins to fetch what is missing or old, unless somebody is at it.
     pub(crate) fn begin(self: &Arc<Self>, keys: &[Key]) {
         let (state, now) = (self.node.state(), self.now());
-        let mut wanted: Vec<Key> = keys.iter().filter(|key| state.cache.may_fetch(key, now)).cloned().collect();
+        let wanted = keys.iter().filter(|key| state.cache.may_fetch(key, now)).cloned();
+        let (downloads, mut wanted): (Vec<Key>, Vec<Key>) = wanted.partition(Key::is_downloads);
+        self.want_downloads(names(&downloads));
+        wanted.retain(|key| self.here().insert(key.clone()));
         if wanted.is_empty() {
             return;
-        }
-        {
-            let mut here = self.here();
-            wanted.retain(|key| here.insert(key.clone()));
         }
         let fetcher = self.clone();
         // The visitor may leave; others wait for the same.
         tokio::spawn(async move {
-            let (together, alone) = parts(wanted);
-            join(fetcher.fetch_all(together, REQUESTS_MAX), fetcher.fetch_all(alone, SCOPED_MAX)).await;
+            stream::iter(wanted).for_each_concurrent(REQUESTS_MAX, |key| fetcher.fetch(vec![key])).await;
         });
     }
 
-    /// Fetches each part by itself, so many at once.
-    async fn fetch_all(&self, parts: Vec<Vec<Key>>, at_once: usize) {
-        stream::iter(parts).for_each_concurrent(at_once, |part| self.fetch(part)).await;
+    fn uncounted(&self) -> MutexGuard<'_, VecDeque<String>> {
+        self.uncounted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn want_downloads(&self, mut names: Vec<String>) {
+        if names.is_empty() {
+            return;
+        }
+        // One request answers for many names without a scope.
+        names.sort_by_key(|name| name.starts_with('@'));
+        let (mut waiting, mut seen) = (self.uncounted(), HashSet::new());
+        let all = names.into_iter().chain(std::mem::take(&mut *waiting));
+        *waiting = all.filter(|name| seen.insert(name.clone())).take(WAITING_MAX).collect();
+        self.has_uncounted.notify_one();
+    }
+
+    /// Fetches the wanted downloads, one request at a time, as fast as the cluster may. Never returns.
+    pub(crate) async fn fetch_downloads(self: Arc<Self>) {
+        loop {
+            let (part, may_count) = {
+                let (state, now, mut waiting) = (self.node.state(), self.now(), self.uncounted());
+                waiting.retain(|name| state.cache.may_fetch(&Key::Downloads(name.clone()), now));
+                let is_alone = waiting.front().is_some_and(|name| name.starts_with('@'));
+                let part = waiting.iter().filter(|name| is_alone || !name.starts_with('@'));
+                let part: Vec<Key> =
+                    part.take(if is_alone { 1 } else { DOWNLOADS_MAX }).cloned().map(Key::Downloads).collect();
+                (part, state.cache.may_count(now))
+            };
+            if part.is_empty() {
+                self.has_uncounted.notified().await;
+                continue;
+            }
+            if may_count {
+                self.fetch(part).await;
+            }
+            sleep(TURN_INTERVAL).await;
+        }
+    }
+
+    /// Fetches downloads. If the server refuses the request because of one name, it finds that name by halving the list.
+    async fn counted(&self, names: &[String]) -> Result<Vec<(String, Downloads)>, Trouble> {
+        match self.registry.downloads(names).await {
+            Err(trouble) if trouble.is_refusal && names.len() > 1 => {}
+            answer => return answer,
+        }
+        let (mut counted, mut refused) = (Vec::new(), names);
+        while refused.len() > 1 {
+            let (first, second) = refused.split_at(refused.len() / 2);
+            refused = &[];
+            for half in [first, second] {
+                sleep(DOWNLOAD_WINDOW / 3).await;
+                match self.registry.downloads(half).await {
+                    Ok(more) => counted.extend(more),
+                    Err(trouble) if trouble.is_refusal && refused.is_empty() => refused = half,
+                    // The server refuses more than one name, or has another problem.
+                    Err(trouble) => return Err(trouble),
+                }
+            }
+        }
+        counted.extend(refused.iter().map(|name| (name.clone(), Downloads::default())));
+        Ok(counted)
     }
 
     /// Fetches by one request, if no other node is at it, and tells all nodes what it came to.
@@ -145,7 +211,7 @@ impl Fetcher {
 
     async fn bring(&self, claim: u64, keys: &[String]) {
         let part: Vec<Key> = keys.iter().filter_map(|key| key.parse().ok()).collect();
-        let failed = |Trouble { why, pause }| {
+        let failed = |Trouble { why, pause, .. }| {
             let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
             Method::Fail { claim, keys: keys.to_vec(), why, pause_ms }
         };
@@ -188,11 +254,7 @@ impl Fetcher {
             Key::Search { text, from } => only(results(registry.search(text, *from).await?)),
             Key::User(name) => only(results(registry.user(name).await?)),
             Key::Downloads(_) => {
-                let names = part.iter().filter_map(|key| match key {
-                    Key::Downloads(name) => Some(name.clone()),
-                    _ => None,
-                });
-                let counted = registry.downloads(&names.collect::<Vec<_>>()).await?;
+                let counted = self.counted(&names(part)).await?;
                 let found = counted
                     .into_iter()
                     .map(|(name, downloads)| (Key::Downloads(name).to_string(), Found::Downloads(Arc::new(downloads))));
@@ -210,11 +272,7 @@ impl Fetcher {
     }
 }
 
-/// What one request each can ask for: downloads go together, unless a name has a scope. Those come apart.
-fn parts(keys: Vec<Key>) -> (Vec<Vec<Key>>, Vec<Vec<Key>>) {
-    let (downloads, others): (Vec<Key>, Vec<Key>) = keys.into_iter().partition(Key::is_downloads);
-    let (scoped, plain): (Vec<Key>, Vec<Key>) =
-        downloads.into_iter().partition(|key| matches!(key, Key::Downloads(name) if name.starts_with('@')));
-    let alone = |keys: Vec<Key>| keys.into_iter().map(|key| vec![key]);
-    (alone(others).chain(plain.chunks(DOWNLOADS_MAX).map(<[Key]>::to_vec)).collect(), alone(scoped).collect())
+/// Returns the packages whose downloads these keys name.
+fn names(keys: &[Key]) -> Vec<String> {
+    keys.iter().filter_map(|key| if let Key::Downloads(name) = key { Some(name.clone()) } else { None }).collect()
 }

@@ -27,6 +27,10 @@ impl Key {
         matches!(self, Key::Downloads(_))
     }
 
+    pub(crate) fn is_search(&self) -> bool {
+        matches!(self, Key::Search { .. } | Key::User(_))
+    }
+
     /// How old it may be before it is fetched again.
     pub(crate) fn age_max(&self) -> Duration {
         match self {

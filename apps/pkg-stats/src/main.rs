@@ -16,6 +16,7 @@ mod lists;
 mod moment;
 mod names;
 mod npm_config;
+mod npmrc;
 mod numbers;
 mod options;
 mod pages;
@@ -35,7 +36,8 @@ use conflux_http::{Access, serve};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use crate::npm_config::{NpmConfig, check_address, downloads_of};
+use crate::npm_config::NpmConfig;
+use crate::npmrc::Npmrc;
 use crate::options::Options;
 use crate::pages::App;
 use crate::registry::Registry;
@@ -61,12 +63,12 @@ fn main() -> ExitCode {
 
 /// Serves until the program is told to end, or the node cannot go on.
 async fn run(options: Options) -> Result<(), String> {
-    let config = NpmConfig::find(options.registry.clone())?;
-    let downloads = options.downloads.clone().or_else(|| downloads_of(&config.registry));
-    if let Some(address) = &downloads {
-        check_address("the server of downloads", address)?;
+    let config = NpmConfig::of(&Npmrc::load(), options.registry.as_deref(), options.downloads.as_deref())?;
+    if !config.ignored.is_empty() {
+        eprintln!("pkg-stats: these settings of npm are not supported, and ignored: {}", config.ignored.join(", "));
     }
-    let registry = Registry::new(config, downloads)?;
+    let registry = Registry::new(config)?;
+    conflux_http::resources::raise_file_limit();
     let listener = TcpListener::bind(&options.listen).await;
     let listener = listener
         .map_err(|error| format!("cannot listen at {}: {error}; name another HOST:PORT by --listen", options.listen))?;
@@ -78,6 +80,7 @@ async fn run(options: Options) -> Result<(), String> {
         let (app, node) = (app.clone(), node.clone());
         tokio::spawn(async move { app.counter.run(&node).await })
     };
+    let fetching = tokio::spawn(app.fetcher.clone().fetch_downloads());
     let noting = tokio::spawn(tell_notices(node.clone()));
 
     // Anybody may read, and lists have names that nobody guesses.
@@ -90,6 +93,7 @@ async fn run(options: Options) -> Result<(), String> {
         }
     };
     noting.abort();
+    fetching.abort();
     app.counter.end();
     let _ = timeout(PATIENCE, counted).await;
     if node.status().role == Role::Leader && node.status().voters.len() > 1 {

@@ -1,45 +1,113 @@
 //! Which registry this machine's npm uses.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What npm's configuration says of a registry.
+use base64::prelude::{BASE64_STANDARD, Engine};
+use percent_encoding::percent_decode_str;
+
+use crate::npmrc::Npmrc;
+
+/// Settings that change how npm connects, and that this program does not support.
+const IGNORED: [&str; 8] = ["ca", "ca[]", "cert", "key", "certfile", "keyfile", "local-address", "strict-ssl"];
+
+/// How one server is reached.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Endpoint {
+    /// Without a user, a password or a final slash.
+    pub(crate) address: String,
+    /// The value of the header `Authorization`.
+    pub(crate) authorization: Option<String>,
+    pub(crate) proxy: Option<String>,
+}
+
+/// The registries of npm's configuration.
 #[derive(Debug, PartialEq)]
 pub(crate) struct NpmConfig {
-    pub(crate) registry: String,
-    /// What it wants to see. Only the registry itself gets it.
-    pub(crate) token: Option<String>,
-    /// Files of the certificates that it is trusted by; none for those of the web.
+    pub(crate) registry: Endpoint,
+    /// The registries of scopes, such as `@corp`.
+    pub(crate) scopes: BTreeMap<String, Endpoint>,
+    pub(crate) downloads: Option<Endpoint>,
+    /// Files of the trusted certificates; none for those of the web.
     pub(crate) authorities: Vec<PathBuf>,
+    /// The names of settings that have no effect here.
+    pub(crate) ignored: Vec<String>,
 }
 
 impl NpmConfig {
-    /// `given` is what the command line says.
+    /// `registry` and `downloads` are those of the command line.
     ///
     /// # Errors
-    /// When nothing names a registry.
-    pub(crate) fn find(given: Option<String>) -> Result<NpmConfig, String> {
-        let files = [Some(PathBuf::from(".npmrc")), home().map(|home| home.join(".npmrc"))];
-        let lines: Vec<(String, String)> = files
-            .iter()
-            .flatten()
-            .filter_map(|file| std::fs::read_to_string(file).ok())
-            .flat_map(|text| lines(&text))
-            .collect();
-        let of_files = |name: &str| lines.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
-        let registry = given
-            .or_else(|| variable("npm_config_registry"))
-            .or_else(|| of_files("registry"))
-            .or_else(of_npm)
-            .ok_or("no registry is known: install npm, or start with --registry URL")?;
-        check_address("the registry", &registry)?;
-        let place = registry.split_once(':').map_or("", |(_, place)| place).trim_end_matches('/');
+    /// When nothing names a registry, or an address is invalid.
+    pub(crate) fn of(settings: &Npmrc, registry: Option<&str>, downloads: Option<&str>) -> Result<NpmConfig, String> {
+        let address = registry.or_else(|| settings.get("registry")).map(str::to_owned).or_else(of_npm);
+        let address = address.ok_or("no registry is known: install npm, or start with --registry URL")?;
+        let registry = endpoint(settings, "the registry", &address, true)?;
+        let scopes =
+            settings.names().filter_map(|name| Some((name.strip_suffix(":registry")?, name, settings.get(name)?)));
+        let scopes =
+            scopes.map(|(scope, name, address)| Ok((scope.to_owned(), endpoint(settings, name, address, true)?)));
+        let downloads = downloads.map(str::to_owned).or_else(|| downloads_of(&registry.address));
+        let is_ignored = |name: &&str| {
+            let setting = name.rsplit(':').next().unwrap_or(name);
+            IGNORED.contains(&setting) && settings.get(name).is_some_and(|value| value != "true")
+        };
         Ok(NpmConfig {
-            token: of_files(&format!("{place}/:_authToken")),
-            authorities: authorities(of_files("cafile")),
+            scopes: scopes.collect::<Result<_, String>>()?,
+            downloads: downloads.map(|it| endpoint(settings, "the server of downloads", &it, false)).transpose()?,
+            authorities: authorities(settings.get("cafile").map(str::to_owned)),
+            ignored: settings.names().filter(is_ignored).map(str::to_owned).collect(),
             registry,
         })
     }
+}
+
+/// Only a registry gets the credentials of the settings.
+fn endpoint(settings: &Npmrc, what: &str, address: &str, is_registry: bool) -> Result<Endpoint, String> {
+    let (scheme, rest) = address.trim_end_matches('/').split_once("://").unwrap_or(("", address));
+    let (login, place) = match rest.split('/').next().and_then(|authority| authority.rfind('@')) {
+        Some(at) => (Some(&rest[..at]), &rest[at + 1..]),
+        None => (None, rest),
+    };
+    if !matches!(scheme, "http" | "https") {
+        return Err(format!("{what} is {place:?}, and must be an address that begins with https:// or http://"));
+    }
+    let of_login = login.map(|login| basic(&percent_decode_str(login).collect::<Vec<_>>()));
+    let authorization = credentials(settings, place).filter(|_| is_registry).or(of_login);
+    Ok(Endpoint { address: format!("{scheme}://{place}"), authorization, proxy: proxy(settings, scheme, place) })
+}
+
+fn basic(login: &[u8]) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(login))
+}
+
+/// Returns the credentials for the longest path that contains `place`.
+fn credentials(settings: &Npmrc, place: &str) -> Option<String> {
+    let paths = std::iter::successors(Some(place), |path| Some(path.rsplit_once('/')?.0));
+    paths.flat_map(|path| [format!("//{path}/"), format!("//{path}")]).find_map(|path| {
+        let get = |name| settings.get(&format!("{path}:{name}"));
+        let of_password = || {
+            let password = BASE64_STANDARD.decode(get("_password")?).ok()?;
+            Some(basic(&[get("username")?.as_bytes(), b":", &password].concat()))
+        };
+        let token = get("_authToken").map(|token| format!("Bearer {token}"));
+        token.or_else(|| Some(format!("Basic {}", get("_auth")?))).or_else(of_password)
+    })
+}
+
+fn proxy(settings: &Npmrc, scheme: &str, place: &str) -> Option<String> {
+    let either_case = |name: &str| variable(name).or_else(|| variable(&name.to_uppercase()));
+    let host = place.split(['/', ':']).next()?;
+    let direct = settings.get("noproxy").map(str::to_owned).or_else(|| either_case("no_proxy")).unwrap_or_default();
+    let mut domains = direct.split(',').map(|domain| domain.trim().trim_start_matches('.'));
+    if domains.any(|domain| domain == "*" || host == domain || host.ends_with(&format!(".{domain}"))) {
+        return None;
+    }
+    let of_settings =
+        ["https-proxy", "proxy"].into_iter().find_map(|name| settings.get(name).filter(|it| *it != "false"));
+    let of_variables = || either_case("https_proxy").or_else(|| either_case("http_proxy").filter(|_| scheme == "http"));
+    of_settings.map(str::to_owned).or_else(of_variables)
 }
 
 /// `cafile` stands in place of the usual authorities. What Node takes in addition goes with those of the system.
@@ -54,10 +122,6 @@ fn authorities(cafile: Option<String>) -> Vec<PathBuf> {
     }
 }
 
-fn home() -> Option<PathBuf> {
-    std::env::home_dir()
-}
-
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -69,33 +133,8 @@ fn of_npm() -> Option<String> {
     (output.status.success() && said.contains("://")).then_some(said)
 }
 
-/// The settings of an `.npmrc`. `${NAME}` stands for a variable.
-fn lines(text: &str) -> Vec<(String, String)> {
-    let line = |line: &str| {
-        let (name, value) = line.split_once('=')?;
-        let mut value = value.trim().trim_matches('"').to_owned();
-        while let Some((before, rest)) = value.split_once("${")
-            && let Some((name, after)) = rest.split_once('}')
-        {
-            value = format!("{before}{}{after}", variable(name).unwrap_or_default());
-        }
-        Some((name.trim().to_owned(), value))
-    };
-    text.lines().filter(|line| !line.trim_start().starts_with([';', '#'])).filter_map(line).collect()
-}
-
-/// Whether a server can be asked at an address.
-pub(crate) fn check_address(what: &str, address: &str) -> Result<(), String> {
-    let is_good = address.starts_with("https://") || address.starts_with("http://");
-    if is_good {
-        Ok(())
-    } else {
-        Err(format!("{what} is {address:?}, and must be an address that begins with https:// or http://"))
-    }
-}
-
 /// The server that counts the downloads of a registry: it is called `api` where that is called `registry`.
-pub(crate) fn downloads_of(registry: &str) -> Option<String> {
+fn downloads_of(registry: &str) -> Option<String> {
     let (scheme, rest) = registry.split_once("://")?;
     let host = rest.split('/').next()?;
     let named = Path::new(host).to_str()?.replacen("registry", "api", 1);
@@ -106,13 +145,35 @@ pub(crate) fn downloads_of(registry: &str) -> Option<String> {
 mod tests {
     use super::*;
 
+    fn config(text: &str, registry: &str) -> NpmConfig {
+        let mut settings = Npmrc::default();
+        settings.read(text);
+        NpmConfig::of(&settings, Some(registry), None).expect("it is valid")
+    }
+
     #[test]
-    fn settings_are_read_as_npm_does() {
-        let read = lines(
-            "; a comment\nregistry = https://npm.example/\n//npm.example/:_authToken=\"a${NO_SUCH_VARIABLE}b\"\nbare\n",
-        );
-        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        assert_eq!(read, [pair("registry", "https://npm.example/"), pair("//npm.example/:_authToken", "ab")]);
+    fn credentials_are_found_as_npm_finds_them() {
+        for (text, expected) in [
+            ("//registry.example/:_authToken=a", Some("Bearer a")),
+            ("//registry.example/:_authToken=a\n//registry.example/x:_authToken=b", Some("Bearer b")),
+            ("//registry.example/x/y/:_auth=bWFkZTp1cA==", Some("Basic bWFkZTp1cA==")),
+            ("//registry.example/:username=made\n//registry.example/:_password=dXA=", Some("Basic bWFkZTp1cA==")),
+            ("//registry.example/xx/:_authToken=a\n//registry.example:81/:_authToken=a", None),
+        ] {
+            let NpmConfig { registry, downloads, .. } = config(text, "https://registry.example/x/y/");
+            assert_eq!(registry.authorization.as_deref(), expected, "{text}");
+            assert_eq!(downloads.map(|it| it.authorization), Some(None));
+        }
+        let Endpoint { address, authorization, .. } = config("", "https://made:%75p@registry.example/").registry;
+        assert_eq!((&*address, authorization.as_deref()), ("https://registry.example", Some("Basic bWFkZTp1cA==")));
+    }
+
+    #[test]
+    fn scopes_proxies_and_ignored_settings_are_read() {
+        let text = "@corp:registry=https://npm.corp.example/\nproxy=http://p:1\nnoproxy=.corp.example\nstrict-ssl=false\n//h/:keyfile=k";
+        let NpmConfig { registry, scopes, ignored, .. } = config(text, "https://registry.example");
+        assert_eq!((registry.proxy.as_deref(), &scopes["@corp"].proxy), (Some("http://p:1"), &None));
+        assert_eq!(ignored, ["//h/:keyfile", "strict-ssl"]);
     }
 
     #[test]

@@ -3,8 +3,9 @@
 use conflux::{Container, Context, Reject};
 use serde::{Deserialize, Serialize};
 
-use crate::cache::Cache;
+use crate::cache::{Cache, SEARCH_PAUSE};
 use crate::facts::Found;
+use crate::key::Key;
 use crate::lists::Lists;
 use crate::moment::Moment;
 use crate::views::Views;
@@ -87,7 +88,10 @@ impl Container for Site {
         let (cache, now) = (&state.cache, Moment::from(context));
         Ok(match method {
             Method::Claim(mut keys) => {
-                keys.retain(|key| key.parse().is_ok_and(|key| cache.may_fetch(&key, now)));
+                let may_count = cache.may_count(now);
+                keys.retain(|key| {
+                    key.parse().is_ok_and(|key: Key| cache.may_fetch(&key, now) && (may_count || !key.is_downloads()))
+                });
                 (!keys.is_empty()).then_some(Action::Claimed(keys))
             }
             Method::Keep { claim, mut found } => {
@@ -100,6 +104,9 @@ impl Container for Site {
             }
             Method::Fail { claim, mut keys, why, pause_ms } => {
                 keys.retain(|key| cache.is_wanted(claim, key));
+                if pause_ms > 0 && keys.iter().any(|key| key.parse().is_ok_and(|key: Key| key.is_search())) {
+                    keys = vec![SEARCH_PAUSE.into()];
+                }
                 (!keys.is_empty()).then_some(Action::Failed { keys, why, pause_ms: pause_ms.min(PAUSE_MS_MAX) })
             }
             Method::Count { views, searches } => {

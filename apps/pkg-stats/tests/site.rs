@@ -106,7 +106,7 @@ fn every_page_is_there_and_no_text_becomes_markup() {
         ("/pkg:redux", 200, "Predictable state container"),
         ("/pkg:@reduxjs/toolkit", 200, "npm install @reduxjs/toolkit"),
         ("/pkg:%40reduxjs%2Ftoolkit", 200, "npm install @reduxjs/toolkit"),
-        ("/pkg:no-readme", 200, "This package has no README."),
+        ("/pkg:no-readme", 200, "The registry has no README for this package."),
         ("/pkg:all-unpublished", 200, "All versions of this package were unpublished."),
         ("/pkg:evil", 200, "Deprecated:"),
         ("/pkg:nothing-like-it", 404, "There is no package of this name"),
@@ -117,15 +117,17 @@ fn every_page_is_there_and_no_text_becomes_markup() {
         ("/search?q=many&page=11", 200, "many-"),
         ("/search?q=redux&page=7", 303, ""),
         ("/search?q=redux&sort=nonsense", 200, "aria-current=\"true\">relevance"),
+        ("/search?q=q", 303, ""),
+        ("/search?q=how+to+parse+how+to+parse+how+to+parse+how+to+parse+how+to+parse+x", 400, "2 to 64 characters"),
         ("/search?q=alert", 200, "evil"),
-        ("/@many", 200, "300 packages, the most downloaded first"),
+        ("/@many", 200, "301 packages, the most downloaded first"),
         ("/@many?page=3", 200, "Page 3"),
         ("/@no-such-user", 404, "Nobody of this name has packages"),
         ("/about", 200, "About Pkg Stats"),
         ("/nothing", 404, "There is no such page"),
         ("/watch/nothing", 404, "There is no such list"),
         ("/popular.atom", 200, "<feed"),
-        ("/badge/redux.svg", 200, "/week"),
+        ("/badge/redux.svg", 200, "<svg"),
         ("/style.css", 200, "prefers-color-scheme"),
         ("/health", 200, "ok"),
     ] {
@@ -145,6 +147,7 @@ fn every_page_is_there_and_no_text_becomes_markup() {
         let answer = site.get(&format!("/search?q={text}"));
         assert_eq!((answer.status, answer.headers["location"].to_str().ok()), (303, Some(to)));
     }
+    site.shows("/badge/redux.svg", "/week");
     site.shows("/popular.json", "evil");
     site.shows("/newest.json", "no-readme");
     let feed: Value = serde_json::from_str(&site.get("/newest.json").body).expect("it is JSON");
@@ -206,6 +209,61 @@ fn a_pause_that_the_registry_asks_for_is_kept() {
 }
 
 #[test]
+fn requests_for_downloads_are_few_and_paced() {
+    let (registry, data) = (Registry::new(), directory());
+    let site = Site::start(registry.start(), data.path(), &[]);
+    for sort in ["relevance", "downloads", "date"] {
+        let page = site.get(&format!("/search?q=scoper&sort={sort}")).body;
+        assert!(page.contains("a week") && !page.contains("not counted yet"), "{page}");
+    }
+    assert_eq!(registry.seen("/downloads/"), 0);
+    let begun = Instant::now();
+    while registry.seen("/downloads/") < 4 {
+        assert!(site.get("/@scoper").status == 200 && begun.elapsed() < PATIENCE);
+    }
+    assert!(begun.elapsed() >= Duration::from_secs(6), "the fourth request came after {:?}", begun.elapsed());
+}
+
+#[test]
+fn a_busy_search_pauses_and_packages_do_not() {
+    let (registry, data) = (Registry::new(), directory());
+    registry.set_busy("/search", 0);
+    let site = Site::start(registry.start(), data.path(), &[]);
+    for text in ["react", "redux"] {
+        assert!(site.get(&format!("/search?q={text}")).body.contains("asked to be left alone for"));
+    }
+    assert_eq!((site.get("/pkg:react").status, registry.seen("/search")), (200, 1));
+}
+
+#[test]
+fn one_refused_name_does_not_hide_the_downloads_of_others() {
+    let (registry, data) = (Registry::new(), directory());
+    let site = Site::start(registry.start(), data.path(), &[]);
+    assert!(!site.get("/@blocker").body.contains("1970"));
+    site.shows("/pkg:allowed", "Last seven days");
+}
+
+#[test]
+fn a_private_name_reaches_only_the_registry_of_its_scope() {
+    let (public, private, data) = (Registry::new(), Registry::new(), directory());
+    std::fs::write(data.path().join(".npmrc"), format!("@scoped:registry=http://{}/", private.start()))
+        .expect("there is room");
+    let address = format!("http://made:hidden@{}", public.start());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pkg-stats"));
+    let site = Site::of(command.current_dir(data.path()).args([
+        "--listen",
+        "127.0.0.1:0",
+        "--registry",
+        &address,
+        "--downloads",
+        &address,
+    ]));
+    site.shows("/pkg:@scoped/p1", "No downloads are counted");
+    assert_eq!((public.seen("scoped"), private.seen("scoped")), (0, 1));
+    assert!(!site.get("/about").body.contains("hidden"));
+}
+
+#[test]
 fn a_package_is_there_without_its_downloads() {
     let (registry, data) = (Registry::new(), directory());
     registry.set_slow("/downloads/", PATIENCE);
@@ -240,6 +298,10 @@ fn a_list_is_its_owners() {
     assert!(site.get(&other).body.contains("/pkg:ky") && !site.get(&own).body.contains("/pkg:ky"));
     assert!(site.get(&format!("{other}.atom")).body.contains("<title>ky "));
     assert_eq!(site.post("/watch", &[("package", "reactt")], &[]).status, 404);
+    let as_owner = read(agent().get(format!("{}/pkg:react", site.address)).header("cookie", &cookie).call());
+    assert!(as_owner.body.contains("On your list") && !site.get("/pkg:react").body.contains("On your list"));
+    registry.set_broken(true);
+    assert_eq!(site.post("/watch", &[("package", "reacttt")], &[]).status, 503);
 }
 
 #[test]

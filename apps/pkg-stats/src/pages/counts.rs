@@ -9,7 +9,7 @@ use crate::numbers::grouped;
 use crate::site::State;
 
 pub(super) struct Counts {
-    /// The last day that is counted, and its number.
+    /// The last day that is counted, and its number. Empty if no day is counted.
     pub(super) last_day: String,
     pub(super) day: String,
     pub(super) week: String,
@@ -28,7 +28,7 @@ pub(super) struct Counts {
 impl From<&Downloads> for Counts {
     fn from(downloads: &Downloads) -> Counts {
         Counts {
-            last_day: day_name(downloads.last_day),
+            last_day: if downloads.daily.is_empty() { String::new() } else { day_name(downloads.last_day) },
             day: grouped(downloads.of_last(1)),
             week: grouped(downloads.of_last(7)),
             month: grouped(downloads.of_last(30)),

@@ -1,7 +1,7 @@
 //! What the state knows of packages.
 
 use crate::cache::Entry;
-use crate::facts::{Downloads, Found, Package, Results};
+use crate::facts::{Downloads, Found, Package, Results, Summary};
 use crate::key::Key;
 use crate::site::State;
 
@@ -34,4 +34,9 @@ pub(super) fn downloads<'a>(state: &'a State, name: &str) -> Option<&'a Download
         Found::Downloads(downloads) => Some(downloads),
         _ => None,
     }
+}
+
+/// Returns the downloads of the last week. Those of the search come first: all its results have them, so they can be compared.
+pub(super) fn weekly(state: &State, summary: &Summary) -> Option<u64> {
+    summary.weekly.or_else(|| Some(downloads(state, &summary.name)?.of_last(7)))
 }

@@ -9,8 +9,18 @@ pub(super) enum Meant<'a> {
     Text(&'a str),
 }
 
-/// People write so in front of a name.
-const BEFORE_PACKAGE: [&str; 5] = ["pkg:", "npm install ", "npm i ", "npm add ", "yarn add "];
+/// Returns the first package of a command such as `npm i -D vite@7`.
+fn installed(command: &str) -> Option<&str> {
+    let mut words =
+        command.trim_start_matches('$').split_whitespace().filter(|word| !word.starts_with('-') && *word != "sudo");
+    let is_one_of =
+        |word: Option<&str>, all: &[&str]| word.is_some_and(|word| all.iter().any(|it| it.eq_ignore_ascii_case(word)));
+    if !is_one_of(words.next(), &["npm", "pnpm", "yarn", "bun"]) || !is_one_of(words.next(), &["install", "i", "add"]) {
+        return None;
+    }
+    let name = words.next()?.trim_matches(['"', '\'']);
+    Some(name.match_indices('@').find(|(at, _)| *at > 0).map_or(name, |(at, _)| &name[..at]))
+}
 
 impl<'a> Meant<'a> {
     pub(super) fn of(text: &'a str) -> Meant<'a> {
@@ -19,7 +29,7 @@ impl<'a> Meant<'a> {
             let (begin, rest) = text.split_at_checked(before.len())?;
             begin.eq_ignore_ascii_case(before).then(|| rest.trim())
         };
-        if let Some(name) = BEFORE_PACKAGE.iter().find_map(|before| behind(before)) {
+        if let Some(name) = behind("pkg:").or_else(|| installed(text)) {
             return Meant::Package(name);
         }
         // An address of the registry's own pages.
@@ -48,6 +58,8 @@ mod tests {
             ("npm install @a/b", Meant::Package("@a/b")),
             ("https://npm.example/package/@a/b?x=1#y", Meant::Package("@a/b")),
             ("@a/b", Meant::Package("@a/b")),
+            ("$ npm i -D vite react", Meant::Package("vite")),
+            ("pnpm add @a/b@^18", Meant::Package("@a/b")),
             ("@ben", Meant::User("ben")),
             (" http server ", Meant::Text("http server")),
             ("é", Meant::Text("é")),

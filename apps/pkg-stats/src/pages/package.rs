@@ -12,6 +12,7 @@ use super::app::App;
 use super::counts::Counts;
 use super::lookup::{downloads, packages};
 use super::unavailable::failure;
+use super::watch::own_list;
 use crate::cache::Entry;
 use crate::dates::{date_name, moment_name, timestamp};
 use crate::facts::{Found, Package};
@@ -33,6 +34,7 @@ struct Link {
 struct PackagePage<'a> {
     query: &'a str,
     package: &'a Package,
+    is_watched: bool,
     published: String,
     timestamp: String,
     counts: Option<Counts>,
@@ -70,11 +72,12 @@ fn dependents(state: &State, name: &str) -> Vec<Link> {
 }
 
 impl<'a> PackagePage<'a> {
-    fn new(state: &'a State, package: &'a Package, entry: &'a Entry) -> PackagePage<'a> {
+    fn new(state: &'a State, package: &'a Package, entry: &'a Entry, is_watched: bool) -> PackagePage<'a> {
         let known = downloads(state, &package.name);
         let hidden = package.versions_count - package.versions.len() as u64;
         PackagePage {
             query: "",
+            is_watched,
             published: if package.published_ms == 0 { String::new() } else { date_name(package.published_ms) },
             timestamp: timestamp(package.published_ms),
             counts: known.filter(|known| !known.daily.is_empty()).map(Counts::from),
@@ -86,7 +89,7 @@ impl<'a> PackagePage<'a> {
             readme: package
                 .readme
                 .as_deref()
-                .map(|text| readme::rendered(text, package.repository.as_deref()))
+                .map(|text| readme::rendered(text, package.repository.as_deref(), package.directory.as_deref()))
                 .unwrap_or_default(),
             versions: package
                 .versions
@@ -127,8 +130,11 @@ pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, name: &str) -> Res
     match state.cache.get(&keys[0]).and_then(|entry| Some((entry, entry.found.as_ref()?))) {
         Some((entry, Found::Package(package))) => {
             app.counter.view(name);
-            let stamp = state.cache.stamp(&keys);
-            app.cache.answer(headers, address(name), stamp, || rendered(&PackagePage::new(&state, package, entry)))
+            let is_watched = own_list(headers).is_some_and(|list| state.lists.get(&list).iter().any(|it| it == name));
+            let (variant, stamp) =
+                (format!("{} {is_watched}", address(name)), state.cache.stamp(&keys) ^ u64::from(is_watched));
+            app.cache
+                .answer(headers, variant, stamp, || rendered(&PackagePage::new(&state, package, entry, is_watched)))
         }
         Some(_) => Message::new(StatusCode::NOT_FOUND, "There is no package of this name")
             .more(name)

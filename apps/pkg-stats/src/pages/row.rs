@@ -1,7 +1,7 @@
 //! A package in a list.
 
 use super::address::address;
-use super::lookup::{downloads, package};
+use super::lookup::{downloads, package, weekly};
 use crate::curve;
 use crate::dates::{date_name, timestamp};
 use crate::facts::{Downloads, Package, Summary};
@@ -52,7 +52,7 @@ impl Row {
             timestamp: timestamp(summary.published_ms),
             description: summary.description.clone(),
             is_deprecated: package(state, &summary.name).is_some_and(|package| package.deprecated.is_some()),
-            downloads: known.map(|known| grouped(known.of_last(7))).unwrap_or_default(),
+            downloads: weekly(state, summary).map(grouped).unwrap_or_default(),
             curve: known.map(curve::small).unwrap_or_default(),
             trend: known.map(Trend::of).unwrap_or_default(),
         }
@@ -66,6 +66,7 @@ impl From<&Package> for Summary {
             version: package.version.clone(),
             description: package.description.clone(),
             published_ms: package.published_ms,
+            weekly: None,
         }
     }
 }

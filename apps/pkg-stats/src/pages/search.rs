@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::address::{address, encoded};
 use super::answer::{Message, moved, rendered};
 use super::app::App;
-use super::lookup::{downloads, found};
+use super::lookup::{found, weekly};
 use super::meant::Meant;
 use super::row::Row;
 use super::unavailable::failure;
@@ -31,7 +31,8 @@ const FETCHED: usize = 250;
 
 const PAGES_MAX: usize = 40;
 
-const TEXT_BYTES_MAX: usize = 200;
+/// The registry refuses a longer text, in UTF-16 code units, and one of a single character.
+const TEXT_LENGTH_MAX: usize = 64;
 
 #[derive(Deserialize)]
 pub(super) struct Asked {
@@ -125,8 +126,10 @@ pub(super) async fn search(
     };
     let text = match Meant::of(&asked.q) {
         Meant::Text("") => return moved("/"),
-        Meant::Text(text) if text.len() > TEXT_BYTES_MAX => {
-            return Message::new(StatusCode::BAD_REQUEST, "That is too long to search for").answer(&headers);
+        Meant::Text(text) if text.len() == 1 && is_name(text) => return moved(&address(text)),
+        Meant::Text(text) if !(2..=TEXT_LENGTH_MAX).contains(&text.to_lowercase().encode_utf16().count()) => {
+            let message = Message::new(StatusCode::BAD_REQUEST, "The registry searches only for 2 to 64 characters");
+            return message.more(text).answer(&headers);
         }
         Meant::Text(text) => text,
         Meant::Package(name) if is_name(name) => return moved(&address(name)),
@@ -141,6 +144,16 @@ pub(super) async fn search(
     results(&app, &headers, Place { text, sort, page }).await
 }
 
+fn sorted<'a>(state: &crate::site::State, packages: &'a [Summary], sort: Sort) -> Vec<&'a Summary> {
+    let mut packages: Vec<&Summary> = packages.iter().collect();
+    match sort {
+        Sort::Relevance => {}
+        Sort::Date => packages.sort_by_key(|package| Reverse(package.published_ms)),
+        Sort::Downloads => packages.sort_by_key(|package| Reverse(weekly(state, package))),
+    }
+    packages
+}
+
 async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Response {
     let first = place.first();
     let from = if place.sort == Sort::Relevance { first / FETCHED * FETCHED } else { 0 };
@@ -153,31 +166,21 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Respo
     if place.page > last {
         return moved(&Place { page: last, ..place }.link());
     }
-    // Those of which the downloads are shown, or wanted for the order.
-    let counted = |packages: &[Summary]| {
-        let packages = packages.iter().map(|package| Key::Downloads(package.name.clone()));
-        let mut keys: Vec<Key> = match place.sort {
-            Sort::Relevance => packages.skip(first - from).take(PAGE).collect(),
-            Sort::Downloads | Sort::Date => packages.collect(),
-        };
-        keys.push(key.clone());
-        keys
-    };
-    let keys = counted(&results.packages);
+    // The curves of one page take one request, unless names have scopes. Those get a request only if the search has no count for them.
+    let all = sorted(&state, &results.packages, place.sort);
+    let is_shown = |nth| (first - from..first - from + PAGE).contains(&nth);
+    let wanted = all.iter().enumerate().filter(|(nth, package)| match package.weekly {
+        Some(_) => is_shown(*nth) && !package.name.starts_with('@'),
+        None => is_shown(*nth) || place.sort == Sort::Downloads,
+    });
+    let keys: Vec<Key> = wanted.map(|(_, package)| Key::Downloads(package.name.clone())).chain([key.clone()]).collect();
     let state = app.fetcher.get_soon(&keys).await;
     // It may have been fetched again meanwhile.
     let Some((entry, results)) = found(&state, &key) else {
         return app.unavailable(headers, &state, &key, "The registry does not answer the search");
     };
     app.cache.answer(headers, place.link(), state.cache.stamp(&keys), || {
-        let mut packages: Vec<&Summary> = results.packages.iter().collect();
-        match place.sort {
-            Sort::Relevance => {}
-            Sort::Date => packages.sort_by_key(|package| Reverse(package.published_ms)),
-            Sort::Downloads => {
-                packages.sort_by_key(|package| Reverse(downloads(&state, &package.name).map(|known| known.of_last(7))));
-            }
-        }
+        let packages = sorted(&state, &results.packages, place.sort);
         let other = |sort| Choice {
             name: Sort::name(sort),
             address: Place { sort, page: 1, ..place }.link(),

@@ -11,7 +11,7 @@ use super::address::encoded;
 use super::answer::{Message, rendered};
 use super::app::App;
 use super::counts::Counts;
-use super::lookup::{downloads, found};
+use super::lookup::{found, weekly};
 use super::row::Row;
 use super::unavailable::failure;
 use crate::dates::moment_name;
@@ -63,7 +63,7 @@ pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, name: &str, query:
     };
     app.cache.answer(headers, link(page), state.cache.stamp(&keys), || {
         let mut packages: Vec<&Summary> = results.packages.iter().collect();
-        packages.sort_by_key(|package| Reverse(downloads(&state, &package.name).map(|known| known.of_last(7))));
+        packages.sort_by_key(|package| Reverse(weekly(&state, package)));
         rendered(&UserPage {
             query: "",
             name,

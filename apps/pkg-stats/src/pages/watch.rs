@@ -46,7 +46,7 @@ fn is_list(name: &str) -> bool {
 }
 
 /// The list that this browser began.
-fn own_list(headers: &HeaderMap) -> Option<String> {
+pub(super) fn own_list(headers: &HeaderMap) -> Option<String> {
     let cookies =
         headers.get_all(COOKIE).iter().filter_map(|cookies| cookies.to_str().ok()).flat_map(|all| all.split(';'));
     cookies.filter_map(|cookie| cookie.trim().strip_prefix("list=")).find(|name| is_list(name)).map(str::to_owned)
@@ -89,6 +89,9 @@ pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, chang
                 .more(package)
                 .search(package)
                 .answer(&headers);
+        }
+        if super::lookup::package(&state, package).is_none() {
+            return app.unavailable(&headers, &state, &key, "This package is not known here yet");
         }
     }
     let known = Some(change.list.clone()).filter(|list| is_list(list)).or_else(|| own_list(&headers));

@@ -9,8 +9,10 @@ use ammonia::{Builder, UrlRelative};
 const PREFIX: &str = "readme-";
 
 /// Leaves out all that could do more than be read. Relative links lead into the repository.
-pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>) -> String {
-    let repository = repository.map(str::to_owned);
+pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>, directory: Option<&str>) -> String {
+    let directory =
+        directory.map(|it| format!("{}/", it.trim_start_matches("./").trim_matches('/'))).unwrap_or_default();
+    let repository = repository.map(|page| (page.to_owned(), directory));
     let mut cleaner = Builder::default();
     cleaner
         .link_rel(Some("nofollow noopener noreferrer"))
@@ -27,11 +29,11 @@ pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>) -> String {
         .set_tag_attribute_value("pre", "tabindex", "0")
         .attribute_filter(move |element, attribute, value| match (element, attribute) {
             ("img", "src") => {
-                address(value, repository.as_deref(), "raw").filter(|address| address.starts_with("https://"))
+                address(value, repository.as_ref(), "raw").filter(|address| address.starts_with("https://"))
             }
             ("a", "href") => match value.strip_prefix('#') {
                 Some(name) => Some(format!("#{PREFIX}{name}").into()),
-                None => address(value, repository.as_deref(), "blob"),
+                None => address(value, repository.as_ref(), "blob"),
             },
             (_, "cite" | "href" | "src") => None,
             _ => Some(value.into()),
@@ -40,7 +42,7 @@ pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>) -> String {
 }
 
 /// An address as it is, or within the repository.
-fn address<'a>(value: &'a str, repository: Option<&str>, kind: &str) -> Option<Cow<'a, str>> {
+fn address<'a>(value: &'a str, repository: Option<&(String, String)>, kind: &str) -> Option<Cow<'a, str>> {
     // Schemes were looked at before.
     if value.split(['/', '?', '#']).next().is_some_and(|first| first.contains(':')) {
         return Some(value.into());
@@ -49,5 +51,7 @@ fn address<'a>(value: &'a str, repository: Option<&str>, kind: &str) -> Option<C
     if path.starts_with("//") || path.starts_with('\\') {
         return None;
     }
-    repository.map(|repository| format!("{repository}/{kind}/HEAD/{}", path.trim_start_matches('/')).into())
+    let (page, directory) = repository?;
+    let directory = if path.starts_with('/') { "" } else { directory };
+    Some(format!("{page}/{kind}/HEAD/{directory}{}", path.trim_start_matches('/')).into())
 }

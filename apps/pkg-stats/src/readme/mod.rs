@@ -15,10 +15,10 @@ const LEVELS_ABOVE: usize = 2;
 /// What nests deeper is flattened: browsers, and what cleans the text, take long for it.
 const DEPTH_MAX: usize = 30;
 
-/// Renders Markdown. `repository` is the page of the package's repository, where relative links lead.
+/// Renders Markdown. `repository` is the page of the package's repository, where relative links lead, and `directory` its place in that.
 ///
 /// Scripts, styles, forms and frames are left out, as are images without https. Links say that this site does not vouch for them.
-pub(crate) fn rendered(markdown: &str, repository: Option<&str>) -> String {
+pub(crate) fn rendered(markdown: &str, repository: Option<&str>, directory: Option<&str>) -> String {
     let repository = repository.filter(|page| page.starts_with("https://github.com/"));
     let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
     let shallow = shallow(markdown);
@@ -28,7 +28,7 @@ pub(crate) fn rendered(markdown: &str, repository: Option<&str>) -> String {
     }
     let mut unsafe_html = String::with_capacity(markdown.len() * 2);
     html::push_html(&mut unsafe_html, Writer::default().rewritten(events).into_iter());
-    cleaner::cleaned(&unsafe_html, repository)
+    cleaner::cleaned(&unsafe_html, repository, directory)
 }
 
 /// The text as it is.
@@ -183,10 +183,16 @@ mod tests {
     }
 
     #[test]
+    fn links_in_a_monorepo_start_at_the_package() {
+        let html = rendered("[a](./docs/a.md) [b](/b.md)", Some("https://github.com/u/r"), Some("./packages/x/"));
+        assert!(html.contains("/r/blob/HEAD/packages/x/docs/a.md") && html.contains("/r/blob/HEAD/b.md"), "{html}");
+    }
+
+    #[test]
     fn markdown_is_rendered() {
         let text = "# A\n### B c!\n[x](docs/x.md) ![y](./y.png) [z](#b-c)\n\n- [x] done\n\n| a |\n|-|\n| b |\n";
         has(
-            &rendered(text, Some("https://github.com/u/r")),
+            &rendered(text, Some("https://github.com/u/r"), None),
             &[
                 "<div role=\"heading\" aria-level=\"3\" id=\"readme-a\">A</div>",
                 "<div role=\"heading\" aria-level=\"4\" id=\"readme-b-c\">B c!</div>",
@@ -206,7 +212,7 @@ mod tests {
         let text = "<h1\n align=\"center\">Top</h1>\n\n<p><img\n  src=\"./a.png?alt=media\"\n></p>\n<!-- <h6> -->\n\n\
                     <p><img title=\"a > b\" alt=\"The logo\" src=\"https://x.example/b.png\"></p>\n\n## Next\n";
         has(
-            &rendered(text, Some("https://github.com/u/r")),
+            &rendered(text, Some("https://github.com/u/r"), None),
             &[
                 "aria-level=\"3\">Top</div>",
                 "aria-level=\"4\" id=\"readme-next\">Next</div>",
@@ -238,7 +244,7 @@ mod tests {
             "<base href=\"https://x.example\"><meta http-equiv=\"refresh\" content=\"0\">",
         ];
         for attack in attacks {
-            let html = rendered(attack, Some("https://github.com/u/r")).to_lowercase();
+            let html = rendered(attack, Some("https://github.com/u/r"), None).to_lowercase();
             for part in [
                 "<script",
                 " onerror",
@@ -308,7 +314,7 @@ mod tests {
                 random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
                 text.push_str(parts[(random >> 33) as usize % parts.len()]);
             }
-            let html = rendered(&text, Some("https://github.com/u/r"));
+            let html = rendered(&text, Some("https://github.com/u/r"), None);
             let tags = Markup::of(&html).filter_map(|markup| match markup {
                 Markup::Tag(tag) => Some(tag),
                 Markup::Text(_) => None,
@@ -337,7 +343,7 @@ mod tests {
         ];
         for text in texts {
             let begun = Instant::now();
-            let html = rendered(&text, None);
+            let html = rendered(&text, None, None);
             // By hundreds more than it takes, and by as many less than without limits.
             assert!(begun.elapsed() < Duration::from_secs(5), "{:?} for {}", begun.elapsed(), &text[..40]);
             assert!(html.len() < 20 * text.len().max(1_000), "{} bytes for {}", html.len(), &text[..40]);

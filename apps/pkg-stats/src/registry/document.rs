@@ -21,51 +21,52 @@ const TEXT_BYTES_MAX: usize = 1_000;
 /// Longer names cannot be published.
 pub(super) const NAME_BYTES_MAX: usize = 214;
 
-#[derive(Deserialize)]
+/// The text that npm stores for a package without a README.
+const NO_README: &str = "ERROR: No README data found!";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(super) struct Document {
-    #[serde(default)]
     description: Value,
-    #[serde(rename = "dist-tags", default)]
-    tags: BTreeMap<String, String>,
-    #[serde(default)]
-    versions: BTreeMap<String, OneVersion>,
+    #[serde(rename = "dist-tags")]
+    tags: Value,
+    versions: Option<BTreeMap<String, Option<OneVersion>>>,
     /// When each version was published, and more.
-    #[serde(default)]
-    time: BTreeMap<String, Value>,
-    #[serde(default)]
+    time: Value,
     maintainers: Value,
-    #[serde(default)]
     license: Value,
-    #[serde(default)]
+    licenses: Value,
     repository: Value,
-    #[serde(default)]
     homepage: Value,
-    #[serde(default)]
     readme: Value,
 }
 
 #[derive(Default, Deserialize)]
+#[serde(default)]
 struct OneVersion {
-    #[serde(default)]
     deprecated: Value,
-    #[serde(default)]
     dependencies: Value,
-    #[serde(rename = "peerDependencies", default)]
+    #[serde(rename = "peerDependencies")]
     peer_dependencies: Value,
-    #[serde(default)]
     dist: Value,
+    description: Value,
+    license: Value,
+    licenses: Value,
+    repository: Value,
+    homepage: Value,
 }
 
 impl Document {
     /// Whether it tells of a package: a server that is no registry may answer with other objects.
     pub(super) fn is_package(&self) -> bool {
-        !self.versions.is_empty() || !self.time.is_empty()
+        self.versions.as_ref().is_some_and(|all| !all.is_empty())
+            || self.time.as_object().is_some_and(|all| !all.is_empty())
     }
 
-    pub(super) fn package(mut self, name: String, etag: Option<String>) -> Package {
+    pub(super) fn package(self, name: String, etag: Option<String>) -> Package {
         let published = |version: &str| self.time.get(version).and_then(Value::as_str).and_then(milliseconds_of);
-        let mut versions: Vec<Version> = self
-            .versions
+        let mut all = self.versions.unwrap_or_default();
+        let mut versions: Vec<Version> = all
             .keys()
             .map(|number| Version {
                 published_ms: published(number).unwrap_or(0),
@@ -74,26 +75,38 @@ impl Document {
             .collect();
         versions.sort_by(|one, other| (other.published_ms, &other.number).cmp(&(one.published_ms, &one.number)));
         let newest = || versions.first().map(|version| version.number.clone());
-        let version = self.tags.remove("latest").or_else(newest).unwrap_or_default();
+        let version = text(&self.tags["latest"]).or_else(newest).unwrap_or_default();
         let published_ms = published(&version).unwrap_or(0);
         let versions_count = versions.len() as u64;
         versions.truncate(VERSIONS_MAX);
-        let latest = self.versions.remove(&version).unwrap_or_default();
-        let readme = text(&self.readme).filter(|readme| !readme.trim().is_empty());
+        let latest = all.remove(&version).flatten().unwrap_or_default();
+        let readme = text(&self.readme).filter(|readme| !["", NO_README].contains(&readme.trim()));
+        let repositories = [&self.repository, &latest.repository].map(|it| it.get(0).unwrap_or(it));
+        let repository =
+            repositories.into_iter().find_map(|it| Some((page_of(&text(it).or_else(|| text(&it["url"]))?)?, it)));
+        let is_directory =
+            |path: &String| path.len() < 200 && path.chars().all(|c| c.is_alphanumeric() || "-_./@".contains(c));
         Package {
             name,
             version,
-            description: cut(text(&self.description).unwrap_or_default(), TEXT_BYTES_MAX),
+            description: cut(
+                text(&self.description).or_else(|| text(&latest.description)).unwrap_or_default(),
+                TEXT_BYTES_MAX,
+            ),
             published_ms,
             versions,
             versions_count,
-            license: text(&self.license).or_else(|| text(&self.license["type"])).map(|text| cut(text, 100)),
+            license: [&self.license, &latest.license, &self.licenses, &latest.licenses]
+                .into_iter()
+                .find_map(license)
+                .map(|text| cut(text, 100)),
             size: latest.dist["unpackedSize"]
                 .as_u64()
                 .map(|bytes| (bytes, latest.dist["fileCount"].as_u64().unwrap_or(0))),
             maintainers: names(&self.maintainers),
-            repository: text(&self.repository).or_else(|| text(&self.repository["url"])).and_then(|url| page_of(&url)),
-            homepage: text(&self.homepage).and_then(|url| page_of(&url)),
+            directory: repository.as_ref().and_then(|(_, it)| text(&it["directory"])).filter(is_directory),
+            repository: repository.map(|(page, _)| page),
+            homepage: text(&self.homepage).or_else(|| text(&latest.homepage)).filter(|url| is_page(url)),
             deprecated: text(&latest.deprecated).map(|text| cut(text, TEXT_BYTES_MAX)),
             dependencies: pairs(&latest.dependencies),
             peer_dependencies: pairs(&latest.peer_dependencies),
@@ -105,6 +118,31 @@ impl Document {
 
 fn text(value: &Value) -> Option<String> {
     value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+/// Reads a name, an object with a `type`, or a list of those, from which users may choose.
+fn license(value: &Value) -> Option<String> {
+    let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    let names: Vec<String> = all.iter().filter_map(|one| text(one).or_else(|| text(&one["type"]))).collect();
+    (!names.is_empty()).then(|| names.join(" OR "))
+}
+
+/// Replaces escaped halves of characters in JSON. The registry cuts READMEs in the middle of a pair.
+pub(super) fn repair_surrogates(json: &mut [u8]) {
+    let unit = |json: &[u8], at: usize| {
+        let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+    };
+    let mut at = 0;
+    while let Some(skipped) = json.get(at..).and_then(|rest| rest.iter().position(|byte| *byte == b'\\')) {
+        at += skipped;
+        match (unit(json, at), unit(json, at + 6)) {
+            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => at += 6,
+            (Some(0xd800..=0xdfff), _) => json[at + 2..at + 6].copy_from_slice(b"fffd"),
+            _ => {}
+        }
+        at += 2;
+    }
 }
 
 /// The text up to about so many bytes, without what is no character: feeds would break by it.
@@ -133,23 +171,33 @@ fn pairs(value: &Value) -> Vec<(String, String)> {
     pairs.take(DEPENDENCIES_MAX).collect()
 }
 
-/// The page of a repository or a project, whichever way its address is written.
+/// Returns the page of a repository, however its address is written.
 fn page_of(url: &str) -> Option<String> {
-    let url = url.trim().trim_start_matches("git+").trim_end_matches('/').trim_end_matches(".git");
-    let at_github = |path: &str| format!("https://github.com/{path}");
-    let page = if let Some(path) = url.strip_prefix("github:") {
-        at_github(path)
+    let url = url.trim().split('#').next()?.trim_start_matches("git+").trim_end_matches('/').trim_end_matches(".git");
+    let hosts = [("github:", "github.com"), ("gitlab:", "gitlab.com"), ("bitbucket:", "bitbucket.org")];
+    let page = if let Some((host, path)) = hosts.iter().find_map(|(short, host)| Some((host, url.strip_prefix(short)?)))
+    {
+        format!("https://{host}/{path}")
     } else if let Some(rest) = url.strip_prefix("git@").or_else(|| url.strip_prefix("ssh://git@")) {
-        format!("https://{}", rest.replacen(':', "/", 1))
+        let (host, path) = rest.split_once([':', '/'])?;
+        // The port of SSH is not that of the pages.
+        let is_port = |first: &str| url.starts_with("ssh:") && rest.contains(':') && first.parse::<u16>().is_ok();
+        format!(
+            "https://{host}/{}",
+            path.split_once('/').filter(|(first, _)| is_port(first)).map_or(path, |(_, path)| path)
+        )
     } else if let Some(rest) = url.strip_prefix("git://") {
         format!("https://{rest}")
-    } else if url.split('/').count() == 2 && !url.contains([':', ' ', '.']) {
-        at_github(url)
+    } else if url.split_once('/').is_some_and(|(owner, name)| !owner.contains([':', '.']) && !name.contains('/')) {
+        format!("https://github.com/{url}")
     } else {
-        url.to_owned()
+        url.replacen("://www.github.com/", "://github.com/", 1).replacen("http://github.com/", "https://github.com/", 1)
     };
-    let is_page = page.starts_with("https://") || page.starts_with("http://");
-    (is_page && !page.contains(char::is_whitespace) && page.len() < 500).then_some(page)
+    is_page(&page).then_some(page)
+}
+
+fn is_page(url: &str) -> bool {
+    (url.starts_with("https://") || url.starts_with("http://")) && !url.contains(char::is_whitespace) && url.len() < 500
 }
 
 #[cfg(test)]
@@ -197,6 +245,23 @@ mod tests {
     }
 
     #[test]
+    fn old_forms_and_nulls_are_read() {
+        let old = package(json!({
+            "time": null, "dist-tags": {"latest": "1", "next": null}, "readme": NO_README,
+            "versions": {"0": null, "1": {"description": "d", "licenses": [{"type": "MIT"}, "GPL"], "repository": {"url": "u/r", "directory": "a"}}},
+        }));
+        assert_eq!((&*old.description, old.license.as_deref(), old.readme), ("d", Some("MIT OR GPL"), None));
+        assert_eq!((old.repository.as_deref(), old.directory.as_deref()), (Some("https://github.com/u/r"), Some("a")));
+    }
+
+    #[test]
+    fn half_a_character_is_replaced() {
+        let mut json = br#""\ud83d\ude00 \\ud83d \ude00\ud83d""#.to_vec();
+        repair_surrogates(&mut json);
+        assert_eq!(serde_json::from_slice::<String>(&json).expect("it is valid"), "😀 \\ud83d \u{fffd}\u{fffd}");
+    }
+
+    #[test]
     fn repositories_have_pages() {
         for (url, page) in [
             ("git+https://github.com/u/r.git", Some("https://github.com/u/r")),
@@ -204,6 +269,11 @@ mod tests {
             ("u/r", Some("https://github.com/u/r")),
             ("git@gitlab.com:u/r.git", Some("https://gitlab.com/u/r")),
             ("git://github.com/u/r.git", Some("https://github.com/u/r")),
+            ("git+ssh://git@git.example:7999/u/r.git", Some("https://git.example/u/r")),
+            ("git+https://github.com/u/r.git#main", Some("https://github.com/u/r")),
+            ("u/r.js", Some("https://github.com/u/r.js")),
+            ("gitlab:u/r", Some("https://gitlab.com/u/r")),
+            ("http://github.com/u/r.git", Some("https://github.com/u/r")),
             ("javascript:alert(1)", None),
             ("none", None),
         ] {

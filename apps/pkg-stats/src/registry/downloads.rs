@@ -8,7 +8,7 @@ use crate::dates::day_of_date;
 use crate::facts::Downloads;
 
 /// So many days at the end may not be counted yet.
-const UNCOUNTED_MAX: usize = 2;
+const UNCOUNTED_MAX: usize = 7;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -44,13 +44,9 @@ impl From<Range> for Downloads {
     fn from(range: Range) -> Downloads {
         let mut days = range.downloads;
         // A day that is not counted yet has 0.
-        for _ in 0..UNCOUNTED_MAX {
-            if days.len() > UNCOUNTED_MAX
-                && days.last().is_some_and(|day| day.downloads == 0)
-                && days[days.len() - 2].downloads > 10
-            {
-                days.pop();
-            }
+        let zeros = days.iter().rev().take_while(|day| day.downloads == 0).count();
+        if zeros <= UNCOUNTED_MAX && days.iter().nth_back(zeros).is_some_and(|day| day.downloads > 10) {
+            days.truncate(days.len() - zeros);
         }
         let last_day = days.last().and_then(|day| day_of_date(&day.day)).unwrap_or(0);
         Downloads { last_day, daily: days.into_iter().map(|day| day.downloads).collect() }
@@ -71,7 +67,8 @@ mod tests {
         let one = read(range.clone()).by_name(&["a".into()]);
         assert_eq!(one, [("a".to_owned(), Downloads { last_day: 20_455, daily: vec![5, 7] })]);
         assert_eq!(one[0].1.of_last(1), 7);
-        let late = json!({"downloads": [{"day": "2026-01-01", "downloads": 500}, {"day": "2026-01-02", "downloads": 700}, {"day": "2026-01-03", "downloads": 0}]});
+        let late = json!({"downloads": [{"day": "2026-01-01", "downloads": 500}, {"day": "2026-01-02", "downloads": 700}, {"day": "2026-01-03", "downloads": 0},
+            {"day": "2026-01-04", "downloads": 0}]});
         assert_eq!(read(late).by_name(&["a".into()])[0].1, Downloads { last_day: 20_455, daily: vec![500, 700] });
         let several = read(json!({"a": range, "b": null})).by_name(&["a".into(), "b".into()]);
         assert_eq!(several, one);

@@ -7,21 +7,22 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use ureq::Agent;
 use ureq::http::{Response, StatusCode, header};
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
-use self::document::Document;
+use self::document::{Document, repair_surrogates};
 use self::server::Server;
 pub(crate) use self::server::Trouble;
-use crate::facts::{Downloads, Found, Results};
+use crate::facts::{Downloads, Found, Results, Summary};
+use crate::names::is_name;
 use crate::npm_config::NpmConfig;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,6 +32,9 @@ const BODY_BYTES_MAX: u64 = 128 << 20;
 
 /// When the registry asks for a pause and does not say how long.
 const PAUSE: Duration = Duration::from_secs(60);
+
+/// The shortest pause. The search is reported to answer 429 with `Retry-After: 0`.
+const PAUSE_MIN: Duration = Duration::from_secs(30);
 
 /// What stands in the path or the query of an address as it is.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@');
@@ -48,13 +52,16 @@ pub(crate) enum Fetched<T> {
 pub(crate) struct Registry {
     agent: Agent,
     packages: Server,
+    /// The same server: its search has a limit of its own.
+    search: Server,
+    scopes: BTreeMap<String, Server>,
     downloads: Option<Server>,
 }
 
 impl Registry {
     /// # Errors
     /// When the authorities of npm's configuration cannot be read.
-    pub(crate) fn new(config: NpmConfig, downloads: Option<String>) -> Result<Registry, String> {
+    pub(crate) fn new(config: NpmConfig) -> Result<Registry, String> {
         let mut builder = Agent::config_builder()
             .timeout_global(Some(TIMEOUT))
             .http_status_as_error(false)
@@ -73,14 +80,25 @@ impl Registry {
         }
         Ok(Registry {
             agent: Agent::new_with_config(builder.build()),
-            packages: Server::new(&config.registry, config.token),
-            downloads: downloads.map(|address| Server::new(&address, None)),
+            packages: Server::new(&config.registry)?,
+            search: Server::new(&config.registry)?,
+            scopes: config
+                .scopes
+                .iter()
+                .map(|(scope, it)| Ok((scope.clone(), Server::new(it)?)))
+                .collect::<Result<_, String>>()?,
+            downloads: config.downloads.as_ref().map(Server::new).transpose()?,
         })
     }
 
     /// The address, for people.
     pub(crate) fn address(&self) -> &str {
         &self.packages.address
+    }
+
+    /// Returns the registry of a name's scope, if it has its own. No other server may hear of such a name.
+    fn of_scope(&self, name: &str) -> Option<&Server> {
+        self.scopes.get(name.split_once('/')?.0)
     }
 
     /// Asks a server on a thread for waiting.
@@ -90,10 +108,10 @@ impl Registry {
         path: &str,
         etag: Option<String>,
     ) -> Result<(Fetched<T>, Option<String>), Trouble> {
-        let mut request =
-            self.agent.get(format!("{}/{path}", server.address)).header(header::ACCEPT, "application/json");
-        if let Some(token) = &server.token {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        let request = self.agent.get(format!("{}/{path}", server.address)).config().proxy(server.proxy.clone()).build();
+        let mut request = request.header(header::ACCEPT, "application/json");
+        if let Some(authorization) = &server.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
         }
         if let Some(etag) = etag {
             request = request.header(header::IF_NONE_MATCH, etag);
@@ -108,7 +126,7 @@ impl Registry {
     /// A package's document, unless it has this mark still.
     pub(crate) async fn package(&self, name: &str, etag: Option<String>) -> Result<Fetched<Found>, Trouble> {
         let path = utf8_percent_encode(name, PLAIN).to_string();
-        let (fetched, etag) = self.ask::<Document>(&self.packages, &path, etag).await?;
+        let (fetched, etag) = self.ask::<Document>(self.of_scope(name).unwrap_or(&self.packages), &path, etag).await?;
         Ok(match fetched {
             Fetched::Found(document) if document.is_package() => {
                 Fetched::Found(Found::Package(Arc::new(document.package(name.to_owned(), etag))))
@@ -123,7 +141,7 @@ impl Registry {
     pub(crate) async fn search(&self, text: &str, from: u32) -> Result<Results, Trouble> {
         let text = utf8_percent_encode(text, PLAIN);
         let path = format!("-/v1/search?text={text}&size={}&from={from}", search::SIZE);
-        match self.ask::<search::Answer>(&self.packages, &path, None).await?.0 {
+        match self.ask::<search::Answer>(&self.search, &path, None).await?.0 {
             Fetched::Found(answer) => Ok(answer.into()),
             Fetched::Nothing | Fetched::Unchanged => Err("it has no search".to_owned().into()),
         }
@@ -140,13 +158,29 @@ impl Registry {
             // The order may change between two answers.
             all.packages.extend(more.packages.into_iter().filter(|package| names.insert(package.name.clone())));
             if is_last {
-                return Ok(all);
+                break;
             }
         }
+        // The search leaves out deprecated and new packages. Not every registry has this list.
+        let path = format!("-/user/{}/package", utf8_percent_encode(name, PLAIN));
+        if let Ok((Fetched::Found(owned), _)) =
+            self.ask::<BTreeMap<String, IgnoredAny>>(&self.search, &path, None).await
+        {
+            let others = owned.into_keys().filter(|name| is_name(name) && !names.contains(name));
+            let room = (search::USER_MAX as usize).saturating_sub(all.packages.len());
+            all.packages.extend(others.take(room).map(|name| Summary { name, ..Summary::default() }));
+            all.total = all.total.max(all.packages.len() as u64);
+        }
+        Ok(all)
     }
 
     /// The downloads of some packages in the last year. Those that are not counted have none.
     pub(crate) async fn downloads(&self, names: &[String]) -> Result<Vec<(String, Downloads)>, Trouble> {
+        if let [name] = names
+            && self.of_scope(name).is_some()
+        {
+            return Ok(vec![(name.clone(), Downloads::default())]);
+        }
         let server = self.downloads.as_ref();
         let server =
             server.ok_or_else(|| "no server is known that counts them: start with --downloads URL".to_owned())?;
@@ -180,17 +214,22 @@ fn read<T: DeserializeOwned>(
         status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {
             let told = text(header::RETRY_AFTER).and_then(|told| told.parse().ok()).map(Duration::from_secs);
             let is_busy = status == StatusCode::TOO_MANY_REQUESTS || told.is_some();
-            let pause = if is_busy { told.unwrap_or(PAUSE) } else { Duration::ZERO };
-            return Err(Trouble { why: format!("it is busy ({status})"), pause });
+            let pause = if is_busy { told.unwrap_or(PAUSE).max(PAUSE_MIN) } else { Duration::ZERO };
+            return Err(Trouble { why: format!("it is busy ({status})"), pause, is_refusal: false });
         }
-        status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-            return Err(format!("it answered {status}: .npmrc may have no token for it, or an old one").into());
+        status => {
+            let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+            let hint = if is_denied { ": .npmrc may have no token for it, or an old one" } else { "" };
+            return Err(Trouble {
+                is_refusal: status.is_client_error(),
+                ..format!("it answered {status}{hint}").into()
+            });
         }
-        status => return Err(format!("it answered {status}").into()),
     }
     let mut text = Vec::new();
     let body = answer.into_body().into_with_config().limit(BODY_BYTES_MAX).reader().read_to_end(&mut text);
     body.map_err(|error| format!("its answer broke off ({error})"))?;
+    repair_surrogates(&mut text);
     let read = serde_json::from_slice(&text).map_err(|_| "its answer cannot be read".to_owned())?;
     Ok((Fetched::Found(read), etag))
 }

@@ -23,6 +23,8 @@ pub(super) struct Answer {
 #[derive(Deserialize)]
 struct Object {
     package: Described,
+    #[serde(default)]
+    downloads: Value,
 }
 
 #[derive(Deserialize)]
@@ -38,11 +40,12 @@ struct Described {
 
 impl From<Answer> for Results {
     fn from(answer: Answer) -> Results {
-        let packages = answer.objects.into_iter().map(|Object { package }| Summary {
+        let packages = answer.objects.into_iter().map(|Object { package, downloads }| Summary {
             name: cut(package.name, NAME_BYTES_MAX),
             version: cut(package.version, NAME_BYTES_MAX),
             description: cut(package.description.as_str().unwrap_or_default().to_owned(), 300),
             published_ms: package.date.as_str().and_then(milliseconds_of).unwrap_or(0),
+            weekly: downloads["weekly"].as_u64(),
         });
         Results { total: answer.total, packages: packages.collect() }
     }

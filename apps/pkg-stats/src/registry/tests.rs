@@ -9,8 +9,8 @@ mod stand_in;
 #[tokio::test]
 async fn a_package_is_not_read_again_while_it_is_the_same() {
     let address = format!("http://{}", stand_in::Registry::new().start());
-    let config = NpmConfig { registry: address.clone(), token: None, authorities: Vec::new() };
-    let registry = Registry::new(config, Some(address)).expect("there are no files to read");
+    let config = NpmConfig::of(&crate::npmrc::Npmrc::default(), Some(&address), Some(&address)).expect("it is valid");
+    let registry = Registry::new(config).expect("there are no files to read");
     let Ok(Fetched::Found(Found::Package(package))) = registry.package("react", None).await else {
         panic!("there is such a package")
     };

@@ -53,8 +53,11 @@ impl Registry {
             json!({"name": format!("many-{n}"), "version": "1.0.0", "description": format!("One of many, the {n}th"), "maintainers": ["many"],
                 "time": {"1.0.0": "2023-01-01T00:00:00.000Z"}})
         });
+        let of_user = |name: String, user: &str| json!({"name": name, "version": "1.0.0", "maintainers": [user], "time": {"1.0.0": "2019-01-01T00:00:00.000Z"}});
         let packages = real
             .into_iter()
+            .chain((0..30).map(|n| of_user(format!("@scoped/p{n}"), "scoper")))
+            .chain(["allowed", "blocked"].map(|name| of_user(name.into(), "blocker")))
             .chain(odd)
             .chain(many)
             .map(|package| (package["name"].as_str().expect("a name").to_owned(), package));
@@ -128,7 +131,9 @@ async fn answer(State(registry): State<Registry>, headers: HeaderMap, uri: Uri) 
         response.headers_mut().insert("retry-after", seconds.into());
         return response;
     }
-    if path == "/-/v1/search" {
+    if path == "/-/user/many/package" {
+        json_of(StatusCode::OK, &json!({"many-0": "write", "no-readme": "write"}))
+    } else if path == "/-/v1/search" {
         registry.search(&uri)
     } else if let Some(names) = path.strip_prefix("/downloads/range/last-year/") {
         registry.downloads(names)
@@ -178,6 +183,9 @@ impl Registry {
             return json_of(StatusCode::BAD_REQUEST, &json!({"error": "size must be at most 250"}));
         }
         let text = asked.get("text").cloned().unwrap_or_default();
+        if !(2..=64).contains(&percent_encoding::percent_decode_str(&text).count()) {
+            return json_of(StatusCode::BAD_REQUEST, &json!({"code": "ERR_TEXT_LENGTH"}));
+        }
         let mut found: Vec<&Value> =
             self.0.packages.values().filter(|package| package["version"].is_string()).collect();
         found.retain(|package| match text.strip_prefix("maintainer:") {
@@ -187,7 +195,12 @@ impl Registry {
         found.sort_by_key(|package| package["name"].as_str());
         let objects = found.iter().skip(from).take(size).map(|package| {
             let version = package["version"].as_str().expect("it has one");
-            json!({"package": {"name": package["name"], "version": version, "description": package["description"], "date": package["time"][version]}})
+            let year = range_of(package["name"].as_str().expect("it has one"));
+            let last = |days: usize| (365 - days..365).filter_map(|day| year["downloads"][day]["downloads"].as_u64()).sum::<u64>();
+            json!({
+                "downloads": {"weekly": last(7), "monthly": last(30)},
+                "package": {"name": package["name"], "version": version, "description": package["description"], "date": package["time"][version]},
+            })
         });
         json_of(StatusCode::OK, &json!({"objects": objects.collect::<Vec<_>>(), "total": found.len(), "time": "now"}))
     }
@@ -196,6 +209,9 @@ impl Registry {
         let several: Vec<&str> = names.split(',').collect();
         if several.len() > 128 || (several.len() > 1 && names.contains('@')) {
             return json_of(StatusCode::BAD_REQUEST, &json!({"error": "at most 128 packages, and none with a scope"}));
+        }
+        if several.contains(&"blocked") {
+            return json_of(StatusCode::FORBIDDEN, &json!("<html>blocked</html>"));
         }
         let range = |name: &str| self.0.packages.contains_key(name).then(|| range_of(name));
         match (&*several, range(several[0])) {
