@@ -1,4 +1,4 @@
-//! What is answered, in JSON.
+//! JSON responses, including errors and the outcomes of calls.
 
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -8,12 +8,12 @@ use bytes::Bytes;
 use conflux::{CallError, JsonOutcome, JsonPrediction, JsonProposal};
 use serde_json::{Map, Value, json};
 
-/// A value, as JSON.
+/// Builds a response from a JSON value.
 pub(crate) fn value(status: StatusCode, value: &Value) -> Response<Body> {
     written(status, serde_json::to_vec(value).expect("a JSON value is written to memory").into())
 }
 
-/// JSON that is written.
+/// Builds a response from already serialized JSON.
 pub(crate) fn written(status: StatusCode, bytes: Bytes) -> Response<Body> {
     let mut response = Response::new(Body::from(bytes));
     *response.status_mut() = status;
@@ -23,7 +23,7 @@ pub(crate) fn written(status: StatusCode, bytes: Bytes) -> Response<Body> {
     response
 }
 
-/// An answer that is no success: `{"error": {"code", "message", ...}}`.
+/// An error response: `{"error": {"code", "message", ...}}`.
 #[derive(Debug)]
 pub(crate) struct Refused {
     status: StatusCode,
@@ -37,12 +37,12 @@ impl Refused {
         Refused { status, code, message: message.into(), more: Map::new() }
     }
 
-    /// The request's own fault.
+    /// An invalid request (422).
     pub(crate) fn bad(code: &'static str, message: impl Into<String>) -> Refused {
         Refused::new(StatusCode::UNPROCESSABLE_ENTITY, code, message)
     }
 
-    /// Too much at once.
+    /// The server is overloaded (503).
     pub(crate) fn busy(message: impl Into<String>) -> Refused {
         Refused::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message)
     }
@@ -52,7 +52,7 @@ impl Refused {
         self
     }
 
-    /// The word that programs go by.
+    /// The machine-readable error code.
     pub(crate) fn code(&self) -> &'static str {
         self.code
     }
@@ -90,7 +90,7 @@ impl From<CallError> for Refused {
     }
 }
 
-/// What became of a perform, and the word for it.
+/// Returns the code and the response for the outcome of a call.
 pub(crate) fn outcome(outcome: JsonOutcome) -> (&'static str, Response<Body>) {
     let refused = match outcome {
         JsonOutcome::Committed { index, action } => {
@@ -142,7 +142,7 @@ fn unknown(why: &str, request_id: String) -> Refused {
     Refused::new(StatusCode::GATEWAY_TIMEOUT, "unknown", message).with("request_id", request_id)
 }
 
-/// What the leader made of a call.
+/// Builds the response for the leader's decision, which is not yet committed.
 pub(crate) fn proposal(proposal: JsonProposal) -> Response<Body> {
     let JsonProposal { request_id, prediction } = proposal;
     let prediction = match prediction {

@@ -1,10 +1,10 @@
-//! Runs what takes long beside the tasks that serve requests.
+//! Runs slow work off the tasks that serve requests.
 
 use axum::http::StatusCode;
 
 use crate::answer::Refused;
 
-/// Runs on a thread for blocking work: writing a large state takes its time, and a script's heap may be busy.
+/// Runs `work` on the blocking pool: serializing a large state is slow, and a script's heap may be busy.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
     tokio::task::spawn_blocking(work).await.map_err(|error| {
         tracing::error!("a state could not be shown: {error}");

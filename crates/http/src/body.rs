@@ -1,4 +1,4 @@
-//! Reading the body of a request: JSON, within the limits.
+//! Reads JSON request bodies, with size and time limits.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -14,7 +14,7 @@ use crate::answer::Refused;
 use crate::json;
 use crate::options::Limits;
 
-/// Reads a value; `form` says in an error what it looks like.
+/// Parses the body as `T`. `form` describes the expected fields in error messages.
 pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits, form: &str) -> Result<T, Refused> {
     let (head, body) = request.into_parts();
     check_json(&head.headers)?;
@@ -27,7 +27,7 @@ pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits,
             format!("the body has the number {number}: JSON readers lose its last digits, so write it in quotes");
         return Err(Refused::bad("bad_body", message));
     }
-    // A call is an object with the array of its arguments.
+    // Two levels surround each argument: the call's object and its array of arguments.
     let reader = json::arguments(&text, 2)
         .map_err(|error| Refused::bad("bad_json", format!("the body has a value that {error}")))?;
     json::whole(reader).map_err(|error| {
@@ -36,7 +36,7 @@ pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits,
     })
 }
 
-/// A form of another page can be sent without asking, but never as JSON.
+/// Requires a JSON content type. A cross-origin form needs no preflight, but cannot send this type.
 fn check_json(headers: &HeaderMap) -> Result<(), Refused> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let essence = kind.split(';').next().unwrap_or_default().trim();
@@ -47,7 +47,7 @@ fn check_json(headers: &HeaderMap) -> Result<(), Refused> {
     Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "not_json", message))
 }
 
-/// How much is read of a body that nobody wants.
+/// The maximum number of bytes drained from a rejected body.
 const DISCARDED_MAX: usize = 64 << 20;
 
 async fn discard(body: Body) {
@@ -67,13 +67,13 @@ async fn collect(headers: &HeaderMap, body: Body, limits: &Limits) -> Result<Byt
     };
     let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     if length.is_some_and(|length| length > max as u64) {
-        // A client that is still sending reads the answer only if it can go on.
+        // Drain the body: a client that is still sending may not read the response until it has finished.
         tokio::spawn(tokio::time::timeout(limits.body_time, discard(body)));
         return Err(too_large());
     }
     match tokio::time::timeout(limits.body_time, axum::body::to_bytes(body, max)).await {
         Ok(Ok(bytes)) => Ok(bytes),
-        // The only error that is not the connection's own end, after which nobody hears the answer.
+        // The only other cause is a closed connection, and then the response is never read.
         Ok(Err(_)) => Err(too_large()),
         Err(_) => {
             let message = format!("the body did not come within {:?}", limits.body_time);

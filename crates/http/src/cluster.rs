@@ -1,4 +1,4 @@
-//! The cluster itself: its members, who leads; backups, snapshots and incidents.
+//! Handlers for cluster administration: membership, leadership, backups, snapshots and incidents.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub(crate) async fn change(State(front): State<Arc<Front>>, request: Request) ->
     let form = "change (add, promote, demote or remove) and name (a node's id)";
     let Asked { change, name } = body::read(request, &front.options.limits, form).await?;
     let done = match change {
-        // Both mean a seat; one that has none yet waits for the node.
+        // Both grant a seat. If the node has not joined yet, the seat waits for it.
         MemberChange::Add | MemberChange::Promote => front.node.add_member(&name),
         MemberChange::Demote => front.node.demote_member(&name),
         MemberChange::Remove => front.node.remove_member(&name),
@@ -94,7 +94,7 @@ pub(crate) async fn backup(State(front): State<Arc<Front>>) -> Result<Response<B
     Ok(file(&name, Body::from(bytes)))
 }
 
-/// A file to be kept, by the name that is proposed for it: digits, letters, `-` and `.`.
+/// Builds a file download. `name` must contain only digits, letters, `-` and `.`.
 fn file(name: &str, content: Body) -> Response<Body> {
     let mut response = Response::new(content);
     let headers = response.headers_mut();
@@ -105,7 +105,7 @@ fn file(name: &str, content: Body) -> Response<Body> {
     response
 }
 
-/// The body of `POST /snapshot`: nothing can be chosen.
+/// The body of `POST /snapshot`, which has no options.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Snapshot {}
@@ -131,7 +131,7 @@ pub(crate) async fn incident(State(front): State<Arc<Front>>) -> Result<Response
         Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string())
     })?;
     let name = format!("{:x}-{}-{}.incident", incident.cluster, incident.generation, incident.index);
-    // Piece by piece: what is large is not copied once more.
+    // Stream the pieces to avoid another copy of large data.
     let pieces = blocking(move || incident.pieces()).await?;
     let length = pieces.iter().map(Bytes::len).sum::<usize>();
     let content = futures_util::stream::iter(pieces.into_iter().map(Ok::<_, Infallible>));

@@ -1,4 +1,4 @@
-//! What the routes count.
+//! Request and event counters for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,12 +6,12 @@ use std::sync::{Mutex, PoisonError};
 
 use axum::http::StatusCode;
 
-/// What was answered since the router was made.
+/// Counts since the router was created.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// By path and status; both are few.
+    /// Responses by path and status. Both have few distinct values.
     pub(crate) answered: Mutex<BTreeMap<(&'static str, u16), u64>>,
-    /// By the word for the outcome.
+    /// Calls by outcome code.
     pub(crate) performs: Mutex<BTreeMap<&'static str, u64>>,
     pub(crate) events: AtomicU64,
     pub(crate) resets: AtomicU64,

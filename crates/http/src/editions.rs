@@ -1,4 +1,4 @@
-//! What the cluster runs, and upgrades to other files.
+//! Handlers that list editions, upgrade the cluster and raise the format level.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::front::Front;
 use crate::options::Limits;
 use crate::report::{EditionReport, TrialReport};
 
-/// The most bytes of JSON around the files, and for what has to be escaped in them.
+/// Extra bytes allowed for the JSON around the files and for escapes within them.
 const AROUND_BYTES: usize = 2 << 20;
 
 /// `GET /editions`.
@@ -29,10 +29,10 @@ pub(crate) async fn editions(State(front): State<Arc<Front>>) -> Response<Body> 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object")]
 struct Asked {
-    /// `{"entry", "files"}`; without it, what the node was started with.
+    /// `{"entry", "files"}`. Defaults to the code that the node was started with.
     #[serde(default)]
     edition: Option<Value>,
-    /// The edition before the present one.
+    /// Whether to roll back to the previous edition.
     #[serde(default)]
     back: bool,
     #[serde(default)]

@@ -1,11 +1,13 @@
-//! Where a subscriber stands: the ids of events.
+//! Event ids, which record a subscriber's position.
 
 use std::fmt;
 
 use conflux::{Index, Status};
 
-/// Which history a place is in. Clusters are told apart by their ids, and one that is begun anew from what was left of
-/// another, or from a backup, by the generation, too. Written `3f9a.0`.
+/// Identifies the history that an index belongs to. Formatted as `3f9a.0`.
+///
+/// The cluster id distinguishes clusters. The generation distinguishes a cluster that was recovered from another's data
+/// or restored from a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct History {
     pub(crate) cluster: u64,
@@ -13,7 +15,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Of a node that has not been let into a cluster, no history is known yet: then it is that of no cluster.
+    /// Returns the node's history. The cluster id is 0 until the node has joined a cluster.
     pub(crate) fn of(status: &Status) -> History {
         History { cluster: status.cluster.unwrap_or(0), generation: status.generation }
     }
@@ -32,19 +34,21 @@ impl fmt::Display for History {
     }
 }
 
-/// The id of an event: which history, and the place in it. Written `3f9a.0-17`, as `/subscribe` does; read also `17`, of the present
+/// An event id: a history and an index in it.
+///
+/// It is formatted as `3f9a.0-17`, as in `/subscribe`. Parsing also accepts a bare `17`, which refers to the current
 /// history.
 ///
-/// An application that has a stream of events of its own writes [`EventId::new`] for each, and reads with [`EventId::place_in`] where
-/// a client goes on.
+/// An application with its own event stream can label events with [`EventId::new`], and use [`EventId::place_in`] to
+/// find where a client resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventId {
-    /// `None` where only a place was told: then it is of the present history.
+    /// `None` for a bare index, which refers to the current history.
     pub(super) history: Option<History>,
     pub(super) index: Index,
 }
 
-/// A text that is no [`EventId`].
+/// The error for a string that is not a valid [`EventId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the id of an event is as 17 or 3f9a.0-17")]
 pub struct EventIdError;
@@ -67,14 +71,16 @@ impl std::str::FromStr for EventId {
 }
 
 impl EventId {
-    /// The id of the action at a place, in the history that a node is in.
+    /// Returns the id of the action at `index` in the node's current history.
     #[must_use]
     pub fn new(status: &Status, index: Index) -> EventId {
         EventId { history: Some(History::of(status)), index }
     }
 
-    /// Its place in the history that a node is in: what [`Node::subscribe_from`](conflux::Node::subscribe_from) goes on from. `None`
-    /// when it is of another history, whose places mean nothing here: then a client begins again with the state.
+    /// Returns the index to pass to [`Node::subscribe_from`](conflux::Node::subscribe_from).
+    ///
+    /// Returns `None` if the id belongs to another history than the node's. The client must then start again from the
+    /// full state.
     #[must_use]
     pub fn place_in(&self, status: &Status) -> Option<Index> {
         self.history.is_none_or(|history| history == History::of(status)).then_some(self.index)

@@ -1,4 +1,4 @@
-//! An answer that goes on: server-sent events, and comments while there are none.
+//! Streaming responses: server-sent events, with keep-alive comments while idle.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,22 +19,22 @@ use crate::answer::Refused;
 use crate::front::Front;
 use crate::serve::Ending;
 
-/// How long a client waits before it connects again, unless it knows better.
+/// The default reconnection delay sent to clients.
 pub(crate) const RETRY_MS: u32 = 1_000;
 
-/// What a subscriber is told while a node is being opened, or has no leader. Clients that know other nodes go by the comment.
+/// Sent while a node is opening or has no leader. Clients that know other nodes fail over on this comment.
 pub(crate) const NOT_READY: &str = "retry: 1000\n: not ready\n\n";
 
-/// How long a node may have no leader before its subscribers are told. An election is over by then.
+/// How long a node may be without a leader before it notifies subscribers. Long enough for an election.
 const CUT_OFF_TIME: Duration = Duration::from_secs(3);
 
-/// How often a node is asked for that while nothing comes.
+/// How often an idle feed checks whether the node has a leader.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A comment, for those who take silence for the end.
+/// A comment that keeps clients from timing out an idle stream.
 pub(crate) const KEEP_ALIVE: &[u8] = b":\n\n";
 
-/// Answers a subscriber with chunks of events, if there is a place for one.
+/// Streams `chunks` to a subscriber, unless the subscriber limit is reached.
 pub(crate) fn feed(
     front: Arc<Front>,
     ending: Option<Extension<Ending>>,
@@ -50,13 +50,13 @@ pub(crate) fn feed(
     })))
 }
 
-/// An answer that goes on.
+/// Builds a `text/event-stream` response.
 pub(crate) fn stream(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Response<Body> {
     let mut response = Response::new(Body::from_stream(chunks.map(Ok::<_, Infallible>)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    // Proxies that know it send events on at once.
+    // Disables buffering in proxies that support this header.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
 }
@@ -71,7 +71,7 @@ struct Feed {
 }
 
 impl Feed {
-    /// The next events, or a comment when there are none for long.
+    /// Returns the next events, or a comment after a period without any.
     async fn next(&mut self) -> Option<Bytes> {
         let Feed { front, chunks, ending, cut_off, .. } = self;
         let mut ended = std::pin::pin!(ending.begins());
@@ -94,7 +94,7 @@ impl Feed {
     }
 }
 
-/// Whether a node has no leader for so long that another one may serve a subscriber better.
+/// Detects that a node has been without a leader for so long that another node may serve the subscriber better.
 #[derive(Default)]
 struct CutOff {
     since: Option<Instant>,
@@ -102,7 +102,7 @@ struct CutOff {
 }
 
 impl CutOff {
-    /// Whether the subscriber is to be told now: once each time.
+    /// Whether to notify the subscriber now. True once per outage.
     fn is_news(&mut self, status: &Status) -> bool {
         let waits = status.role == Role::Waiting;
         if !waits && status.has_quorum && status.leader.is_some() {

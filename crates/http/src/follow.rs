@@ -1,4 +1,4 @@
-//! The state as server-sent events: first all of it, and then only what changes.
+//! Streams the state as server-sent events: the full state first, then patches.
 
 use std::collections::VecDeque;
 use std::future::ready;
@@ -34,14 +34,14 @@ pub(crate) async fn follow(
     feed(front, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))
 }
 
-/// One who follows.
+/// One `/follow` client.
 struct Follower {
     front: Arc<Front>,
     followed: Arc<Followed>,
     state: watch::Receiver<Told>,
-    /// The number of the last state that it knows.
+    /// The number of the last state that the client has.
     seen: Option<u64>,
-    /// What is sent before the next event.
+    /// Chunks queued for sending.
     ready: VecDeque<Bytes>,
 }
 
@@ -70,7 +70,7 @@ impl Follower {
         }
     }
 
-    /// Takes the patches that it does not know; `false` when it needs the whole state.
+    /// Queues the patches that the client lacks. Returns `false` if it needs the full state.
     fn take_patches(&mut self) -> bool {
         let told = self.state.borrow_and_update();
         let Some(patches) = self.seen.and_then(|seen| told.after(seen)) else { return false };
@@ -80,7 +80,7 @@ impl Follower {
         true
     }
 
-    /// `None` when the state cannot be written.
+    /// Queues the full state. Returns `None` if the state cannot be serialized.
     async fn take_whole(&mut self) -> Option<()> {
         let whole = match self.followed.whole(&self.front.states).await {
             Ok(whole) => whole,
@@ -92,7 +92,7 @@ impl Follower {
             "id: {}-{}\nevent: reset\ndata: {{\"history\":\"{}\",",
             self.followed.series, whole.number, whole.history
         );
-        // Its own brace stands in the head.
+        // `head` already contains the opening brace.
         let text = whole.members();
         self.ready.extend([head.into(), text, Bytes::from_static(b"\n\n")]);
         self.front.counters.sent(1, 1);

@@ -1,4 +1,4 @@
-//! The state of a node as patches, which are made once for all who follow it.
+//! Computes state patches once and shares them among all `/follow` clients.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -19,26 +19,26 @@ use crate::blocking::blocking;
 use crate::event_id::History;
 use crate::shown::States;
 
-/// So many patches are kept for those who are late, and so many of their bytes.
+/// Limits on the patches kept for lagging clients, by count and by bytes.
 const PATCHES_MAX: usize = 256;
 
 const PATCHES_BYTES_MAX: usize = 4 * PATCH_BYTES_MAX;
 
-/// For each second in which a state is read and compared, so many seconds pass without: it may be large.
+/// The ratio of pause to time spent reading and diffing the state, which may be large.
 const PAUSES: u32 = 3;
 
-/// That was no work, but a wait for the thread that has the state.
+/// The longest pause. A longer diff mostly waited for the thread that owns the state.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A page that is hidden for a while goes on where it was: so long the state is followed when nobody does.
+/// How long patches are still computed without clients, so that a briefly hidden page can resume.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// What those who follow now share; nothing where nobody does.
+/// State shared by `/follow` clients; empty without clients.
 #[derive(Default)]
 pub(crate) struct Follows(Mutex<Weak<Followed>>);
 
 impl Follows {
-    /// `None` when the state cannot be read.
+    /// Returns the shared state, creating it if needed. Returns `None` if the node's state cannot be read.
     pub(crate) async fn get(&self, node: &Arc<dyn JsonNode>) -> Option<Arc<Followed>> {
         let mut present = self.0.lock().await;
         if let Some(followed) = present.upgrade().filter(|followed| followed.state.has_changed().is_ok()) {
@@ -50,12 +50,12 @@ impl Follows {
     }
 }
 
-/// The state of a node, and the last patches that led to it.
+/// A node's state and the recent patches that led to it.
 pub(crate) struct Followed {
-    /// Stands in the ids of its events in place of a history: its numbers mean nothing elsewhere.
+    /// A random id that replaces the history in event ids, because the state numbers are only valid here.
     pub(crate) series: History,
     pub(crate) state: watch::Receiver<Told>,
-    /// The text of a state that patches lead on from, while anybody is sent it.
+    /// The serialized full state that patches apply to, kept while it is being sent to any client.
     whole: Mutex<Weak<Whole>>,
 }
 
@@ -65,19 +65,19 @@ pub(crate) struct Told {
     history: History,
     index: Index,
     state: Arc<dyn JsonState>,
-    /// Each leads to the next state, and the last one to this.
+    /// Consecutive patches. The last one produces `state`.
     patches: VecDeque<Bytes>,
     patches_bytes: usize,
 }
 
 impl Told {
-    /// The patches that lead on from an earlier state, if they are all kept.
+    /// Returns the patches after state `number`, if all of them are still kept.
     pub(crate) fn after(&self, number: u64) -> Option<impl ExactSizeIterator<Item = &Bytes>> {
         let missing = usize::try_from(self.number.checked_sub(number)?).ok()?;
         Some(self.patches.range(self.patches.len().checked_sub(missing)?..))
     }
 
-    /// Takes the next state, with the event that leads to it where there is one; gives the state before.
+    /// Advances to the next state and records its patch, if any. Returns the previous state.
     fn go_on(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
         self.number += 1;
         (self.history, self.index) = (history, index);
@@ -102,7 +102,7 @@ impl Told {
 
 type Read = (History, Index, Arc<dyn JsonState>);
 
-/// The state of a node, and its place.
+/// Reads the node's state with its history and index.
 fn read(node: &dyn JsonNode) -> Read {
     loop {
         let history = History::of(&node.status());
@@ -116,10 +116,10 @@ fn read(node: &dyn JsonNode) -> Read {
 impl Followed {
     /// `None` when the node closes before it has a state.
     async fn begin(node: Arc<dyn JsonNode>) -> Option<Arc<Followed>> {
-        // What a node has before it is let into a cluster is nobody's state.
+        // The node has no meaningful state until it has joined a cluster.
         let mut statuses = node.watch_status();
         while statuses.next().await?.cluster.is_none() {}
-        // First the events: they have what is committed after the state was read.
+        // Subscribe first, so that no commit after the read is missed.
         let news = node.subscribe(None);
         let reader = node.clone();
         let (history, index, state) = blocking(move || read(&*reader)).await.ok()?;
@@ -131,7 +131,7 @@ impl Followed {
         Some(followed)
     }
 
-    /// A state that a follower begins with.
+    /// Returns a full state for a client to start from.
     pub(crate) async fn whole(&self, states: &States) -> Result<Arc<Whole>, Refused> {
         let mut shared = self.whole.lock().await;
         let (number, history, index, state) = {
@@ -148,7 +148,7 @@ impl Followed {
     }
 }
 
-/// Reads the state whenever it has changed, for as long as anybody follows, and a little longer.
+/// Computes a patch after each change, until there have been no clients for `LINGER`.
 async fn keep(
     node: Arc<dyn JsonNode>,
     mut news: BoxStream<'static, JsonNews>,
@@ -158,13 +158,13 @@ async fn keep(
     let mut statuses = node.watch_status();
     let mut last_use = Instant::now();
     loop {
-        // One is that of `followed` itself.
+        // `followed` itself holds one receiver.
         if told.receiver_count() > 1 {
             last_use = Instant::now();
         }
         let is_over = tokio::select! {
             event = news.next() => event.is_none(),
-            // A history may begin anew without an action.
+            // A new history can start without an action.
             Some(status) = statuses.next() => {
                 if History::of(&status) == told.borrow().history {
                     continue;
@@ -203,13 +203,13 @@ async fn keep(
         });
         let mut old = None;
         told.send_modify(|told| old = Some(told.go_on(read, event)));
-        // A large one takes its time.
+        // Dropping a large state is slow.
         let _ = blocking(move || drop(old)).await;
         sleep((begun.elapsed() * PAUSES).min(PAUSE_MAX)).await;
     }
 }
 
-/// A state as text.
+/// A serialized full state.
 pub(crate) struct Whole {
     pub(crate) number: u64,
     pub(crate) history: History,
@@ -217,7 +217,7 @@ pub(crate) struct Whole {
     text: Bytes,
 }
 
-/// Keeps the text shared for as long as it is sent.
+/// Keeps the `Whole` alive, and so shareable, while its text is being sent.
 struct Shared(Arc<Whole>);
 
 impl AsRef<[u8]> for Shared {
@@ -227,7 +227,7 @@ impl AsRef<[u8]> for Shared {
 }
 
 impl Whole {
-    /// Its text, without the brace at the beginning. It is shared for as long as anybody is sent it.
+    /// Returns the text without its opening brace. It stays shared while it is being sent to any client.
     pub(crate) fn members(self: Arc<Whole>) -> Bytes {
         Bytes::from_owner(Shared(self)).slice(1..)
     }
@@ -252,7 +252,7 @@ mod tests {
         };
         assert_eq!(go_on(Some(b"x")), [Some(1), Some(0), Some(1), Some(0), None]);
         assert_eq!(go_on(Some(b"x")), [Some(2), Some(1), Some(1), Some(0), None]);
-        // There was no patch: who was there before needs the whole state.
+        // Without a patch, existing clients need the full state.
         assert_eq!(go_on(None), [None, None, None, Some(0), None]);
         for _ in 0..PATCHES_MAX {
             go_on(Some(b"x"));

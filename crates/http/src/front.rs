@@ -1,4 +1,4 @@
-//! What all handlers share.
+//! State shared by all handlers.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use crate::options::Options;
 use crate::places::Places;
 use crate::shown::States;
 
-/// What all handlers share.
+/// The router's shared state.
 pub(crate) struct Front {
     pub(crate) node: Arc<dyn JsonNode>,
     pub(crate) options: Options,
     pub(crate) counters: Counters,
     /// A permit for each request that has not been answered.
     pub(crate) in_flight: Places,
-    /// For what takes the container's time: a script's heap is one, and deciding waits for it.
+    /// Serializes work that occupies the container: a script has one heap, and deciding calls must wait for it.
     pub(crate) heavy: Arc<Semaphore>,
-    /// What readers and subscribers are shown.
+    /// Serialized states for readers and subscribers.
     pub(crate) states: States,
-    /// What those who follow the state share.
+    /// State shared by `/follow` clients.
     pub(crate) follows: Follows,
     /// A permit for each subscriber.
     pub(crate) subscribers: Arc<Semaphore>,

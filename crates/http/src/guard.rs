@@ -1,4 +1,4 @@
-//! Who may come in, and how many at once.
+//! Access control and concurrency limits for requests.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -21,28 +21,28 @@ use crate::options::{Access, Cors, Options};
 use crate::places::Place;
 use crate::tokens::Role;
 
-/// What a route asks of a request.
+/// The requirements of a route.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Need {
-    /// The least role; `None` where everybody may.
+    /// The minimum role; `None` for public routes.
     role: Option<Role>,
-    /// Where it counts among the requests in flight.
+    /// The pool of in-flight permits that the request uses.
     place: Option<Place>,
 }
 
 impl Need {
-    /// Probes and what is public anyhow.
+    /// Health probes and public files.
     pub(crate) const NOTHING: Need = Need { role: None, place: None };
     pub(crate) const READ: Need = Need { role: Some(Role::Read), place: Some(Place::Reads) };
-    /// Reading how the node and the cluster are.
+    /// Reading the status of the node and the cluster.
     pub(crate) const LOOK: Need = Need { role: Some(Role::Read), place: Some(Place::Operating) };
-    /// Like reading, but without an end: subscribers are counted by themselves.
+    /// Streaming reads. Subscribers have their own limit.
     pub(crate) const FOLLOW: Need = Need { role: Some(Role::Read), place: None };
     pub(crate) const ADMIN: Need = Need { role: Some(Role::Admin), place: Some(Place::Operating) };
     pub(crate) const PERFORM: Need = Need { role: Some(Role::Perform), place: Some(Place::Performs) };
 }
 
-/// What stands before every path, known or not.
+/// The checks that apply to every path, including unknown ones.
 #[derive(Clone)]
 pub(crate) struct Door {
     loopback: bool,
@@ -54,7 +54,7 @@ impl Door {
         Door { loopback: matches!(options.access, Access::Loopback), cors: Arc::new(options.cors.clone()) }
     }
 
-    /// Whether pages of this origin may ask.
+    /// Whether CORS allows this origin.
     fn admits(&self, origin: &HeaderValue) -> bool {
         match &*self.cors {
             Cors::Off => false,
@@ -63,10 +63,11 @@ impl Door {
         }
     }
 
-    /// Without tokens, only programs of this machine: the connection has to come from it, and nothing may say that somebody
-    /// else is behind it. What a browser on this machine sends comes from here, too, so its pages are told by what they
-    /// cannot forge: a name that was bent to 127.0.0.1 is still in `Host`, a page of another origin is named in `Origin`,
-    /// and where it is not (an image, a link), `Sec-Fetch-Site` says that it is elsewhere.
+    /// Without tokens, admits only local programs: the peer must be a loopback address, with no sign of a proxy.
+    ///
+    /// A local browser also connects from loopback, so foreign pages are detected by headers that they cannot forge.
+    /// `Host` reveals DNS rebinding, and `Origin` reveals a cross-origin page. Requests without `Origin` (images,
+    /// links) are checked by `Sec-Fetch-Site`.
     fn check(&self, request: &Request) -> Result<(), Refused> {
         if !self.loopback {
             return Ok(());
@@ -82,7 +83,7 @@ impl Door {
         }
         let is_admitted = match (request.headers().get(ORIGIN), request.headers().get(SEC_FETCH_SITE)) {
             (Some(origin), _) => self.admits(origin) || is_loopback_origin(origin),
-            // The host is this machine, and has no other site than itself. Whose page is elsewhere, is not told.
+            // The host is local, so a same-site page is local too. For a cross-site page, the origin is unknown.
             (None, Some(site)) => {
                 matches!(site.as_bytes(), b"none" | b"same-origin" | b"same-site") || matches!(*self.cors, Cors::Any)
             }
@@ -97,10 +98,10 @@ impl Door {
     }
 }
 
-/// What browsers say of the page that a request comes from, whether or not there is an `Origin`.
+/// The header in which browsers describe the requesting page, even without an `Origin`.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// What proxies add, beside all that begins with `x-forwarded-`: behind one, the connection says nothing about who asks.
+/// Headers that proxies add, besides `x-forwarded-*`. Behind a proxy, the peer address does not identify the client.
 const OF_PROXIES: [HeaderName; 6] = [
     FORWARDED,
     VIA,
@@ -110,15 +111,15 @@ const OF_PROXIES: [HeaderName; 6] = [
     HeaderName::from_static("x-envoy-expected-rq-timeout-ms"),
 ];
 
-/// How a request shows that it comes through a proxy, if it does.
+/// Returns the evidence that a request came through a proxy, if any.
 fn sign_of_proxy(request: &Request) -> Option<String> {
     let headers = request.headers();
     let added = headers.keys().find(|name| OF_PROXIES.contains(name) || name.as_str().starts_with("x-forwarded-"));
     if let Some(name) = added {
         return Some(format!("the header {name} says that the request comes through a proxy"));
     }
-    // nginx adds no header unless told. By its defaults it speaks HTTP/1.0 and says that it closes the connection, which is the rule
-    // there: programs that speak it (ab, curl --http1.0) have no reason to say so.
+    // By default nginx adds no header, but uses HTTP/1.0 with `Connection: close`. Closing is the default in HTTP/1.0,
+    // so direct clients (ab, curl --http1.0) have no reason to send that header.
     let closes = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"close");
     (request.version() == Version::HTTP_10 && headers.get(CONNECTION).is_some_and(closes)).then(|| {
         "the request comes as nginx passes it on by its defaults (HTTP/1.0 with `Connection: close`); a program here should speak \
@@ -127,7 +128,7 @@ fn sign_of_proxy(request: &Request) -> Option<String> {
     })
 }
 
-/// Whether the connection comes from this machine, and from nowhere beyond.
+/// Checks that the connection is local and not proxied.
 fn check_peer(request: &Request) -> Result<(), Refused> {
     let refused = |message: String| Err(Refused::new(StatusCode::FORBIDDEN, "peer_refused", message));
     let Some(ConnectInfo(peer)) = request.extensions().get::<ConnectInfo<SocketAddr>>() else {
@@ -181,7 +182,7 @@ fn is_loopback_origin(origin: &HeaderValue) -> bool {
     scheme.is_some_and(is_loopback)
 }
 
-/// The outermost layer: peers, hosts, origins, and what browsers ask before they ask.
+/// The outermost middleware: checks the peer, host and origin, and answers CORS preflight requests.
 pub(crate) async fn door(State(door): State<Door>, request: Request, next: Next) -> Response<Body> {
     if let Err(refused) = door.check(&request) {
         return refused.into_response();
@@ -207,7 +208,7 @@ pub(crate) async fn door(State(door): State<Door>, request: Request, next: Next)
     response
 }
 
-/// What stands before one path.
+/// The state of one route's middleware.
 #[derive(Clone)]
 pub(crate) struct Gate {
     pub(crate) front: Arc<Front>,
@@ -215,11 +216,11 @@ pub(crate) struct Gate {
     pub(crate) path: &'static str,
 }
 
-/// The layer of a path: tokens, the limit of requests in flight, and counting what was answered.
+/// The per-route middleware: checks the token, limits requests in flight and counts responses.
 pub(crate) async fn gate(State(gate): State<Gate>, request: Request, next: Next) -> Response<Body> {
     let Gate { front, need, path } = gate;
     let response = match pass(&front, need, request.headers()) {
-        // Held until the head of the answer is there. A subscriber holds another one, for as long as it lasts.
+        // Held until the response headers are ready. A subscriber holds a separate permit while it is connected.
         Ok(_permit) => next.run(request).await,
         Err(refused) => refused.into_response(),
     };
@@ -239,7 +240,7 @@ fn pass<'a>(front: &'a Front, need: Need, headers: &HeaderMap) -> Result<Option<
     front.in_flight.of(place).try_acquire_many(permits).map(Some).map_err(|_| busy())
 }
 
-/// Whether a request carries a token of such a role, where there are tokens.
+/// Checks that the request has a token with at least the `needed` role, if tokens are configured.
 fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), Refused> {
     let Access::Tokens(tokens) = access else { return Ok(()) };
     let role = tokens.role_of(bearer(headers)?);
@@ -251,12 +252,13 @@ fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), 
     Ok(())
 }
 
-/// Guards an application's own routes as [`router`](crate::router) guards those of a node: what changes a container by
-/// another way should not be open to more people. `role` is what they need where there are tokens; without any, only
-/// programs of this machine are answered, and no page of another site.
+/// Protects an application's own routes in the same way as [`router`](crate::router) protects a node's.
+///
+/// Use it so that other routes that change the container are not open to more clients. With tokens, requests need
+/// `role`. Without tokens, only local programs are served, and pages from other sites are refused.
 ///
 /// # Panics
-/// When there is no route yet: those that are added later would not be guarded.
+/// Panics if `routes` has no routes yet, because routes added later would not be protected.
 pub fn guard<S: Clone + Send + Sync + 'static>(routes: Router<S>, role: Role, options: &Options) -> Router<S> {
     routes
         .route_layer(from_fn_with_state((options.access.clone(), role), own_gate))
@@ -272,7 +274,7 @@ async fn own_gate(
     Ok(next.run(request).await)
 }
 
-/// Whether a request may be told how the node is, at a path that asks for no token.
+/// Whether a request to a public path may see details of the node's status.
 pub(crate) fn may_read(options: &Options, headers: &HeaderMap) -> bool {
     check_role(&options.access, headers, Role::Read).is_ok()
 }

@@ -1,8 +1,9 @@
-//! How long a connection may be without a request.
+//! Separate timeouts for idle connections and for request headers.
 //!
-//! hyper knows one limit for the head of a request, counted from the last answer. A head that has begun should come quickly, and between
-//! two requests much may go by: proxies and load balancers keep connections for 60 s, and a request that they send into one that ends
-//! just then is lost. So hyper is given a timer that looks whether anything of the head has come.
+//! hyper has a single timeout for the request head, counted from the last response. A head that has started should
+//! arrive quickly, but the idle time between requests may be long: proxies and load balancers keep connections for 60
+//! s, and a request sent just as the connection closes is lost. This module gives hyper a timer that checks whether the
+//! head has started.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use hyper::rt::{Sleep, Timer};
 
-/// How many times as long as a head may take a connection may be idle between two requests.
+/// The idle timeout between requests, as a multiple of the head timeout.
 pub(crate) const IDLE_TIMES: u32 = 5;
 
 /// The timer of one connection.
@@ -22,17 +23,17 @@ pub(crate) struct HeadTimer {
     waiting: Arc<Mutex<Waiting>>,
 }
 
-/// A head is waited for.
+/// The state of the wait for a request head.
 struct Waiting {
-    /// For so long, as long as nothing of it has come.
+    /// The timeout until the first byte.
     patience: Duration,
-    /// When something of it came.
+    /// When the first byte arrived.
     begun: Option<Instant>,
 }
 
 impl HeadTimer {
     pub(crate) fn new(head_time: Duration) -> HeadTimer {
-        // The first one is due at once.
+        // The first request gets no extra idle time.
         HeadTimer { head_time, waiting: Arc::new(Mutex::new(Waiting { patience: head_time, begun: None })) }
     }
 
@@ -40,7 +41,7 @@ impl HeadTimer {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Something was read from the connection.
+    /// Records a read from the connection.
     pub(crate) fn read(&self) {
         self.lock().begun.get_or_insert_with(Instant::now);
     }
@@ -51,7 +52,7 @@ impl Timer for HeadTimer {
         self.sleep_until(Instant::now() + duration)
     }
 
-    /// Asked for whenever a head begins to be waited for, and for nothing else.
+    /// hyper calls this only when it starts waiting for a request head.
     fn sleep_until(&self, _: Instant) -> Pin<Box<dyn Sleep>> {
         let mut waiting = self.lock();
         waiting.begun = None;
@@ -66,7 +67,7 @@ impl Timer for HeadTimer {
     }
 }
 
-/// Over when the head has taken too long.
+/// Completes when the head times out.
 struct HeadSleep {
     timer: HeadTimer,
     idle_end: Instant,
@@ -78,7 +79,7 @@ impl Sleep for HeadSleep {}
 impl Future for HeadSleep {
     type Output = ();
 
-    /// hyper polls it whenever it has read something and still has no whole head.
+    /// hyper polls this after every read that leaves the head incomplete.
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let begun = self.timer.lock().begun;
         let end = begun.map_or(self.idle_end, |begun| begun + self.timer.head_time).into();

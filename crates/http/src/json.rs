@@ -1,25 +1,25 @@
-//! Reading JSON that nests deeper than the 128 levels at which its reader stops by itself.
+//! Parses JSON that nests deeper than `serde_json`'s default limit of 128 levels.
 
 use serde::de::DeserializeOwned;
 use serde_json::Deserializer;
 use serde_json::de::{Read, StrRead};
 
-/// How deep an answer may nest. A value of a container has 256 levels at most, with something empty as the last one, and
-/// an answer puts three of its own around it.
+/// The maximum depth of a response. A container value has at most 256 levels, the last one empty, and the response adds
+/// three.
 const NESTING_MAX: usize = 264;
 
-/// How deep an argument of a call may nest: no script takes a deeper one.
+/// The maximum depth of a call argument. No script accepts a deeper one.
 const ARGUMENT_NESTING_MAX: usize = 500;
 
-/// An argument that no method takes.
+/// The error for an argument that nests too deeply for any method.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[error("nests more than {ARGUMENT_NESTING_MAX} levels deep: write its inner part as a text")]
 pub struct TooDeep;
 
-/// Reads an answer.
+/// Parses a response body.
 ///
 /// # Errors
-/// When it is no JSON, nests too deep, or is another value than is asked for.
+/// Fails if it is not JSON, nests too deeply or is not a `T`.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     if nesting(bytes) > NESTING_MAX {
         return Err(format!("it nests deeper than {NESTING_MAX} levels"));
@@ -27,10 +27,11 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     whole(Deserializer::from_slice(bytes)).map_err(|error| error.to_string())
 }
 
-/// A reader of the arguments of a call, whoever brings them. `around` is how many levels the text puts around each.
+/// Returns a deserializer for call arguments from any source. `around` is the number of levels that enclose each
+/// argument in `text`.
 ///
 /// # Errors
-/// When one nests too deep.
+/// Fails if an argument nests too deeply.
 pub fn arguments(text: &str, around: usize) -> Result<Deserializer<StrRead<'_>>, TooDeep> {
     if nesting(text.as_bytes()) > ARGUMENT_NESTING_MAX + around {
         return Err(TooDeep);
@@ -40,16 +41,16 @@ pub fn arguments(text: &str, around: usize) -> Result<Deserializer<StrRead<'_>>,
     Ok(reader)
 }
 
-/// Reads one value, of which it is known that it does not nest too deep, and nothing after it.
+/// Parses exactly one value. The caller must have checked its depth.
 ///
 /// # Errors
-/// When it is no JSON, or another value than is asked for.
+/// Fails if the input is not JSON or not a `T`.
 pub fn whole<'a, T: DeserializeOwned>(mut reader: Deserializer<impl Read<'a>>) -> serde_json::Result<T> {
     reader.disable_recursion_limit();
     T::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value))
 }
 
-/// How deep it nests, if it is JSON.
+/// Returns the nesting depth, assuming valid JSON.
 fn nesting(bytes: &[u8]) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);
     let (mut in_string, mut escaped) = (false, false);
@@ -85,7 +86,7 @@ mod tests {
         for text in [nested(NESTING_MAX), format!("{{\"a\\\"[\": {}}}", nested(NESTING_MAX - 1))] {
             read::<Value>(text.as_bytes()).expect("it is deep, and not too deep");
         }
-        // In a string it is no nesting.
+        // Brackets inside a string do not count.
         read::<Value>(format!("\"{}\\\"{{\"", "[".repeat(1_000)).as_bytes()).expect("it is a string");
         for text in [nested(NESTING_MAX + 1), "[".repeat(1_000_000), "{\"a\":".repeat(1_000_000)] {
             let error = read::<Value>(text.as_bytes()).expect_err("it is too deep");
@@ -102,7 +103,7 @@ mod tests {
         }
     }
 
-    /// As applications read them that have this crate alone: 9 % of floats were read as their neighbours.
+    /// Floats must round-trip in applications that depend only on this crate. An inexact parser misreads 9 % of them.
     #[test]
     fn floats_are_read_to_the_last_digit() {
         for float in (1..1_000).map(|n| 100.0 / f64::from(n)).chain([55.393_536_131_272_924, 5e-324, f64::MAX]) {

@@ -1,9 +1,9 @@
-//! A conflux node over HTTP.
+//! The HTTP interface of a conflux node.
 //!
-//! [`router`] makes an axum router of any node, whatever its container: methods are performed, the state is read, and
-//! committed actions are followed as server-sent events, all in JSON. An application mounts it beside its own routes;
-//! [`serve`] runs it by itself, with limits. [`client`] is the other end in Rust, and `/client.js` the one for browsers
-//! and Node.
+//! [`router`] builds an axum router for a node with any container. Its JSON API performs methods, reads the state and
+//! streams committed actions as server-sent events. An application can mount it next to its own routes, or run it
+//! standalone, with limits, through [`serve`]. [`client`] is the Rust client, and `/client.js` is the client for
+//! browsers and Node.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -59,18 +59,20 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # Who may
-//! Without tokens ([`Access::Loopback`], the default) a router answers only requests that come from this machine and name
-//! it in their `Host`, and [`serve`] refuses to listen anywhere else. Where axum serves it, that has to be with
-//! `into_make_service_with_connect_info::<SocketAddr>()`: without, nobody knows who asks, and all is refused. A page that
-//! some site shows in a browser here can neither read nor perform. With [`Access::Tokens`] every request carries a bearer token of a [`Role`].
-//! An application that has users of its own says [`Access::Application`] and guards the router itself. Its own routes are its
-//! own affair; [`guard`](fn@guard) guards those that need it in the same way.
+//! # Access control
+//! Without tokens ([`Access::Loopback`], the default), the router serves only requests that come from this machine and
+//! name it in `Host`, and [`serve`] refuses to listen on other addresses. Pages from other sites in a local browser can
+//! neither read nor perform. If axum serves the router, use `into_make_service_with_connect_info::<SocketAddr>()`;
+//! otherwise the peer is unknown and every request is refused.
+//!
+//! With [`Access::Tokens`], every request carries a bearer token that has a [`Role`]. An application with its own users
+//! chooses [`Access::Application`] and protects the router itself. The application's own routes are not protected
+//! automatically; [`guard`](fn@guard) applies the same checks to them.
 //!
 //! # Costs
-//! Performs that wait at the same time travel in one batch, as ever; a request is one task. A state is turned into JSON
-//! whole, on a thread for blocking work, and shared by those who read it at the same time. A subscriber holds a connection, and the node runs the reducer once more for
-//! each of them.
+//! Each request is one task, and concurrent calls are batched as usual. A state is serialized in full on the blocking
+//! pool and shared among concurrent readers. Each subscriber holds a connection, and the node runs the reducer once
+//! more for each subscriber.
 
 mod answer;
 mod blocking;
@@ -119,7 +121,7 @@ pub use routes::router;
 pub use serve::{ServeError, serve};
 pub use tokens::{Role, TokenError, Tokens};
 
-/// The OpenAPI 3.1 description of what [`router`] serves.
+/// The OpenAPI 3.1 description of the routes of [`router`].
 pub const OPENAPI: &str = include_str!("../openapi.json");
 
 /// The client for browsers and Node: an ES module without dependencies.

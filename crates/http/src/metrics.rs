@@ -1,4 +1,4 @@
-//! Figures for Prometheus, in its text format.
+//! Metrics in the Prometheus text format.
 
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
@@ -23,7 +23,7 @@ pub(crate) async fn metrics(State(front): State<Arc<Front>>) -> impl IntoRespons
     ([("content-type", "text/plain; version=0.0.4; charset=utf-8"), ("cache-control", "no-store")], text)
 }
 
-/// What a node counts and measures, in Prometheus' text format: for a page of metrics of an application's own.
+/// Renders a node's metrics in the Prometheus text format, for an application's own metrics page.
 #[must_use]
 pub fn metrics_text(metrics: &Metrics) -> String {
     let mut page = Page { text: String::with_capacity(16 << 10), node: metrics.node.to_string() };
@@ -68,7 +68,7 @@ fn render(front: &Front) -> String {
     page.text
 }
 
-/// What the node is, and how far.
+/// Renders the node's role and progress.
 fn render_node(page: &mut Page, metrics: &Metrics) {
     page.family("conflux_node_role", "gauge", "What the node is: 1 for its role.");
     for each in [Role::Waiting, Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
@@ -110,7 +110,7 @@ fn render_node(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_log_bytes", "Bytes of the batches in the log.", bytes);
 }
 
-/// What it does, and what waits.
+/// Renders throughput and queue lengths.
 fn render_load(page: &mut Page, metrics: &Metrics) {
     page.family("conflux_performs_total", "counter", "Performs of this node that were answered, by outcome.");
     let answers = metrics.answers;
@@ -143,7 +143,7 @@ fn render_load(page: &mut Page, metrics: &Metrics) {
     page.counter("conflux_forks_total", "How often the sequencer started again from the applied state.", metrics.forks);
 }
 
-/// What lies under it: the disk, snapshots, connections.
+/// Renders disk, snapshot and connection metrics.
 fn render_below(page: &mut Page, metrics: &Metrics) {
     if let Some(disk) = &metrics.disk {
         page.histogram("conflux_disk_sync_seconds", "How long each sync of the log took.", &disk.sync_us, MICROS);
@@ -178,7 +178,7 @@ fn render_below(page: &mut Page, metrics: &Metrics) {
 /// Microseconds in a second.
 const MICROS: f64 = 1e6;
 
-/// A page that is being written; every sample on it names the node.
+/// A metrics page under construction. Every sample has a `node` label.
 struct Page {
     text: String,
     node: String,
@@ -199,7 +199,7 @@ impl Page {
         self.sample(name, &[], value);
     }
 
-    /// `per_unit`: how much of what was measured is one in the unit of the name.
+    /// `per_unit` is the number of measured units in one unit of the metric.
     #[expect(clippy::cast_precision_loss, reason = "only sums beyond 2^53 microseconds lose any")]
     fn histogram(&mut self, name: &str, help: &str, values: &Distribution, per_unit: f64) {
         self.family(name, "histogram", help);
@@ -223,7 +223,7 @@ impl Page {
     }
 }
 
-/// The text of a label: a node's name is any text.
+/// Escapes a label value. A node's name may contain any character.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

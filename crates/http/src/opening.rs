@@ -1,4 +1,4 @@
-//! Answering for a node that is not open yet.
+//! Serves requests while the node is still opening.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -23,10 +23,12 @@ use crate::pages::NoSuchPath;
 use crate::routes::{is_route, router};
 use crate::serve::Ending;
 
-/// Stands in for a node that is being opened, which may take long: its data are read, and the server by which the nodes
-/// talk may be away. Until then [`Opening::router`] answers `/healthz`, as the process should go on, lets those wait who
-/// subscribe (an `EventSource` that is refused never comes again), and tells everybody else that the node is not ready, and why; then
-/// it is the one of [`router`].
+/// A placeholder for a node that is still opening.
+///
+/// Opening may be slow: the node reads its data, and the server that connects the nodes may be down. Meanwhile,
+/// [`Opening::router`] answers `/healthz` so that the process is not restarted. It keeps subscribers waiting, because a
+/// refused `EventSource` never reconnects. All other requests get a `not_ready` error with the reason. Once the node is
+/// open, it behaves like [`router`].
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -63,7 +65,7 @@ impl std::fmt::Debug for Opening {
 }
 
 impl Opening {
-    /// For a node that will be served with these options.
+    /// Creates a placeholder for a node that will be served with these options.
     #[must_use]
     pub fn new(options: &Options) -> Opening {
         let reason = Mutex::new("the node is being opened".to_owned());
@@ -72,7 +74,7 @@ impl Opening {
         Opening { shared: Arc::new(Shared { options: options.clone(), reason, node, subscribers }) }
     }
 
-    /// The routes, before and after; to be mounted or served as those of [`router`].
+    /// Returns the routes, which work before and after the node opens. Mount or serve them like those of [`router`].
     pub fn router(&self) -> Router {
         let waiting = self.waiting();
         let shared = self.shared.clone();
@@ -85,19 +87,19 @@ impl Opening {
         })
     }
 
-    /// Says what is being waited for.
+    /// Sets the reason reported while the node is not ready.
     pub fn waits_for(&self, reason: impl Into<String>) {
         *self.shared.reason.lock().unwrap_or_else(PoisonError::into_inner) = reason.into();
     }
 
-    /// From now on the node answers. The first one does, if this is called again.
+    /// Routes all further requests to `node`. Later calls have no effect.
     pub fn opened(&self, node: Arc<dyn JsonNode>) {
         self.shared.node.send_modify(|routes| {
             routes.get_or_insert_with(|| router(node, &self.shared.options));
         });
     }
 
-    /// What answers until then.
+    /// Returns the routes used until the node is open.
     fn waiting(&self) -> Router {
         let shared = self.shared.clone();
         Router::new()
@@ -127,7 +129,7 @@ impl Shared {
             return stream(waiting.chunks());
         }
         let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", self.reason(request.headers()));
-        // The application's pages are there already.
+        // Mark unknown paths, so that the application's static files are already served.
         if is_route(request.uri().path()) {
             refused.into_response()
         } else {
@@ -135,7 +137,7 @@ impl Shared {
         }
     }
 
-    /// What is waited for names servers and files: that is for those who may read.
+    /// The reason may name servers and files, so it requires read access.
     fn reason(&self, headers: &HeaderMap) -> String {
         if may_read(&self.options, headers) {
             return self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -144,18 +146,18 @@ impl Shared {
     }
 }
 
-/// One subscriber that came before the node was open.
+/// A subscriber that connected before the node was open.
 struct Waiting {
     shared: Arc<Shared>,
     ending: Ending,
-    /// It was told that it waits.
+    /// Whether the "not ready" comment has been sent.
     begun: bool,
     stage: Stage,
 }
 
 enum Stage {
     Waiting(Box<Request>, OwnedSemaphorePermit),
-    /// What the node answers.
+    /// Forwards the node's response.
     Following(BodyDataStream),
     Over,
 }
@@ -188,7 +190,7 @@ impl Waiting {
                 drop(permit);
                 let mut routes = self.shared.node.borrow().clone()?;
                 let Ok(response) = routes.call(*request).await;
-                // A client that is refused now comes again, and hears why.
+                // If the node refuses, end the stream. The client reconnects and gets the error.
                 let is_good = response.status() == StatusCode::OK;
                 is_good.then(|| Stage::Following(response.into_body().into_data_stream()))?
             }

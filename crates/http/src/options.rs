@@ -1,4 +1,4 @@
-//! What a server over HTTP can be told.
+//! Options of the HTTP server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,13 @@ pub type MoreMetrics = Arc<dyn Fn(&mut String) + Send + Sync>;
 /// Options of [`router`](crate::router) and [`serve`](crate::serve).
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Who may ask.
+    /// Which clients may send requests.
     pub access: Access,
-    /// Which pages of other origins may ask.
+    /// Which cross-origin pages may send requests.
     pub cors: Cors,
-    /// How much is taken at once, and how long is waited for it.
+    /// Limits on size, concurrency and time.
     pub limits: Limits,
-    /// Appends more metrics to `/metrics`, in Prometheus' text format: what the application's own recorder renders, say.
+    /// Appends Prometheus text to `/metrics`, such as the output of the application's own recorder.
     pub metrics: Option<MoreMetrics>,
 }
 
@@ -32,36 +32,39 @@ impl std::fmt::Debug for Options {
     }
 }
 
-/// Who may ask.
+/// Which clients may send requests.
 #[derive(Clone, Debug, Default)]
 pub enum Access {
-    /// Programs of this machine: whose connection comes from a loopback address, by no proxy that can be told by its headers, as
-    /// long as `Host` names this machine and `Origin`, if there is one, does so too. [`serve`](crate::serve) listens on loopback
-    /// addresses only. Another server has to say where a request comes from (`ConnectInfo<SocketAddr>`: axum's does with
-    /// `into_make_service_with_connect_info`), or nothing is answered. nginx is told by what it
-    /// sends unless configured otherwise. Another proxy on this machine that says nothing of itself is a program of this machine,
-    /// whoever is behind it: use tokens there.
+    /// Only programs on this machine.
+    ///
+    /// The connection must come from a loopback address and have no proxy headers. `Host` must name this machine, and
+    /// so must `Origin` if present. [`serve`](crate::serve) listens only on loopback addresses. Any other server must
+    /// provide `ConnectInfo<SocketAddr>` (in axum, with `into_make_service_with_connect_info`), or every request is
+    /// refused.
+    ///
+    /// nginx is detected in its default configuration. A local proxy that does not identify itself counts as a local
+    /// program, whoever its clients are, so use tokens behind a proxy.
     #[default]
     Loopback,
-    /// Who carries one of these tokens.
+    /// Clients that present one of these tokens.
     Tokens(Arc<Tokens>),
-    /// The application around the router decides: nothing is checked here.
+    /// The router checks nothing. The application controls access.
     Application,
 }
 
-/// Which pages of other origins a browser lets ask.
+/// Which cross-origin pages a browser allows to send requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Cors {
-    /// None.
+    /// No cross-origin pages.
     #[default]
     Off,
-    /// Pages of these origins, each as the header `Origin` says it: `https://app.example`.
+    /// Pages from these origins, each written as in the `Origin` header: `https://app.example`.
     Origins(Vec<String>),
-    /// All pages there are. Without tokens this lets every site that a browser on this machine shows perform.
+    /// All pages. Without tokens, any site open in a browser on this machine can then perform calls.
     Any,
 }
 
-/// Of a list of origins, in which `*` stands for all.
+/// Converts a list of origins, in which `*` means any origin.
 impl From<Vec<String>> for Cors {
     fn from(origins: Vec<String>) -> Cors {
         match &*origins {
@@ -72,33 +75,39 @@ impl From<Vec<String>> for Cors {
     }
 }
 
-/// How much is taken at once, and how long is waited for it.
+/// Limits on size, concurrency and time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest body of a request, in bytes. 1 MiB.
+    /// The maximum size of a request body, in bytes. Default: 1 MiB.
     pub body_bytes_max: usize,
-    /// Connections at once, if the limit of open files allows so many; more are refused as `busy`. 4,096. For [`serve`](crate::serve).
+    /// The maximum number of connections, if the open file limit allows that many. Further ones are refused as `busy`.
+    /// Default: 4,096. Used by [`serve`](crate::serve).
     pub connections_max: usize,
-    /// Performs at once that have not been answered; more are refused as `busy`. 1,024. Each 128 KiB of a body count as one
-    /// more. Reads have 256 places of their own, and
-    /// status, metrics, members and what is for administrators 32, or as many as this where that is less.
+    /// The maximum number of unanswered calls. Further ones are refused as `busy`. Default: 1,024.
+    ///
+    /// Each 128 KiB of a body counts as one more call. Reads have a separate limit of 256. Status, metrics, member and
+    /// admin requests share a limit of 32. Neither limit exceeds this value.
     pub in_flight_max: usize,
-    /// Subscribers at once; more are told `busy`. 1,024.
+    /// The maximum number of subscribers. Further ones are refused as `busy`. Default: 1,024.
     pub subscribers_max: usize,
-    /// Bytes of states that are on their way to readers and subscribers at once; more wait for [`Limits::stall_time`], and
-    /// are told `busy` then. Those who are shown the same state share it. A larger state goes alone. 256 MiB.
+    /// The maximum bytes of state in transit to readers and subscribers. Default: 256 MiB.
+    ///
+    /// Further requests wait for [`Limits::stall_time`] and are then refused as `busy`. Clients that receive the same
+    /// state share it. A state above the limit is sent alone.
     pub states_bytes_max: usize,
-    /// How long the head of a request may take, counted from the connection or from its first byte. 15 s. Between two requests on
-    /// one connection five times as long may go by: 75 s, more than proxies and load balancers keep an idle one. For
-    /// [`serve`](crate::serve).
+    /// The timeout for a request head, counted from the connection or from the head's first byte. Default: 15 s.
+    ///
+    /// A connection may be idle between requests for five times as long. That is 75 s by default, longer than proxies
+    /// and load balancers keep idle connections. Used by [`serve`](crate::serve).
     pub head_time: Duration,
-    /// How long the body of a request may take. 30 s.
+    /// The timeout for a request body. Default: 30 s.
     pub body_time: Duration,
-    /// How long a client may take nothing of an answer before its connection is cut. 30 s. For [`serve`](crate::serve).
+    /// How long a client may stop reading a response before it is disconnected. Default: 30 s. Used by
+    /// [`serve`](crate::serve).
     pub stall_time: Duration,
-    /// How long a subscriber hears nothing before it is sent a comment. 15 s.
+    /// The idle time after which a subscriber is sent a keep-alive comment. Default: 15 s.
     pub keep_alive: Duration,
-    /// How long requests that are under way are waited for at the end. 10 s. For [`serve`](crate::serve).
+    /// How long shutdown waits for requests in progress. Default: 10 s. Used by [`serve`](crate::serve).
     pub grace: Duration,
 }
 

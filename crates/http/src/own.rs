@@ -1,4 +1,4 @@
-//! For an application's own routes over a node: what those of [`router`](crate::router) answer.
+//! Helpers that let an application's own routes respond like those of [`router`](crate::router).
 
 use std::fmt::{Debug, Display};
 
@@ -8,7 +8,7 @@ use conflux::{Done, JsonOutcome, Payload, PerformError};
 
 use crate::answer;
 
-/// Answers as `POST /perform` does: `{"index", "action"}`, or an error with its status and its code.
+/// Builds the same response as `POST /perform`: `{"index", "action"}`, or an error with its status and code.
 ///
 /// ```
 /// # use axum::{extract::{Path, State}, response::Response};
@@ -24,7 +24,7 @@ pub fn performed<A: Payload, R: Payload + Debug + Display>(
     answer::outcome(JsonOutcome::from(performed)).1
 }
 
-/// The status that `POST /perform` has for an error: for answers in another form.
+/// Returns the HTTP status that `POST /perform` uses for an error, for responses in another format.
 #[must_use]
 pub fn status_of<R: Debug + Display>(error: &PerformError<R>) -> StatusCode {
     match error {

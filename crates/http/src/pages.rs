@@ -1,4 +1,4 @@
-//! The files of an application's pages, beside a node's routes.
+//! Serves an application's static files next to a node's routes.
 
 use std::fs::File;
 use std::io::Read;
@@ -20,12 +20,12 @@ use crate::tokens::Tokens;
 /// This many bytes of a file are searched for signs of a secret.
 const HEAD_BYTES: u64 = 16 << 10;
 
-/// Marks the answer to a path that a node does not have.
+/// Marks the response for a path that is not one of the node's routes.
 #[derive(Clone, Copy)]
 pub(crate) struct NoSuchPath;
 
-/// Serves the files of a directory where the routes of [`router`](crate::router) have nothing: `index.html` at `/`, and so on. The same
-/// connections may ask, but no token is needed, as a browser has none when it opens a page.
+/// Serves the files of a directory at paths that [`router`](crate::router) does not handle, such as `index.html` at
+/// `/`. The same connection checks apply, but no token is required, because a browser has none when it opens a page.
 ///
 /// These are never served: links that lead out of the directory, names that start with a dot (except `.well-known`), `conflux.toml`, private
 /// keys in PEM, files of tokens, and the data, backups and incidents of nodes.
@@ -70,7 +70,7 @@ struct Folder {
 }
 
 impl Folder {
-    /// Returns whether the file at a path of a URL may be served, or `None` if there is none.
+    /// Returns whether the file at a URL path may be served, or `None` if there is no such file.
     fn is_public(&self, path: &str) -> Option<bool> {
         let path = percent_decode_str(path).decode_utf8().ok()?;
         let (named, root) = (Path::new(path.trim_start_matches('/')), self.directory.canonicalize().ok()?);
@@ -98,7 +98,7 @@ impl Folder {
     }
 }
 
-/// Pages may lie below a data directory.
+/// Whether `directory` is a strict ancestor of `root`. Pages may be stored inside a data directory.
 fn is_above(directory: &Path, root: &Path) -> bool {
     root != directory && root.starts_with(directory)
 }
@@ -121,13 +121,13 @@ fn is_secret(file: &Path, is_well_known: bool) -> Option<bool> {
     let text = conflux::text::decode(&head).unwrap_or_else(|_| String::from_utf8_lossy(&head));
     let is_key = |line: &str| line.starts_with("-----BEGIN ") && line.contains("PRIVATE KEY");
     let is_data = [&b"CNFLX"[..], b"conflux\0", b"conflux\x01"].iter().any(|magic| head.starts_with(magic));
-    // A challenge for a certificate is a single word, too.
+    // A certificate challenge is also a single word.
     let is_bare = !is_well_known && file.extension().is_none_or(|it| it == "key" || it == "token");
     let is_token = is_bare && Tokens::parse(&format!("read {}", text.trim())).is_ok();
     Some(is_data || is_token || text.lines().any(is_key) || Tokens::parse(&text).is_ok())
 }
 
-/// The request for a file, if it can be one.
+/// Returns a copy of the request for the file server, if it is a `GET` or `HEAD`.
 fn wanted(request: &Request) -> Option<Request> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return None;
@@ -139,7 +139,7 @@ fn wanted(request: &Request) -> Option<Request> {
     Some(wanted)
 }
 
-/// A browser asks whether a file has changed, and takes it for what its name says.
+/// Makes browsers revalidate the file on each use, and disables content type sniffing.
 fn checked_at_each_use(mut file: Response<Body>) -> Response<Body> {
     let headers = file.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));

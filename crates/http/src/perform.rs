@@ -1,4 +1,4 @@
-//! Performing, and asking what became of it.
+//! Handlers that perform a call and look up its outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::answer::{self, Refused};
 use crate::body;
 use crate::front::Front;
 
-/// The longest time that can be asked for.
+/// The largest timeout that a request may specify.
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 
 /// How long a call waits for the edition that may have its method.
@@ -27,7 +27,7 @@ const EDITION_TIME: Duration = Duration::from_secs(1);
 #[serde(deny_unknown_fields, expecting = "an object")]
 struct Asked {
     method: String,
-    /// Clients write `null` for what they leave out.
+    /// Clients may send `null` for omitted fields.
     #[serde(default)]
     args: Option<Vec<Value>>,
     #[serde(default)]
@@ -44,7 +44,7 @@ impl Asked {
     const FORM: &str = "method (a string), and maybe args (an array), request_id (a string), first_try (a string), \
                         timeout_ms (a number), proposed (true or false)";
 
-    /// When the call was tried first, where the caller says so.
+    /// Returns the time of the call's first attempt, if the caller sent it.
     fn first_try(&self) -> Result<Option<ClusterTime>, Refused> {
         let Some(text) = &self.first_try else { return Ok(None) };
         let bad = |message: String| Refused::bad("bad_first_try", message);
@@ -72,7 +72,7 @@ impl Asked {
     }
 }
 
-/// Checks an id that a caller gives to its own call.
+/// Validates a request id chosen by the caller.
 fn check_chosen(id: &str) -> Result<(), Refused> {
     let problem = match id {
         "" => "it is empty".into(),
@@ -97,10 +97,10 @@ pub(crate) async fn perform(State(front): State<Arc<Front>>, request: Request) -
     response
 }
 
-/// A method that is not known here may be one of an edition that the cluster runs already, and that has not come so far.
+/// An unknown method may belong to a new edition that this node has not applied yet, so briefly wait to catch up.
 async fn await_edition(front: &Front, method: &str) {
     if front.node.edition().is_some() && !front.node.methods().iter().any(|known| known == method) {
-        // Without a leader, what is known here is all that can be told.
+        // Without a leader, fall back to the methods known locally.
         let _ = tokio::time::timeout(EDITION_TIME, front.node.linearizable_index()).await;
     }
 }
@@ -131,7 +131,7 @@ pub(crate) async fn outcome(
     State(front): State<Arc<Front>>,
     path: Result<Path<String>, axum::extract::rejection::PathRejection>,
 ) -> Response<Body> {
-    // The longest id that conflux gives: a name, and three numbers of 16 to 20 digits.
+    // The longest id that conflux generates: a node name and three numbers of 16 to 20 digits.
     let bytes_max = (NODE_NAME_BYTES_MAX + 64).max(REQUEST_ID_BYTES_MAX);
     match path {
         Ok(Path(id)) if id.len() <= bytes_max => answer::outcome(front.node.outcome(&id).await).1,

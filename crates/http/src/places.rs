@@ -1,8 +1,9 @@
-//! How many requests may be under way at once.
+//! Limits on concurrent requests.
 
 use tokio::sync::Semaphore;
 
-/// Performs wait where there is no leader, and so do reads that ask for one. Neither must keep out who looks why.
+/// A pool of permits. Calls and linearizable reads block without a leader, and must not lock out the operator who
+/// investigates.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
     Performs,
@@ -20,12 +21,12 @@ pub(crate) struct Places {
     total: usize,
 }
 
-/// How many reads there may be at once, and how many requests of operators; no more than performs.
+/// The limits for concurrent reads and operator requests. Both are capped at the limit for calls.
 const READS_MAX: usize = 256;
 
 const OPERATING_MAX: usize = 32;
 
-/// A perform takes one more permit for each so many bytes of its body. That limits the memory of all performs.
+/// A call takes one extra permit per this many body bytes, which bounds the total memory of calls.
 const PERMIT_BYTES: usize = 128 << 10;
 
 impl Places {
@@ -40,7 +41,7 @@ impl Places {
         }
     }
 
-    /// How many are taken.
+    /// Returns the number of permits in use.
     pub(crate) fn taken(&self) -> usize {
         let free = [&self.performs, &self.reads, &self.operating].map(Semaphore::available_permits);
         self.total.saturating_sub(free.iter().sum())

@@ -1,4 +1,4 @@
-//! Reading: the state, the methods, how the node is.
+//! Read-only handlers: state, methods, status and health.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::front::Front;
 use crate::guard::may_read;
 use crate::report::NodeReport;
 
-/// The parameters of a request: all of them known, none twice.
+/// Parses the query parameters. Rejects unknown and duplicate ones.
 pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<[Option<String>; N], Refused> {
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri)
         .map_err(|error| Refused::bad("bad_query", format!("the query cannot be read: {}", error.body_text())))?;
@@ -50,7 +50,7 @@ pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
         }
     };
     if linearizable {
-        // What the node shows from now on is no older.
+        // After this, the node's state is at least as new as the linearizable index.
         let read = front.node.linearizable_index().await;
         read.map_err(|why| Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", why.to_string()))?;
     }
@@ -65,10 +65,10 @@ pub(crate) async fn provisional(State(front): State<Arc<Front>>) -> Result<Respo
     Ok(answer::written(StatusCode::OK, bytes))
 }
 
-/// The same as [`blocking`] for what runs the reducer, one at a time: who may only read must not hold up who decides.
+/// Like [`blocking`], for work that runs the reducer. Runs one job at a time, so that readers cannot starve calls.
 async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
     let turn = front.heavy.clone().acquire_owned().await.expect("it is never closed");
-    // The work goes on when the client has gone, and so does its turn.
+    // The work continues if the client disconnects, so it must keep the permit.
     blocking(move || {
         let done = work();
         drop(turn);
@@ -109,7 +109,7 @@ pub(crate) async fn status(State(front): State<Arc<Front>>) -> Response<Body> {
     answer::value(StatusCode::OK, &value)
 }
 
-/// `GET /healthz`: whether the process should go on. Only a node that has stopped should not.
+/// `GET /healthz`: the liveness probe. Fails only if the node has stopped.
 pub(crate) async fn health(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
     match front.node.status() {
         Status { role: Role::Stopped, stopped, .. } => {
@@ -120,10 +120,10 @@ pub(crate) async fn health(State(front): State<Arc<Front>>, headers: HeaderMap) 
     }
 }
 
-/// How long a node may take to show that it is served. Probes wait for a second, as a rule.
+/// The timeout of the readiness check. Probes usually wait for one second.
 const READY_WITHIN: Duration = Duration::from_millis(800);
 
-/// `GET /readyz`: whether performs should be sent here.
+/// `GET /readyz`: whether calls should be sent to this node.
 pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
     let status = front.node.status();
     let why = match status.role {
@@ -132,7 +132,7 @@ pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMa
         _ if status.is_mending => status.notice.unwrap_or_else(|| "the node's state is being replaced".into()),
         _ if !status.has_quorum => status.notice.unwrap_or_else(|| "no contact with a majority of the voters".into()),
         _ if status.leader.is_none() => "there is no leader".into(),
-        // What it knows of others may be old, or from its disk. Whoever is answered by a leader that has a majority is served.
+        // The status may be stale or loaded from disk. Only a reply from a leader with a quorum proves readiness.
         _ => match front.node.serves(READY_WITHIN).await {
             Ok(()) => return answer::value(StatusCode::OK, &json!({"status": "ok"})),
             Err(why) => why,
@@ -141,7 +141,7 @@ pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMa
     not_well(&front, &headers, "not_ready", why)
 }
 
-/// Why a node stopped, or waits, names other nodes, files and addresses: that is for those who may read.
+/// Builds a 503 response. The reason may name nodes, files and addresses, so it requires read access.
 fn not_well(front: &Front, headers: &HeaderMap, code: &'static str, why: String) -> Response<Body> {
     let told = if may_read(&front.options, headers) { why } else { "no; a token for reading is told why".into() };
     Refused::new(StatusCode::SERVICE_UNAVAILABLE, code, told).into_response()

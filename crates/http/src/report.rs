@@ -1,48 +1,48 @@
-//! How a node is, as it is told over HTTP.
+//! The JSON bodies of status, snapshot, edition and member responses.
 
 use std::time::Duration;
 
 use conflux::{Compacted, Edition, Index, MemberStatus, Status, UpgradeTrial};
 use serde::{Deserialize, Serialize};
 
-/// What `GET /status` answers.
+/// The response of `GET /status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReport {
     /// The node's id.
     pub id: String,
-    /// Its incarnation, in hexadecimal digits: 64 bits are more than a number in JavaScript holds.
+    /// The node's incarnation, in hexadecimal because a JavaScript number cannot hold 64 bits.
     pub incarnation: String,
-    /// What it is: waiting, leader, follower, candidate, learner or stopped.
+    /// The node's role: waiting, leader, follower, candidate, learner or stopped.
     pub role: String,
-    /// The Raft term it is in.
+    /// The current Raft term.
     pub term: u64,
-    /// The leader it knows of.
+    /// The leader, if known.
     pub leader: Option<String>,
-    /// Whether a majority of the voters is heard, as far as it can tell: without one nothing is committed.
+    /// Whether a majority of voters is reachable, as far as the node knows. Nothing commits without one.
     pub quorum: bool,
-    /// The place of its committed state.
+    /// The index of the committed state.
     pub index: Index,
-    /// The last place at which most voters had the same state, as far as it knows.
+    /// The last index at which most voters had the same state, as far as the node knows.
     pub agreed: Option<Index>,
-    /// How often its state was another than that of most voters, and replaced by theirs.
+    /// How often the node's state diverged from the majority's and was replaced.
     pub parted: u64,
-    /// Whether its state is being replaced by theirs right now: what is read from it meanwhile is known to be wrong.
+    /// Whether a diverged state is being replaced now. Meanwhile, reads return a state that is known to be wrong.
     pub mending: bool,
-    /// Which history its places are of: another one begins when a backup is restored.
+    /// The generation of the history that indexes refer to. Restoring a backup starts a new one.
     pub generation: u64,
-    /// The cluster it belongs to, once it does, in hexadecimal digits.
+    /// The cluster id in hexadecimal, once the node has joined.
     pub cluster: Option<String>,
     /// The names of the voters.
     pub voters: Vec<String>,
     /// The names of the learners.
     pub learners: Vec<String>,
-    /// What it waits for or was refused by, if anything.
+    /// What the node is waiting for, or why it was refused, if applicable.
     pub notice: Option<String>,
     /// Why it stopped, if it did.
     pub stopped: Option<String>,
 }
 
-/// The whole answer of `GET /status`.
+/// The full response of `GET /status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeReport {
@@ -52,13 +52,13 @@ pub struct NodeReport {
     /// The format level of the history. `None` before its first batch, and from earlier releases.
     #[serde(default)]
     pub format_level: Option<u8>,
-    /// Whether the node leads and no timer fires, because `wake` or the call that it names fails.
+    /// Whether the node is the leader and no timer fires, because `wake` or the call that it returns fails.
     #[serde(default)]
     pub wake_failing: bool,
 }
 
 impl NodeReport {
-    /// Returns the present report of a node.
+    /// Returns the current report of a node.
     #[must_use]
     pub fn of(node: &dyn conflux::JsonNode) -> NodeReport {
         let conflux::Metrics { format_level, is_wake_failing, .. } = node.metrics();
@@ -108,12 +108,12 @@ impl From<Status> for StatusReport {
     }
 }
 
-/// What `POST /snapshot` answers.
+/// The response of `POST /snapshot`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReport {
-    /// The place up to which the snapshot holds everything, at least.
+    /// The snapshot covers at least this index.
     pub index: Index,
-    /// Its bytes.
+    /// The size of the snapshot, in bytes.
     pub bytes: u64,
     /// How many entries the log has now.
     pub log_entries: usize,
@@ -132,22 +132,22 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// An edition of the container, as `GET /editions` tells it.
+/// An edition of the container, as returned by `GET /editions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditionReport {
     /// The digest of its code, in hexadecimal digits.
     pub code: String,
-    /// What it says its version is.
+    /// The version that the edition declares.
     pub version: u32,
-    /// The place from which on it counts: 0 for the one that the history began with.
+    /// The index from which the edition applies; 0 for the initial edition.
     pub index: Index,
-    /// When it took over, in milliseconds since 1970; 0 for the first.
+    /// When it took effect, in milliseconds since the Unix epoch; 0 for the initial edition.
     pub time_ms: u64,
-    /// Who asked for it.
+    /// Who requested the upgrade.
     pub by: String,
-    /// Why, if they said so.
+    /// The reason for the upgrade, if one was given.
     pub note: String,
-    /// Whether the upgrade to it converted the state. Earlier editions cannot return then.
+    /// Whether the upgrade converted the state. If so, earlier editions cannot be restored.
     pub converted: bool,
 }
 
@@ -166,26 +166,26 @@ impl From<Edition> for EditionReport {
     }
 }
 
-/// What an upgrade would change, as `POST /editions` tells it with `dry_run`.
+/// The changes that an upgrade would make, as returned by `POST /editions` with `dry_run`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrialReport {
     /// The digest of the new code, in hexadecimal digits.
     pub code: String,
-    /// What it says its version is.
+    /// The version that the new edition declares.
     pub version: u32,
-    /// About how long calls would wait at most, in milliseconds.
+    /// An estimate of the longest time that calls would wait, in milliseconds.
     pub took_ms: f64,
-    /// The methods that would come.
+    /// The methods that would be added.
     pub new_methods: Vec<String>,
-    /// The methods that would go.
+    /// The methods that would be removed.
     pub gone_methods: Vec<String>,
-    /// Where the state would be another one: the path, and what is there before and after, as people read it.
+    /// The changes to the state: the path, the old value and the new value, in human-readable form.
     pub differences: Vec<[String; 3]>,
     /// How many recent actions were tried.
     pub tried: u64,
-    /// The kinds of recent actions that would do nothing any more, and how many there are of each.
+    /// The types of recent actions that would no longer have an effect, with their counts.
     pub ignored: Vec<(String, u64)>,
-    /// The types of recent actions of which none could be tried, and how many there are of each.
+    /// The types of recent actions of which none could be tried, with their counts.
     pub untried: Vec<(String, u64)>,
     /// Why the new invariant does not hold, if so.
     pub broken: Option<String>,
@@ -218,7 +218,7 @@ impl From<UpgradeTrial> for TrialReport {
     }
 }
 
-/// A member of the cluster, as `GET /members` tells it.
+/// A member of the cluster, as returned by `GET /members`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
     /// Its name: the id of the node.
@@ -229,11 +229,11 @@ pub struct MemberReport {
     pub votes: bool,
     /// Whether it is meant to vote.
     pub seated: bool,
-    /// Whether it leads.
+    /// Whether it is the leader.
     pub leads: bool,
-    /// Whether it holds all that is committed; `None` where the node that was asked cannot tell: only the leader can.
+    /// Whether it has all committed entries; `None` if the queried node cannot tell. Only the leader can.
     pub caught_up: Option<bool>,
-    /// For how long the leader has not heard it, in milliseconds; `None` where the node that was asked cannot tell.
+    /// Milliseconds since the leader last heard from it; `None` if the queried node cannot tell.
     pub silent_ms: Option<u64>,
 }
 

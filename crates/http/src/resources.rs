@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[cfg(unix)]
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors that HTTP leaves to disks, peers and its own refusals.
+/// File descriptors reserved for disks, peers and connections that are being refused.
 const RESERVED_FILES: usize = 256;
 
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
@@ -60,7 +60,7 @@ impl Drop for Counted {
 pub struct Memory {
     /// The resident set.
     pub resident: u64,
-    /// The use and the size of the limit that is closest to being reached: of a control group, or of `ulimit`.
+    /// The usage and size of the limit that is closest to being reached, from a control group or `ulimit`.
     pub limited: Option<(u64, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! The routes, and what stands before each of them.
+//! The route table and its middleware.
 
 use std::sync::Arc;
 
@@ -27,9 +27,9 @@ use crate::read;
 use crate::shown::States;
 use crate::subscribe;
 
-/// An axum router over a node. Mount it with [`Router::nest`], or serve it alone with [`serve`](crate::serve).
+/// Builds an axum router for a node. Mount it with [`Router::nest`], or serve it alone with [`serve`](crate::serve).
 ///
-/// It answers what [`OPENAPI`](crate::OPENAPI) says, and guards itself as [`Options::access`] says.
+/// It implements the API in [`OPENAPI`](crate::OPENAPI) and enforces [`Options::access`].
 pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     let front = Arc::new(Front {
         node,
@@ -61,7 +61,7 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
 
 type Route = (&'static str, Need, MethodRouter<Arc<Front>>);
 
-/// Every path. `openapi.json` has the same ones, which a test compares.
+/// All routes. A test checks that `openapi.json` lists the same ones.
 fn routes() -> Vec<Route> {
     vec![
         ("/perform", Need::PERFORM, post(perform::perform)),
@@ -92,7 +92,7 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-/// Whether a node has this path.
+/// Whether `path` is one of a node's routes.
 pub(crate) fn is_route(path: &str) -> bool {
     let has = |known: &str| known.split_once('{').map_or(known == path, |(begins, _)| path.starts_with(begins));
     routes().iter().any(|(known, ..)| has(known))

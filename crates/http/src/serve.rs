@@ -1,4 +1,4 @@
-//! Serving a router by itself, within limits and to a graceful end.
+//! A standalone server with connection limits and graceful shutdown.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -29,52 +29,54 @@ use crate::refusals;
 use crate::resources::{Counted, connections_allowed};
 use crate::stall::Stalling;
 
-/// The longest head of a request, in bytes: its line and all its headers.
+/// The maximum size of the request line and headers, in bytes.
 const HEAD_BYTES_MAX: usize = 32 << 10;
-/// The most headers of a request.
+/// The maximum number of request headers.
 const HEADERS_MAX: usize = 64;
-/// How long to wait before the next connection is accepted after one that could not be: mostly, files are exhausted.
+/// The pause after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections beyond the limit get one answer each. This many are open at most, and for this long.
+/// Connections beyond the limit get one response each. These constants bound their number and lifetime.
 const EXCESS_MAX: usize = 64;
 const EXCESS_TIME: Duration = Duration::from_secs(2);
 
-/// Why a server did not start, or ended.
+/// An error that prevented a server from starting, or stopped it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Everybody on the network would be let in.
+    /// The address is reachable from other machines, but no tokens are configured.
     #[error(
         "{0} can be reached from other machines, and there are no tokens: listen on 127.0.0.1 or [::1], or give tokens \
          (a file of lines `ROLE TOKEN`)"
     )]
     Exposed(SocketAddr),
-    /// The listener is no good.
+    /// The listener is unusable.
     #[error("the listener cannot be used: {0}")]
     Listener(#[from] io::Error),
 }
 
-/// Tells those who would go on for ever that the end has begun. Another server than [`serve`] does not tell.
+/// Notifies streaming responses of shutdown. It never fires under a server other than [`serve`].
 #[derive(Clone, Default)]
 pub(crate) struct Ending(Option<watch::Receiver<bool>>);
 
 impl Ending {
-    /// Waits for the beginning of the end.
+    /// Waits until shutdown starts.
     pub(crate) async fn begins(&mut self) {
         match &mut self.0 {
-            // A sender that is gone is the end, too.
+            // A dropped sender also means shutdown.
             Some(told) => drop(told.wait_for(|ending| *ending).await),
             None => std::future::pending().await,
         }
     }
 }
 
-/// Serves a router (the one of [`router`](crate::router), or an application's with that mounted in it) over HTTP/1.1
-/// until `shutdown` is ready. Then it accepts nothing more, subscribers are ended, and requests under way are answered
-/// for as long as [`Limits::grace`].
+/// Serves a router over HTTP/1.1 until `shutdown` completes.
+///
+/// The router is either the result of [`router`](crate::router) or an application's router that mounts it. On shutdown,
+/// the server stops accepting connections, ends subscriptions, and gives requests in progress up to [`Limits::grace`]
+/// to finish.
 ///
 /// # Errors
-/// When the listener can be reached from other machines, and [`Options::access`] lets everybody in.
+/// Fails if the listener is reachable from other machines and [`Options::access`] is `Access::Loopback`.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -166,16 +168,16 @@ fn refusing(router: Router, message: String) -> Router {
     })
 }
 
-/// Serves one connection to its end.
+/// Serves one connection until it closes.
 async fn connection(stream: TcpStream, peer: SocketAddr, router: Router, limits: Limits, mut ending: Ending) {
-    // Answers are small, and somebody waits for them.
+    // Responses are small and latency matters.
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!("{peer}: {error}");
     }
     let told = ending.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(told.clone());
-        // As axum's own server does, for the application's handlers.
+        // Provide the peer address to the application's handlers, as axum's own server does.
         request.extensions_mut().insert(ConnectInfo(peer));
         router.clone().call(request.map(Body::new))
     });

@@ -1,5 +1,5 @@
-//! States as JSON. They may be large, so those who read one at the same time share its bytes, and only so many bytes are on
-//! their way at once.
+//! States serialized as JSON. They may be large, so concurrent readers share one buffer, and the total bytes in transit
+//! are limited.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex as Lock, PoisonError, Weak};
@@ -16,30 +16,30 @@ use crate::blocking::blocking;
 use crate::event_id::History;
 use crate::options::Limits;
 
-/// What the room is counted in, in bytes: a semaphore has too few permits for each of them.
+/// Bytes per permit. A semaphore has too few permits to count single bytes.
 const UNIT: usize = 1 << 10;
 
-/// The states of one node.
+/// The serialized states of one node.
 pub(crate) struct States {
-    /// One at a time is made.
+    /// The newest shared state. The lock allows one serialization at a time.
     newest: Mutex<Weak<Shown>>,
-    /// The newest one, for as long as somebody waits who may share it.
+    /// Keeps the newest state alive while readers that may share it are waiting.
     held: Lock<Option<Arc<Shown>>>,
-    /// How many wait.
+    /// The number of waiting readers.
     waiting: AtomicUsize,
-    /// One at a time is made of those that are not shared.
+    /// Allows one serialization of an unshared state at a time.
     unshared: Mutex<()>,
     room: Arc<Semaphore>,
     units_max: u32,
-    /// How long room is waited for: who takes nothing for so long is cut, and gives it back.
+    /// How long to wait for permits. A client that stalls for this long is disconnected, which frees its permits.
     patience: Duration,
 }
 
-/// Between two equal ones, there is one state at each place.
+/// While this value is unchanged, each index identifies exactly one state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Era {
     history: History,
-    /// A node that parted from the others goes on with their state, at the same place.
+    /// A node that diverged continues with the majority's state at the same index.
     parted: u64,
     is_mending: bool,
 }
@@ -50,7 +50,7 @@ impl Era {
     }
 }
 
-/// A state and its place, `{"index", "state"}`; the room it takes is free again when the last reader has it.
+/// A serialized `{"index", "state"}`. Its permits are released when the last reader is done.
 pub(crate) struct Shown {
     pub(crate) index: Index,
     pub(crate) history: History,
@@ -83,7 +83,7 @@ impl Shown {
     }
 }
 
-/// One that waits to be shown the newest state.
+/// Counts a reader that is waiting for the newest state.
 struct Waiting<'a>(&'a States);
 
 impl Drop for Waiting<'_> {
@@ -119,7 +119,7 @@ impl States {
         }
     }
 
-    /// A state that is at least as new as the node's at this call, shared with whoever asks meanwhile.
+    /// Returns a state at least as new as the node's at the time of the call. Concurrent callers share it.
     pub(crate) async fn newest(&self, node: &Arc<dyn JsonNode>) -> Result<Arc<Shown>, Refused> {
         let asked = node.status();
         self.waiting.fetch_add(1, Ordering::SeqCst);
@@ -131,7 +131,7 @@ impl States {
         if let Some(shown) = newest.upgrade().filter(|shown| shown.era == era && shown.index >= least) {
             return Ok(shown);
         }
-        // What is too old for this one is so for all who come later.
+        // A state that is too old for this reader is also too old for later ones.
         self.hold(None);
         let shower = node.clone();
         let (index, bytes) = blocking(move || {
@@ -141,7 +141,7 @@ impl States {
         .await?;
         let json = self.with_room(bytes).await?;
         let shown = Arc::new(Shown { index, history: era.history, era, json });
-        // One that was replaced meanwhile belongs to nobody else.
+        // Do not share a state that was replaced in the meantime.
         if Era::of(&node.status()) == era {
             *newest = Arc::downgrade(&shown);
             if self.waiting.load(Ordering::SeqCst) > 1 {
@@ -153,7 +153,7 @@ impl States {
         Ok(shown)
     }
 
-    /// The text of a state that those who read the newest one do not share.
+    /// Serializes a state without sharing it with readers of the newest state.
     pub(crate) async fn unshared(
         &self,
         make: impl Future<Output = Result<(Index, Arc<dyn JsonState>), Refused>>,
@@ -165,7 +165,7 @@ impl States {
     }
 
     async fn with_room(&self, bytes: Vec<u8>) -> Result<Held, Refused> {
-        // What is larger than all of the room has it alone.
+        // A state above the limit takes all permits.
         let units = u32::try_from(bytes.len() / UNIT + 1).unwrap_or(u32::MAX).min(self.units_max);
         let room = timeout(self.patience, self.room.clone().acquire_many_owned(units)).await.map_err(|_| busy())?;
         Ok(Held { bytes, _room: room.expect("it is never closed") })
@@ -196,7 +196,7 @@ mod tests {
         states.unshared(state(String::new())).await.expect("there is room for a small one");
         drop(first);
         drop(large().await.expect("there is room again"));
-        // More than there ever is.
+        // Larger than the whole limit.
         let whole = states.unshared(state("x".repeat(1 << 20))).await;
         let whole = whole.expect("it is alone");
         assert_eq!(large().await.expect_err("there is none").code(), "busy");

@@ -1,4 +1,4 @@
-//! A connection whose other end has to take what it asked for.
+//! A write timeout for connections whose client stops reading.
 
 use std::io;
 use std::pin::Pin;
@@ -10,13 +10,13 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::head::HeadTimer;
 
-/// Fails when nothing could be written for so long: a client that stopped reading would hold its place for ever.
+/// Fails a write that makes no progress for `patience`. Otherwise a stalled client would hold its slot forever.
 pub(crate) struct Stalling<S> {
     stream: S,
     patience: Duration,
     /// Runs while a write waits.
     waiting: Option<Pin<Box<Sleep>>>,
-    /// Hears of everything that is read.
+    /// Notified of every read.
     heads: HeadTimer,
 }
 

@@ -25,10 +25,10 @@ use crate::read::parameters;
 use crate::serve::Ending;
 use crate::shown::Shown;
 
-/// Events that are ready are sent together up to about so many bytes.
+/// Ready events are combined into chunks of about this many bytes.
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// How long to wait before a read that failed for want of a leader is tried again.
+/// The delay before retrying a read that failed because there was no leader.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// `GET /subscribe`.
@@ -44,10 +44,10 @@ pub(crate) async fn subscribe(
     feed(front, ending, chunks)
 }
 
-/// Finds out where a subscriber goes on; `None` when the node is closed, or cannot show its state.
+/// Determines where a subscriber resumes. Returns `None` if the node is closed or cannot serialize its state.
 ///
-/// What the node holds is believed at once. Where it holds nothing of what the subscriber has seen, the node may be
-/// late, or that never was in this history: a linearizable read tells.
+/// A position that the node has already reached is accepted immediately. Otherwise the node may be lagging, or the
+/// position may not be in this history. A linearizable read distinguishes the two.
 async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
     let fits = |history: History| start.history.is_none_or(|seen| seen == history);
     let status = front.node.status();
@@ -66,13 +66,14 @@ async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
     }
     let first = format!("retry: {RETRY_MS}\n");
     if goes_on {
-        // An id without data is no event, but what a client resumes from: so it misses nothing before its first one.
+        // An id without data is not an event, but sets the resume position. The client then misses nothing if it
+        // reconnects before the first event.
         let first = format!("{first}id: {history}-{}\n\n", start.index);
         let events = front.node.subscribe(Some(start.index));
         let ready = [first.into()].into();
         Some(Following { front, ready, history, told: Index(0), events, resetting: None })
     } else {
-        // First the events: a state that is replaced after it was told here is a reset among them.
+        // Subscribe first, so that a later replacement of the state arrives as a reset.
         let events = front.node.subscribe(None);
         let shown = present(front.clone()).await?;
         let ready = [(first + "\n").into()].into();
@@ -82,7 +83,7 @@ async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
     }
 }
 
-/// The present state, when there is room for it; `None` when it cannot be shown.
+/// Returns the current state, retrying while busy. Returns `None` if it cannot be serialized.
 async fn present(front: Arc<Front>) -> Option<Arc<Shown>> {
     loop {
         match front.states.newest(&front.node).await {
@@ -93,7 +94,7 @@ async fn present(front: Arc<Front>) -> Option<Arc<Shown>> {
     }
 }
 
-/// Where to begin: what a client has seen last, else what it asks for, else the present.
+/// Returns the start position: `Last-Event-ID`, then the `from` parameter, or `None` for the current index.
 fn start(headers: &HeaderMap, uri: &Uri) -> Result<Option<EventId>, Refused> {
     let [from] = parameters(uri, ["from"])?;
     match (last_event_id(headers)?, from) {
@@ -103,7 +104,7 @@ fn start(headers: &HeaderMap, uri: &Uri) -> Result<Option<EventId>, Refused> {
     }
 }
 
-/// What a client has seen last.
+/// Parses the `Last-Event-ID` header.
 pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<EventId>, Refused> {
     let id = headers.get("last-event-id").map(|id| String::from_utf8_lossy(id.as_bytes()));
     id.filter(|id| !id.is_empty()).map(|id| event_id("Last-Event-ID", &id)).transpose()
@@ -120,21 +121,21 @@ fn event_id(name: &str, text: &str) -> Result<EventId, Refused> {
 
 fn write_event(text: &mut String, history: History, kind: &str, index: Index, data: &Value) {
     use std::fmt::Write;
-    // JSON has no line ends of its own when it is written compactly, so one line of data is enough.
+    // Compact JSON contains no newlines, so one `data` line is enough.
     write!(text, "id: {history}-{index}\nevent: {kind}\ndata: {data}\n\n").expect("a string takes everything");
 }
 
 /// One subscriber.
 struct Following {
     front: Arc<Front>,
-    /// What is sent before the next event.
+    /// Chunks queued for sending.
     ready: VecDeque<Bytes>,
-    /// The one that the events are of.
+    /// The history that the events belong to.
     history: History,
-    /// Actions up to here are in the state that was told.
+    /// The index of the last full state sent. Actions up to it are skipped.
     told: Index,
     events: BoxStream<'static, JsonNews>,
-    /// While a state is waited for, to be told instead of actions.
+    /// The pending full state for a reset.
     resetting: Option<BoxFuture<'static, Option<Arc<Shown>>>>,
 }
 
@@ -159,7 +160,7 @@ impl Following {
         }
     }
 
-    /// Writes an event, and those that are ready behind it.
+    /// Queues an event, along with any others that are ready.
     fn take(&mut self, first: JsonNews) {
         let mut next = Some(first);
         let mut text = String::new();
@@ -172,7 +173,7 @@ impl Following {
                     let data = json!({"index": index, "action": action, "origin": origin, "time_ms": time_ms});
                     write_event(&mut text, self.history, "change", index, &data);
                 }
-                // The present state is shared with all who are told one now.
+                // Use the current state, which concurrent readers share.
                 JsonNews::Reset(_) => {
                     self.resetting = Some(present(self.front.clone()).boxed());
                     break;
@@ -186,7 +187,7 @@ impl Following {
         }
     }
 
-    /// Tells a state, from which on the actions go on. It may be of a history that was taken up again.
+    /// Queues a full state from which the actions continue. It may belong to a restored history.
     fn reset(&mut self, shown: Arc<Shown>) {
         (self.history, self.told) = (shown.history, shown.index);
         let head = format!("id: {}-{}\nevent: reset\ndata: ", shown.history, shown.index);

@@ -1,4 +1,4 @@
-//! Bearer tokens and what they allow.
+//! Bearer tokens and their roles.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 use conflux::secret;
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
-/// The shortest token: what is shorter can be guessed.
+/// The minimum token length. Shorter tokens can be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 /// The longest token.
 const TOKEN_BYTES_MAX: usize = 512;
-/// The most tokens of a file, as every request is compared with all of them.
+/// The maximum number of tokens in a file. Every request is compared with all of them.
 const TOKENS_MAX: usize = 1_024;
-/// The longest file of tokens.
+/// The maximum size of a token file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What a token allows. Each role may do what those before it may.
+/// The permissions of a token. Each role includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Role {
-    /// Read the state, follow it, ask how the node is.
+    /// Read and follow the state, and query the node's status.
     Read = 1,
     /// Perform methods.
     Perform = 2,
@@ -45,9 +45,9 @@ impl fmt::Display for Role {
     }
 }
 
-/// The tokens that a server takes.
+/// The tokens that a server accepts.
 ///
-/// A file of them has one a line: its role, a space, the token. `#` begins a comment.
+/// A token file has one token per line: the role, a space and the token. Lines that start with `#` are comments.
 ///
 /// ```
 /// use conflux_http::{Role, Tokens};
@@ -61,29 +61,29 @@ pub struct Tokens {
 }
 
 impl fmt::Debug for Tokens {
-    /// Says how many there are, never which.
+    /// Shows the number of tokens, never their values.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Tokens({})", self.tokens.len())
     }
 }
 
-/// A file of tokens that cannot be used. What the tokens are is never told.
+/// An error in a token file. Messages never contain the tokens.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     /// The file cannot be read.
     #[error("{}: {cause}", path.display())]
     File {
-        /// Which one.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         cause: std::io::Error,
     },
-    /// A line is no role and token.
+    /// A line is not a valid role and token.
     #[error("line {line} of the tokens: {problem}; a line is `ROLE TOKEN`, where ROLE is read, perform or admin")]
     Line {
-        /// The first line is 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What was wrong.
+        /// Why the line is invalid.
         problem: String,
     },
     /// There is no token.
@@ -92,10 +92,10 @@ pub enum TokenError {
 }
 
 impl Tokens {
-    /// Reads a file of tokens. Warns in the log when others than its owner may read it.
+    /// Reads a token file. Logs a warning if users other than its owner can read it.
     ///
     /// # Errors
-    /// When the file cannot be read, or a line of it.
+    /// Fails if the file cannot be read or parsed.
     pub fn load(path: &Path) -> Result<Tokens, TokenError> {
         let of_file = |cause| TokenError::File { path: path.to_owned(), cause };
         Tokens::parse(&secret::read_text(path, FILE_BYTES_MAX).map_err(of_file)?)
@@ -114,10 +114,10 @@ impl Tokens {
         })
     }
 
-    /// Reads lines of a role and a token each.
+    /// Parses lines of the form `ROLE TOKEN`.
     ///
     /// # Errors
-    /// When a line is something else, or there is no token at all.
+    /// Fails if a line is invalid or there are no tokens.
     pub fn parse(text: &str) -> Result<Tokens, TokenError> {
         let mut tokens = Tokens { tokens: Vec::new() };
         for (line, text) in (1..).zip(text.lines()) {
@@ -132,7 +132,7 @@ impl Tokens {
 
     fn add(&mut self, line: &str) -> Result<(), String> {
         let mut words = line.split_whitespace();
-        // A word that is no role may be a token: it is not shown.
+        // An invalid role may be a token, so do not show it.
         let role = words.next().and_then(|word| Role::ALL.into_iter().find(|role| role.name() == word));
         let role = role.ok_or("the first word is no role")?;
         let token = words.next().ok_or("the token is missing")?;
@@ -156,17 +156,17 @@ impl Tokens {
         Ok(())
     }
 
-    /// The token that allows most; of several, the first. For a client that reads the file.
+    /// Returns the first token with the highest role, for a client that reads the file.
     ///
     /// # Panics
-    /// When there is none: no file is read to that.
+    /// Panics if there are no tokens, which parsing rules out.
     #[must_use]
     pub fn strongest(&self) -> &str {
         let strongest = self.tokens.iter().rev().max_by_key(|(role, _)| *role);
         &strongest.expect("a file has at least one token").1
     }
 
-    /// What a token allows; `None` when it is not one of these. Takes as long for a wrong one as for a right one.
+    /// Returns the role of a token, or `None` if it is unknown. Takes the same time for wrong and right tokens.
     #[must_use]
     pub fn role_of(&self, token: &str) -> Option<Role> {
         let mut found = 0_u8;

@@ -1,16 +1,16 @@
-//! Where a node is.
+//! Parsing of node addresses.
 
 use conflux::address::{self, AddressError};
 use ureq::http::Uri;
 
 use super::ClientError;
 
-/// The address of a node, without a slash at the end.
+/// The base URL of a node, without a trailing slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Address(String);
 
 impl Address {
-    /// Reads `http://127.0.0.1:8001`, with or without the scheme and a path. A port alone is one of this machine.
+    /// Parses `http://127.0.0.1:8001`; the scheme and a path are optional. A bare port means `127.0.0.1`.
     pub(super) fn parse(text: &str) -> Result<Address, ClientError> {
         let bad = |problem: &str| ClientError::Address { address: address::shown(text), problem: problem.to_owned() };
         let parsed = match address::Address::parse(text, "http") {
@@ -36,7 +36,7 @@ impl Address {
         &self.0
     }
 
-    /// The address of something at the node.
+    /// Returns the URL of `path` on this node.
     pub(super) fn join(&self, path: &str) -> String {
         format!("{}{path}", self.0)
     }
@@ -48,7 +48,7 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// A text as a part of a path.
+/// Percent-encodes `text` as a path segment.
 pub(super) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {

@@ -1,65 +1,65 @@
-//! What can go wrong between a client and the nodes.
+//! Client errors.
 
 use conflux::Index;
 use serde_json::{Map, Value};
 
 use crate::json;
 
-/// Why a request came to nothing.
+/// An error from a client request.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ClientError {
-    /// An address is none.
+    /// An address is invalid.
     #[error("{address:?} is no address of a node: {problem}")]
     Address {
-        /// What came.
+        /// The given address.
         address: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         problem: String,
     },
-    /// No node could be reached. Nothing was asked of any.
+    /// No node could be reached. The request had no effect.
     #[error("no node can be reached: {}", causes(tried))]
     Unreachable {
         /// Each address that was tried, and why it could not be reached.
         tried: Vec<(String, String)>,
     },
-    /// A node answered that it cannot or will not.
+    /// A node returned an error response.
     #[error("{address}: {}", .refusal)]
     Refused {
-        /// The node's.
+        /// The node's address.
         address: String,
-        /// What it said.
+        /// The error response.
         refusal: Box<Refusal>,
     },
-    /// A perform was sent, and no node told what became of it: it may have taken effect, or may still.
+    /// A call was sent, but no node reported its outcome. It may have taken effect, or may still do so.
     #[error("unknown: {why}; it may have taken effect, or may still: ask again by request id {request_id}")]
     Unknown {
-        /// What to ask again by.
+        /// The request id with which to look up the outcome.
         request_id: String,
-        /// What was tried.
+        /// Why the outcome is unknown.
         why: String,
     },
-    /// A change of the cluster was requested, and no answer came.
+    /// A cluster change was requested, but no response arrived.
     #[error("{address}: {why}; it may have been done, or may still: look at the status before asking again")]
     Lost {
-        /// Where it was sent.
+        /// The address that the request was sent to.
         address: String,
-        /// How the answer was lost.
+        /// Why the response was lost.
         why: String,
     },
-    /// It is committed, but the node that was asked has not come so far yet.
+    /// The call is committed, but the queried node has not applied it yet.
     #[error("committed, judged at {index}, but the node has not come so far yet; ask again by request id {request_id}")]
     NotVisible {
-        /// What to ask again by.
+        /// The request id with which to look up the outcome.
         request_id: String,
-        /// The place that it was judged at.
+        /// The index at which the call was decided.
         index: Index,
     },
-    /// What came is not what a node of conflux answers.
+    /// The response is not a valid conflux response.
     #[error("{address}: {problem}; is it the address of a node of conflux?")]
     BadAnswer {
-        /// Whose answer.
+        /// The address that responded.
         address: String,
-        /// What was wrong with it.
+        /// Why the response is invalid.
         problem: String,
     },
 }
@@ -68,16 +68,16 @@ fn causes(tried: &[(String, String)]) -> String {
     tried.iter().map(|(address, cause)| format!("{address}: {cause}")).collect::<Vec<_>>().join("; ")
 }
 
-/// An answer that is no success.
+/// An error response from a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Refusal {
-    /// The status of the answer.
+    /// The HTTP status code.
     pub status: u16,
-    /// The word for programs: `rejected`, `unknown_method` and so on, as the OpenAPI description lists them.
+    /// The machine-readable code, such as `rejected` or `unknown_method`. The OpenAPI description lists all codes.
     pub code: String,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// What else was told: `rejection`, `near`, `request_id` and so on.
+    /// The remaining fields, such as `rejection`, `near` and `request_id`.
     pub details: Map<String, Value>,
 }
 
@@ -88,7 +88,7 @@ impl std::fmt::Display for Refusal {
 }
 
 impl Refusal {
-    /// Reads the body of an answer.
+    /// Parses the body of an error response.
     pub(super) fn parse(status: u16, body: &[u8]) -> Result<Refusal, String> {
         let bad = || format!("status {status} came with a body that is no error of conflux");
         let mut value: Value = json::read(body).map_err(|_| bad())?;
@@ -101,14 +101,14 @@ impl Refusal {
         Ok(Refusal { status, code, message, details })
     }
 
-    /// Whether another node may do better.
+    /// Whether the error is specific to this node, so that another node may succeed.
     pub(super) fn is_of_the_node(&self) -> bool {
         matches!(self.code.as_str(), "busy" | "closed" | "never_proposed" | "not_readable" | "not_ready")
     }
 }
 
 impl ClientError {
-    /// The word of a refusal.
+    /// Returns the error code if this is an error response from a node.
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -118,7 +118,7 @@ impl ClientError {
     }
 }
 
-/// Whether an error tells what became of the call, wherever else it was sent.
+/// Whether the error is the call's final outcome, regardless of attempts at other nodes.
 pub(super) fn is_outcome(error: &ClientError) -> bool {
     matches!(error.code(), Some("rejected" | "failed" | "conflict"))
 }

@@ -1,4 +1,4 @@
-//! Committed actions, followed over HTTP.
+//! Client-side subscription to committed actions.
 
 use std::io::{BufRead, BufReader, Read};
 use std::time::{Duration, Instant};
@@ -12,29 +12,30 @@ use ureq::http::StatusCode;
 use super::{ANSWER_BYTES_MAX, Answer, Backoff, Client, ClientError, ERROR_BYTES_MAX, Miss, miss, refusal};
 use crate::json;
 
-/// How long a subscriber may hear nothing: nodes send a comment every 15 s unless told otherwise.
+/// The read timeout of a subscription. By default, nodes send a keep-alive comment every 15 s.
 const SILENCE: Duration = Duration::from_secs(60);
-/// How long no node may be reachable before following is given up.
+/// How long all nodes may be unreachable before the subscription fails.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long the head of the answer may take, where there is one address only.
+/// The timeout for the response headers when there is only one address.
 const HEAD_TIME: Duration = Duration::from_secs(10);
 
-/// The committed actions, in order and without holes: an iterator that waits for the next one.
+/// A blocking iterator over committed actions, in order and without gaps.
 ///
-/// When a connection breaks, the next address is tried, from where it stopped. It ends after an error: when none of several
-/// nodes has served for a minute, or one refused. A single one that is being opened is waited for.
+/// When a connection breaks, the iterator resumes from the last event at the next address. It ends after an error,
+/// which occurs when a node refuses the subscription or none of several nodes has served it for a minute. With a single
+/// address, it keeps waiting while that node is opening.
 pub struct Events {
     client: Client,
-    /// What was seen last, as the nodes write it; empty before anything was.
+    /// The last event id received; empty before the first.
     last_id: String,
-    /// The place of what was seen last.
+    /// The index in `last_id`.
     last: Option<Index>,
     source: Option<Source>,
-    /// The address to be tried next.
+    /// The position of the address to try next.
     turn: usize,
-    /// Since when nothing was heard, while that is so.
+    /// The current outage, if any.
     silence: Option<Silence>,
-    /// How long that may last; another in tests.
+    /// The longest tolerated outage. Tests override it.
     pub(super) patience: Duration,
     over: bool,
 }
@@ -42,7 +43,7 @@ pub struct Events {
 struct Silence {
     backoff: Backoff,
     begun: Instant,
-    /// The log says why a node waits.
+    /// Whether the reason for the wait has been logged.
     is_explained: bool,
 }
 
@@ -53,10 +54,10 @@ impl Silence {
 }
 
 impl Client {
-    /// Follows the committed actions after `last`, or from now on. Connects again by itself.
+    /// Subscribes to the committed actions after `last`, or from now on if it is `None`. Reconnects automatically.
     ///
     /// # Errors
-    /// When no node can be reached, or none takes subscribers.
+    /// Fails if no node is reachable or none accepts the subscription.
     pub fn subscribe(&self, last: Option<Index>) -> Result<Events, ClientError> {
         let last_id = last.map(|last| last.to_string()).unwrap_or_default();
         let (client, patience) = (self.clone(), PATIENCE);
@@ -76,29 +77,29 @@ impl std::fmt::Debug for Events {
 struct Source {
     address: String,
     lines: BufReader<BodyReader<'static>>,
-    /// It has told a place: before that, a node may only say that it waits.
+    /// Whether an event id has arrived. Until then, the node may only be reporting that it is not ready.
     has_told: bool,
-    /// The node said that it is being opened.
+    /// Whether the node reported that it is not ready.
     waits: bool,
 }
 
-/// What one read of a connection gave.
+/// The result of one read from a connection.
 enum Frame {
     Event(JsonEvent),
-    /// The node is being opened.
+    /// The node is not ready.
     Waits,
-    /// The connection is at its end.
+    /// The connection has ended.
     End,
 }
 
 impl Events {
-    /// The place of the last event, or the one that was begun from, once it is known.
+    /// Returns the index of the last event, or the starting index once it is known.
     #[must_use]
     pub fn place(&self) -> Option<Index> {
         self.last
     }
 
-    /// Tries every address once, the one that is next in turn first.
+    /// Tries each address once, starting at `self.turn`.
     fn connect(&mut self) -> Result<(), ClientError> {
         let mut tried = Vec::new();
         let mut refused = None;
@@ -125,7 +126,7 @@ impl Events {
                     let body = body.into_with_config().limit(ERROR_BYTES_MAX).read_to_vec().unwrap_or_default();
                     let answer = Answer { status: head.status, body: body.into() };
                     let error = refusal(&address, answer.status, &answer.body);
-                    // What stands in front of a node, and cannot reach it.
+                    // A gateway responded because it cannot reach its node.
                     let of_a_gateway =
                         answer.status.is_server_error() && matches!(error, ClientError::BadAnswer { .. });
                     if of_a_gateway {
@@ -145,14 +146,14 @@ impl Events {
         Err(refused.unwrap_or(ClientError::Unreachable { tried }))
     }
 
-    /// Connects again, and again, for as long as there is patience. A connection that tells nothing is no end of that.
+    /// Reconnects until `patience` runs out. A connection that delivers no event id does not reset the timer.
     fn reconnect(&mut self) -> Result<(), ClientError> {
         loop {
             let silence = self.silence.get_or_insert_with(Silence::begin);
             std::thread::sleep(silence.backoff.next());
             let is_over = silence.begun.elapsed() >= self.patience;
             if is_over {
-                // Nodes that only say that they wait tell here for what.
+                // If the nodes only report "not ready", this fails with their reason.
                 self.client.status()?;
             }
             match self.connect() {
@@ -177,13 +178,14 @@ impl Events {
                 Frame::Event(event) => return Ok(event),
                 Frame::Waits => {
                     self.explain();
-                    // Another one may serve.
+                    // Another node may be ready.
                     if self.client.addresses.len() > 1 {
                         self.source = None;
                     }
                 }
                 Frame::End => {
-                    // It was there until now. The pauses go on growing: it may end each connection at once.
+                    // The node was reachable until now, so restart the timer. Keep the backoff: the node may close
+                    // every connection at once.
                     if source.waits
                         && let Some(silence) = &mut self.silence
                     {
@@ -195,7 +197,7 @@ impl Events {
         }
     }
 
-    /// Says in the log why nothing comes, once until something does.
+    /// Logs why no events arrive, once per outage.
     fn explain(&mut self) {
         let silence = self.silence.get_or_insert_with(Silence::begin);
         if std::mem::replace(&mut silence.is_explained, true) {
@@ -250,7 +252,7 @@ impl Source {
                 if line.len() as u64 == ANSWER_BYTES_MAX {
                     return Err(self.bad(format!("an event is longer than {ANSWER_BYTES_MAX} bytes")));
                 }
-                // What was not told to its end was not told.
+                // Discard an incomplete event.
                 return Ok(Frame::End);
             }
             line.pop();

@@ -1,4 +1,4 @@
-//! What is known of one call, however many tries it takes.
+//! Tracks the state of one call across its attempts.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -9,24 +9,26 @@ use super::told_time::Watch;
 use super::{ClientError, Performed};
 use crate::client::is_outcome;
 
-/// A node that refuses a try says nothing of those before it: a call that may have arrived stays such a call, and one that is
-/// committed stays committed, until a node tells the outcome.
+/// The client's knowledge of one call.
+///
+/// A refused attempt says nothing about earlier ones. A call that may have arrived, or is committed, keeps that state
+/// until a node reports the outcome.
 pub(super) struct Fate {
     request_id: String,
     known: Known,
     deadline: Instant,
-    /// Since the first try that may have arrived.
+    /// Time since the first attempt that may have arrived.
     since: Watch,
-    /// For how long after that one further tries are sent, where nodes do not judge it by the cluster's time.
+    /// The retry window after that attempt, for nodes that do not check the cluster time.
     under_way_max: Duration,
 }
 
 enum Known {
-    /// No try can have taken effect: the next one is as the first.
+    /// No attempt can have taken effect, so the next one counts as the first.
     Nothing,
-    /// It may have taken effect, and why nobody knows.
+    /// The call may have taken effect. Holds the reason why the outcome is unknown.
     Sent(String),
-    /// It is committed, judged at this place, and the nodes that were asked have not come so far.
+    /// The call was decided at this index and committed, but the queried nodes have not applied it yet.
     Committed(Index),
 }
 
@@ -43,7 +45,7 @@ impl Fate {
         !matches!(self.known, Known::Nothing)
     }
 
-    /// How much time there is for a try. `is_judged`: it says when the first one was, by the cluster's time.
+    /// Returns the time left for an attempt. `is_judged` means that the request carries `first_try`.
     pub(super) fn left(&self, is_judged: bool) -> Duration {
         let left = self.deadline.saturating_duration_since(Instant::now());
         match self.known {
@@ -53,22 +55,23 @@ impl Fate {
         }
     }
 
-    /// A try is sent.
+    /// Records the start of an attempt.
     pub(super) fn begin(&mut self) {
         if !self.may_have_arrived() {
             self.since = Watch::start();
         }
     }
 
-    /// No answer came to a try that may have arrived.
+    /// Records that an attempt may have arrived but got no response.
     pub(super) fn lose(&mut self, why: String) {
         if !matches!(self.known, Known::Committed(_)) {
             self.known = Known::Sent(why);
         }
     }
 
-    /// Takes what a node said. Goes on with the refusal where that try took no effect; `is_spoiled`: an answer that is none of conflux's
-    /// may hide a success, or that the call was passed on.
+    /// Processes a node's response. Returns `Continue` with the error if this attempt had no effect.
+    ///
+    /// `is_spoiled` means that a malformed response may hide a success, or that the call was forwarded.
     pub(super) fn hear(
         &mut self,
         said: Result<Performed, ClientError>,
@@ -82,7 +85,7 @@ impl Fate {
             ClientError::NotVisible { index, .. } => self.known = Known::Committed(index),
             ClientError::Unknown { why, .. } => self.lose(why),
             ClientError::BadAnswer { .. } if is_spoiled => self.lose(error.to_string()),
-            // Another try would take effect a second time.
+            // Another attempt could apply the call twice.
             error if error.code() == Some("forgotten") && self.may_have_arrived() => {
                 if let Known::Sent(why) = &mut self.known {
                     why.push_str(", and by now the nodes may have forgotten the call");
@@ -94,7 +97,7 @@ impl Fate {
         ControlFlow::Continue(None)
     }
 
-    /// What the caller is told of a call that may have arrived, when no node tells the outcome.
+    /// Returns the error for a call that may have arrived but whose outcome no node reported.
     pub(super) fn end(&self) -> ClientError {
         let request_id = self.request_id.clone();
         match &self.known {

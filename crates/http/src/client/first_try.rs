@@ -1,5 +1,7 @@
-//! When a call was tried first, by the cluster's own time. A node judges by it whether the call may have been forgotten: the clocks here
-//! may stop in sleep, and be set back.
+//! Fetches the cluster time that marks a call's first attempt.
+//!
+//! Nodes use it to decide whether they may have forgotten the call. Local clocks are unsuitable: they may stop during
+//! sleep or be set back.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,7 @@ struct Time {
 }
 
 impl Client {
-    /// What the first try of a call is said to be. Nothing is performed yet: whatever is lost can be asked again.
+    /// Returns the cluster time to send as `first_try`. Nothing has been performed yet, so retries are safe.
     pub(super) fn first_try(&self, deadline: Instant) -> Result<FirstTry, ClientError> {
         if let Some(first_try) = self.told_time.fresh() {
             return Ok(first_try);
@@ -41,25 +43,25 @@ impl Client {
                         refused = Some(error);
                         continue;
                     }
-                    // What stands in front of a node answered. Another address may lead to one.
+                    // A gateway responded. Another address may reach a node.
                     Err(error) if answer.status.is_server_error() => {
                         hidden = hidden.or(Some(FirstTry { time: Err(untold(address, error)), turn }));
                         continue;
                     }
-                    // An older node has no such path, and what stands in front of one may answer that by itself. Whatever else is
-                    // wrong, the perform says.
+                    // Older nodes lack this path, and a gateway may answer it itself. The call will report any other
+                    // problem.
                     Err(error) => Err(untold(address, error)),
                 };
                 let first_try = FirstTry { time, turn };
                 self.told_time.set(Some((first_try.clone(), begun)));
                 return Ok(first_try);
             }
-            // A gateway may answer so as long as its node is away, or always: that is not remembered.
+            // Not cached: a gateway may respond like this only while its node is down.
             if let Some(hidden) = hidden {
                 return Ok(hidden);
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            // A node that is being opened is soon another one, and what was lost may get through.
+            // Retry if a node is still opening or a request was lost.
             let goes_on = refused.as_ref().map_or(lost, |error| error.code() == Some("not_ready"));
             if !goes_on || !backoff.pause(left) {
                 return Err(refused.unwrap_or(ClientError::Unreachable { tried }));
@@ -68,7 +70,7 @@ impl Client {
     }
 }
 
-/// What a caller is told who needs the time.
+/// Returns the error for a caller that needs the cluster time and cannot get it.
 pub(super) fn untold(address: &Address, error: ClientError) -> ClientError {
     let why = match error {
         ClientError::BadAnswer { problem, .. } => problem,

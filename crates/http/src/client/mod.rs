@@ -1,4 +1,4 @@
-//! The client in Rust: plain HTTP, one call at a time, on the caller's own thread.
+//! A blocking Rust client. It uses plain HTTP and runs each call on the calling thread.
 //!
 //! ```no_run
 //! use conflux_http::client::Client;
@@ -14,8 +14,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Several addresses are tried in turn, and each is given a part of the time: one that hangs does not keep the others from
-//! being asked. Every perform carries a request id, so that it takes effect once, however often and wherever it is sent.
+//! The client tries its addresses in turn and gives each a share of the timeout, so a hanging node does not block the
+//! others. Every call carries a request id, so it takes effect only once, however often and wherever it is sent.
 
 mod address;
 mod error;
@@ -51,29 +51,29 @@ pub use self::error::{ClientError, Refusal};
 pub use self::events::Events;
 pub use self::perform::random_request_id;
 
-/// How long a connection may take to be made.
+/// The connect timeout.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
-/// How long an answer may take beyond the time that the node was given.
+/// Extra time for a response, beyond the timeout sent to the node.
 const MARGIN: Duration = Duration::from_secs(5);
-/// How long a read may take: a linearizable one waits for a leader for the node's own deadline.
+/// The timeout for reads. A linearizable read waits for a leader until the node's own deadline.
 const READ_TIME: Duration = Duration::from_secs(60);
-/// How long the writing of a whole state may take.
+/// The timeout for requests that serialize the whole state.
 const WORK_TIME: Duration = Duration::from_secs(600);
-/// The least that one of several addresses is given, where there is so much.
+/// The minimum share of the timeout for one of several addresses, if that much time remains.
 const SHARE_MIN: Duration = Duration::from_secs(1);
 
-/// The least time for a try after a node said that it is not ready.
+/// The minimum time for a retry after a node reported that it is not ready.
 const TRY_MIN: Duration = Duration::from_millis(50);
-/// How long one of several addresses may take for what a node answers at once: one that hangs must not hold up the others.
+/// The timeout for a quick request to one of several addresses, so that a hanging node does not delay the rest.
 const PATIENCE: Duration = Duration::from_millis(2_500);
-/// How long the only address may take for that: nobody else can be asked.
+/// The timeout for a quick request when there is only one address.
 const AWAKE_TIME: Duration = Duration::from_secs(10);
-/// How long one perform is under way, all its tries together, where the nodes are too old to judge by the cluster's time: they
-/// remember a request id for 300 s after it was decided, and a try that is decided later than that would take effect again.
+/// The limit for all attempts of one call on nodes too old to check the cluster time. They remember a request id for
+/// 300 s after the decision, so an attempt decided later would take effect again.
 const UNDER_WAY_TIME: Duration = Duration::from_secs(240);
-/// The longest answer that is taken, in bytes: what is no node must not fill the memory.
+/// The maximum response size in bytes, so that a server that is not a node cannot exhaust memory.
 const ANSWER_BYTES_MAX: u64 = 1 << 30;
-/// The longest error that is taken, in bytes.
+/// The maximum size of an error response, in bytes.
 const ERROR_BYTES_MAX: u64 = 16 << 20;
 
 /// A client of one cluster.
@@ -81,74 +81,75 @@ const ERROR_BYTES_MAX: u64 = 16 << 20;
 pub struct Client {
     agent: Agent,
     addresses: Vec<Address>,
-    /// The header that carries the token.
+    /// The value of the `Authorization` header.
     authorization: Option<String>,
-    /// How long a read may take, at all addresses together.
+    /// The timeout for a read, across all addresses.
     read_time: Duration,
-    /// How long one perform is under way; another in tests.
+    /// `UNDER_WAY_TIME`, except in tests.
     under_way: Duration,
     told_time: ToldTime,
-    /// The last call of each series that no perform uses at present. Clones share them.
+    /// The last call of each idle series of numbered calls. Shared between clones.
     last_calls: Arc<Mutex<Vec<NumberedCall>>>,
 }
 
-/// How a perform differs from the plain one.
+/// Options for performing a call.
 #[derive(Clone, Debug, Default)]
 pub struct PerformOptions {
-    /// How long the perform is tried, instead of 10 s.
+    /// The total timeout, including retries. Defaults to 10 s.
     pub timeout: Option<Duration>,
-    /// A request id of the caller's own: the same id with the same call takes effect once.
+    /// A request id chosen by the caller. The same call with the same id takes effect only once.
     pub request_id: Option<String>,
 }
 
-/// A perform that is committed.
+/// The result of a committed call.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Performed {
-    /// The place of the action; for nothing to do, the place at which that was judged.
+    /// The index of the action. If there was nothing to do, the index at which that was decided.
     pub index: Index,
     /// The action; `None` when there was nothing to do.
     pub action: Option<Value>,
 }
 
-/// What [`Client::upgrade`] asks for.
+/// The request for [`Client::upgrade`].
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Upgrade {
-    /// The files, as JSON: `{"entry": "app.js", "files": {"app.js": "..."}}`. None for what the node was started with.
+    /// The files as JSON: `{"entry": "app.js", "files": {"app.js": "..."}}`. `None` selects the code that the node was
+    /// started with.
     pub edition: Option<Value>,
-    /// Go back to the edition before the present one.
+    /// Whether to roll back to the previous edition.
     pub back: bool,
-    /// The code of the edition that it was tested on: another one is not upgraded.
+    /// The code digest of the edition that the upgrade was tested on. The upgrade is refused if another edition runs.
     pub tested_on: Option<String>,
-    /// The index of that edition. With it, a request that is sent again does nothing, even if its upgrade was taken back meanwhile.
+    /// The index of that edition. If set, a repeated request does nothing, even after the upgrade was rolled back.
     pub since: Option<Index>,
-    /// Who asks.
+    /// Who requests the upgrade.
     pub by: String,
-    /// Why.
+    /// The reason for the upgrade.
     pub note: String,
-    /// Members that are not waited for.
+    /// Members that the upgrade does not wait for.
     pub without: Vec<String>,
 }
 
-/// A state and its place.
+/// A state and its index.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct State {
-    /// Its place.
+    /// The index of the state.
     pub index: Index,
     /// The state.
     pub state: Value,
 }
 
-/// What is to become of a member.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberChange {
-    /// It gets a seat: once it has joined and caught up, it votes.
+    /// Gives the node a seat: it votes once it has joined and caught up.
     Add,
-    /// The same, for one that is there without a vote.
+    /// Like `Add`, for an existing non-voting member.
     Promote,
-    /// It stays, without a vote.
+    /// Makes the member a non-voter.
     Demote,
-    /// It goes, for good.
+    /// Removes the member permanently.
     Remove,
 }
 
@@ -157,50 +158,50 @@ struct Members {
     members: Vec<MemberReport>,
 }
 
-/// How one try at one address ended without an answer.
+/// Why an attempt at one address got no response.
 enum Miss {
-    /// The request did not leave.
+    /// The request was not sent.
     Unreachable(String),
-    /// It may have arrived.
+    /// The request may have arrived.
     Lost(String),
 }
 
-/// Who can answer a request.
+/// Which nodes can serve a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Need {
-    /// Each node.
+    /// Any node.
     Node,
-    /// A node with a leader: one that is cut off from the others would look for it in vain.
+    /// Only a node that has a leader. A partitioned node would wait for one in vain.
     Leader,
 }
 
-/// How long one of several addresses has.
+/// The timeouts for one address.
 #[derive(Clone, Copy)]
 struct Turn {
-    /// Until the answer begins.
+    /// Until the response headers arrive.
     head: Duration,
-    /// Until its end.
+    /// Until the response is complete.
     whole: Duration,
 }
 
-/// How much of the time that is left one of so many addresses is given to begin its answer: one that hangs must leave some
-/// for the others.
+/// Returns one address's share of the remaining time to start responding, so that a hanging node leaves time for the
+/// others.
 fn share(left: Duration, addresses: usize) -> Duration {
     let addresses = u32::try_from(addresses).unwrap_or(u32::MAX).max(1);
     (left / addresses).max(SHARE_MIN).min(left)
 }
 
-/// An answer of a node.
+/// A complete HTTP response.
 struct Answer {
     status: StatusCode,
     body: Bytes,
 }
 
 impl Client {
-    /// A client of the nodes at these addresses, which are tried in that order.
+    /// Creates a client that tries the given addresses in order.
     ///
     /// # Errors
-    /// When an address is none, or there is none.
+    /// Fails if an address is invalid or the list is empty.
     pub fn new(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Client, ClientError> {
         let addresses: Vec<Address> =
             addresses.into_iter().map(|address| Address::parse(address.as_ref())).collect::<Result<_, _>>()?;
@@ -211,7 +212,7 @@ impl Client {
             .http_status_as_error(false)
             .max_redirects(0)
             .max_redirects_will_error(false)
-            // A proxy of the environment is for the world outside, not for the nodes.
+            // Ignore proxies from the environment: they are meant for external traffic.
             .proxy(None)
             .timeout_connect(Some(CONNECT_TIME))
             .timeout_resolve(Some(CONNECT_TIME))
@@ -228,50 +229,51 @@ impl Client {
         })
     }
 
-    /// Carries a bearer token.
+    /// Sends this bearer token with every request.
     #[must_use]
     pub fn token(mut self, token: &str) -> Client {
         self.authorization = Some(format!("Bearer {token}"));
         self
     }
 
-    /// Gives up a read after so long, at all addresses together, instead of 60 s. A linearizable one may wait for a leader.
+    /// Sets the timeout for reads, across all addresses. Defaults to 60 s. A linearizable read may wait for a leader.
     #[must_use]
     pub fn within(mut self, time: Duration) -> Client {
         self.read_time = time;
         self
     }
 
-    /// The addresses, as they are used.
+    /// Returns the normalized addresses.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.addresses.iter().map(Address::as_str)
     }
 
-    /// A client like this one of each node alone.
+    /// Returns one client per address, each with this client's settings.
     pub fn each(&self) -> impl Iterator<Item = Client> {
         let alone = |address: &Address| Client {
             addresses: vec![address.clone()],
-            // It says which of the addresses answered.
+            // Not shared: the cache refers to an address by its position.
             told_time: ToldTime::default(),
             ..self.clone()
         };
         self.addresses.iter().map(alone)
     }
 
-    /// Asks again what became of a perform, by its request id.
+    /// Looks up the outcome of a call by its request id.
     ///
     /// # Errors
-    /// As [`perform`](Client::perform), of what the call came to. With the code `undecided` when the log knows no such call,
-    /// which may still take effect, and `forgotten` when it is over and nobody knows any more what it came to.
+    /// Returns the call's own error, as [`perform`](Client::perform) does. The code `undecided` means that the log has
+    /// no such call, so it may still take effect. The code `forgotten` means that the call is over and its outcome is
+    /// no longer known.
     pub fn outcome(&self, request_id: &str) -> Result<Performed, ClientError> {
         let path = format!("/outcome/{}", escaped(request_id));
         self.in_turn(&path, self.read_time, |address, answer| self.performed(address, answer))
     }
 
-    /// The names of the methods.
+    /// Returns the names of the methods.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn methods(&self) -> Result<Vec<String>, ClientError> {
         #[derive(Deserialize)]
         struct Methods {
@@ -280,27 +282,28 @@ impl Client {
         self.get("/methods").map(|Methods { methods }| methods)
     }
 
-    /// The committed state of the first node that answers; `linearizable`: at least as new as anything that anybody was
-    /// told before.
+    /// Returns the committed state from the first node that responds.
+    ///
+    /// If `linearizable` is set, the state is at least as new as any result returned to any client before this call.
     ///
     /// # Errors
-    /// When no node answers, or none has a leader for a linearizable read.
+    /// Fails if no node responds or, for a linearizable read, none has a leader.
     pub fn state(&self, linearizable: bool) -> Result<State, ClientError> {
         self.get(if linearizable { "/state?linearizable=true" } else { "/state" })
     }
 
-    /// The state with the uncommitted actions of the node.
+    /// Returns the state including the node's uncommitted actions.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn provisional(&self) -> Result<State, ClientError> {
         self.get("/provisional")
     }
 
-    /// How the first node that answers is.
+    /// Returns the status of the first node that responds.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn status(&self) -> Result<StatusReport, ClientError> {
         self.get("/status")
     }
@@ -308,15 +311,15 @@ impl Client {
     /// Like [`status`](Self::status), with the fields of later releases.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn report(&self) -> Result<NodeReport, ClientError> {
         self.get("/status")
     }
 
-    /// The digest of the state at a place, in hexadecimal digits: equal on all nodes that agree.
+    /// Returns the hexadecimal digest of the state at `index`. It is equal on all nodes that agree.
     ///
     /// # Errors
-    /// When no node answers; with the code `not_held` when the node does not hold that state.
+    /// Fails if no node responds, or with the code `not_held` if the node does not hold that state.
     pub fn digest(&self, index: Index) -> Result<String, ClientError> {
         #[derive(Deserialize)]
         struct Digest {
@@ -325,10 +328,10 @@ impl Client {
         self.get(&format!("/digest?index={index}")).map(|Digest { digest }| digest)
     }
 
-    /// The editions that the cluster ran, the present one last, and whether it can upgrade to others.
+    /// Returns the editions that the cluster has run, with the current one last, and whether it supports upgrades.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn editions(&self) -> Result<(Vec<EditionReport>, bool), ClientError> {
         #[derive(Deserialize)]
         struct Editions {
@@ -338,15 +341,15 @@ impl Client {
         self.get("/editions").map(|Editions { editions, can_upgrade }| (editions, can_upgrade))
     }
 
-    /// Has the cluster go on with another edition, and waits until the node that answers does.
+    /// Upgrades the cluster to another edition, and waits until the responding node runs it.
     ///
     /// # Errors
-    /// When it is refused, or no node answers.
+    /// Fails if the upgrade is refused or no node responds.
     pub fn upgrade(&self, upgrade: &Upgrade) -> Result<EditionReport, ClientError> {
         self.post_upgrade(upgrade, false)
     }
 
-    /// Says what that would change.
+    /// Reports what an upgrade would change, without applying it.
     ///
     /// # Errors
     /// As [`upgrade`](Self::upgrade).
@@ -372,7 +375,7 @@ impl Client {
     /// Raises the format level to the highest that the nodes support, and returns it.
     ///
     /// # Errors
-    /// When a member is down or runs an earlier release, or no node answers.
+    /// Fails if a member is down or runs an earlier release, or if no node responds.
     pub fn raise_format_level(&self) -> Result<u8, ClientError> {
         #[derive(Deserialize)]
         struct Raised {
@@ -382,7 +385,7 @@ impl Client {
         self.change(ask, READ_TIME, read_good).map(|Raised { format_level }| format_level)
     }
 
-    /// Asks for a change that may be requested twice. If a request was lost and no node confirms the change, the error is
+    /// Requests an idempotent change. If a request was lost and no node confirms the change, the error is
     /// [`ClientError::Lost`].
     fn change<T>(
         &self,
@@ -411,7 +414,7 @@ impl Client {
     fn post_upgrade<T: DeserializeOwned>(&self, upgrade: &Upgrade, dry_run: bool) -> Result<T, ClientError> {
         let mut body = serde_json::to_value(upgrade).expect("it is made of texts");
         body["dry_run"] = dry_run.into();
-        // Asked again, it is found done.
+        // Safe to retry: a repeated request finds the upgrade already done.
         let ask = |address: &Address, turn| self.post(address, "/editions", &body, turn);
         if dry_run {
             return self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again);
@@ -419,18 +422,18 @@ impl Client {
         self.change(ask, WORK_TIME, read_good)
     }
 
-    /// The members of the cluster.
+    /// Returns the members of the cluster.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn members(&self) -> Result<Vec<MemberReport>, ClientError> {
         self.get("/members").map(|Members { members }| members)
     }
 
-    /// Changes a member, and gives the members afterwards; `None` when it is written down and not done yet.
+    /// Changes a member and returns the resulting members, or `None` if the change is recorded but still pending.
     ///
     /// # Errors
-    /// With the code `refused` when the leader refuses, `not_taken` when there was none in time.
+    /// Fails with the code `refused` if the leader refuses, or `not_taken` if no leader was found in time.
     pub fn change_member(&self, change: MemberChange, name: &str) -> Result<Option<Vec<MemberReport>>, ClientError> {
         let body = json!({"change": change, "name": name});
         let ask = |address: &Address, turn| self.post(address, "/members", &body, turn);
@@ -441,18 +444,18 @@ impl Client {
         self.change(ask, READ_TIME, read)
     }
 
-    /// Has another voter lead, and says which.
+    /// Transfers leadership to another voter and returns its name.
     ///
     /// # Errors
-    /// As [`change_member`](Client::change_member), and [`ClientError::Lost`] when no answer came: it is not asked twice, as
-    /// leadership would move twice.
+    /// As [`change_member`](Client::change_member). Returns [`ClientError::Lost`] if no response arrives: the request
+    /// is not retried, because leadership could move twice.
     pub fn transfer(&self, to: Option<&str>) -> Result<String, ClientError> {
         #[derive(Deserialize)]
         struct Transferred {
             leader: String,
         }
         let body = json!({"to": to});
-        // No other address is asked after one that hangs: each may take all of the time.
+        // There is no retry after a hanging request, so each address may use the whole timeout.
         let turn = Turn { head: READ_TIME, whole: READ_TIME };
         let ask = |address: &Address, _| self.post(address, "/transfer", &body, turn);
         let read = |address: &Address, answer: &Answer| read_good(address, answer).map(|Transferred { leader }| leader);
@@ -460,27 +463,27 @@ impl Client {
         self.in_turn_until(Need::Leader, ask, READ_TIME, read, lost)
     }
 
-    /// A copy of everything that is committed, to be kept elsewhere: what `conflux::Backup::decode` reads.
+    /// Returns a backup of everything committed, in the format that `conflux::Backup::decode` reads.
     ///
     /// # Errors
-    /// When no node answers, or none has a leader.
+    /// Fails if no node responds or none has a leader.
     pub fn backup(&self) -> Result<Bytes, ClientError> {
         self.file("/backup")
     }
 
-    /// Has the first node that answers take a snapshot and cut its log down.
+    /// Makes the first node that responds take a snapshot and compact its log.
     ///
     /// # Errors
-    /// When no node answers, or with something else.
+    /// Fails if no node responds successfully.
     pub fn snapshot(&self) -> Result<SnapshotReport, ClientError> {
         let ask = |address: &Address, turn| self.post(address, "/snapshot", &json!({}), turn);
         self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
     }
 
-    /// Everything that the first node that answers holds: what `conflux::Incident::decode` reads.
+    /// Returns all data of the first node that responds, in the format that `conflux::Incident::decode` reads.
     ///
     /// # Errors
-    /// When no node answers, or its snapshot cannot be read.
+    /// Fails if no node responds or its snapshot cannot be read.
     pub fn incident(&self) -> Result<Bytes, ClientError> {
         self.file("/incident")
     }
@@ -496,7 +499,7 @@ impl Client {
         self.in_turn(path, self.read_time, read_good)
     }
 
-    /// Asks one node after the other, until one can say something. All of them together have so much time.
+    /// Queries the nodes in turn until one gives a definite answer. `time` is the total for all nodes.
     fn in_turn<T>(
         &self,
         path: &str,
@@ -523,26 +526,26 @@ impl Client {
         self.with_token(request.build())
     }
 
-    /// How long an address may take for what a node answers at once, when so much time is left for so many of them.
+    /// Returns one address's timeout for a quick request, given the remaining time and addresses.
     fn patience(&self, left: Duration, addresses: usize) -> Duration {
         if self.addresses.len() == 1 { left } else { share(left, addresses).min(PATIENCE) }
     }
 
-    /// Whether an address answers at all: what takes a node long is only asked of one that does.
+    /// Checks that an address responds at all, before a slow request is sent to it.
     fn check_awake(&self, address: &Address, left: Duration, addresses: usize) -> Result<(), String> {
         let time = self.patience(left, addresses).min(AWAKE_TIME);
-        // The request itself says so in that time.
+        // The request itself would time out just as soon.
         if self.addresses.len() == 1 && left <= AWAKE_TIME {
             return Ok(());
         }
         match self.ask(address, "/healthz", Turn { head: time, whole: time }) {
             Err(ureq::Error::Timeout(_)) => Err(format!("it did not answer within {time:.1?}")),
-            // Whatever else is wrong shows when it is asked.
+            // The actual request will report any other problem.
             _ => Ok(()),
         }
     }
 
-    /// Whether a node says that it has no leader, or no majority.
+    /// Whether the node reports that it has no leader or no quorum.
     fn is_cut_off(&self, address: &Address, time: Duration) -> bool {
         let answer = answer_of(self.ask(address, "/readyz", Turn { head: time, whole: time }));
         answer.is_ok_and(|answer| {
@@ -551,7 +554,9 @@ impl Client {
         })
     }
 
-    /// Where a leader is needed, nodes without one are asked last. `lost` says what a lost answer means: why the next address is asked, or the end.
+    /// Tries each address in turn. If the request needs a leader, nodes without one are tried last.
+    ///
+    /// `lost` handles a lost response: `Ok` with a reason moves on to the next address, and `Err` stops.
     fn in_turn_until<T>(
         &self,
         need: Need,
@@ -565,7 +570,7 @@ impl Client {
         let end = Instant::now() + time;
         let left = || end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         let mut next: VecDeque<&Address> = self.addresses.iter().collect();
-        // Those at the end of `next` that were put off.
+        // The number of deferred addresses at the end of `next`.
         let mut cut_off = 0;
         while let Some(address) = next.pop_front() {
             let to_ask = next.len() + 1;
@@ -607,27 +612,27 @@ impl Client {
     }
 }
 
-/// For a request that may be done twice: a lost answer is why the next address is asked.
+/// The `lost` handler for idempotent requests: moves on to the next address.
 fn may_be_asked_again(_: &Address, why: String) -> Result<String, ClientError> {
     Ok(why)
 }
 
-/// Whether the next address may do better.
+/// Whether the next address may succeed.
 fn may_go_on(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { refusal, .. } => refusal.is_of_the_node(),
-        // It could not ask a leader, or not hear it in time.
+        // The node could not reach a leader, or got no reply in time.
         ClientError::NotVisible { .. } | ClientError::Unknown { .. } => true,
         _ => false,
     }
 }
 
-/// Whether a node said of a call that it is committed: no other one's refusal changes that.
+/// Whether a node reported the call as committed. A refusal from another node cannot override that.
 fn is_committed(said: Option<&ClientError>) -> bool {
     matches!(said, Some(ClientError::NotVisible { .. }))
 }
 
-/// Which of two errors says more of what became of a call; else the later one.
+/// Returns the error that says more about the call's outcome, or the later one on a tie.
 fn more_telling(said: Option<ClientError>, error: ClientError) -> ClientError {
     let rank = |error: &ClientError| match error {
         ClientError::NotVisible { .. } => 2,
@@ -651,7 +656,7 @@ fn parse<T: DeserializeOwned>(address: &Address, body: &[u8]) -> Result<T, Clien
     })
 }
 
-/// The error of an answer that is no success.
+/// Converts an error response into a `ClientError`.
 fn refusal(address: &Address, status: StatusCode, body: &[u8]) -> ClientError {
     let address = address.to_string();
     match Refusal::parse(status.as_u16(), body) {
@@ -660,7 +665,7 @@ fn refusal(address: &Address, status: StatusCode, body: &[u8]) -> ClientError {
     }
 }
 
-/// Reads an answer to its end.
+/// Reads the whole response.
 fn answer_of(response: Result<Response<Body>, ureq::Error>) -> Result<Answer, Miss> {
     let response = response.map_err(miss)?;
     let (head, body) = response.into_parts();
@@ -671,7 +676,7 @@ fn answer_of(response: Result<Response<Body>, ureq::Error>) -> Result<Answer, Mi
 
 fn miss(error: ureq::Error) -> Miss {
     use std::io::ErrorKind as Kind;
-    // In the words of the system, without those of the library around it.
+    // Use the operating system's message, without the library's prefix.
     let text = match &error {
         ureq::Error::Io(error) => error.to_string(),
         ureq::Error::Timeout(_) => "it did not answer in time".into(),
@@ -693,8 +698,7 @@ fn miss(error: ureq::Error) -> Miss {
     }
 }
 
-/// How long to wait before the next try: twice as long each time, and each time another part of that, so that many
-/// clients do not come at once.
+/// Exponential backoff with jitter, so that clients do not all retry at once.
 #[derive(Debug)]
 struct Backoff {
     next: Duration,
@@ -713,7 +717,8 @@ impl Backoff {
         longest.mul_f64(rand::rng().random_range(0.5..=1.0))
     }
 
-    /// Waits before another try, and leaves time for it. `false` where there is none: one that is cut off would hide what is known.
+    /// Sleeps before a retry, leaving time for it. Returns `false` if too little remains: a retry that times out would
+    /// hide the known error.
     fn pause(&mut self, left: Duration) -> bool {
         let longest = left.saturating_sub(TRY_MIN);
         if !longest.is_zero() {

@@ -1,4 +1,4 @@
-//! One perform: at as many nodes, and as often, as it takes.
+//! Performs a call, with retries and failover between nodes.
 
 use std::ops::ControlFlow;
 use std::sync::PoisonError;
@@ -21,35 +21,35 @@ use super::{
     may_go_on, parse, read_good, share,
 };
 
-/// The deadline of a perform where none is told: the node's own default.
+/// The default timeout of a call. It matches the node's default.
 const PERFORM_TIME: Duration = Duration::from_secs(10);
-/// The longest that is waited for anything: the clock has an end.
+/// The upper bound for any timeout, to avoid overflowing `Instant`.
 const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 
-/// The longest that a node is told to try. None takes more than an hour, and each has a limit of its own.
+/// The largest timeout sent to a node. Nodes refuse more than an hour, and each has its own limit too.
 const TOLD_MAX: Duration = Duration::from_secs(240);
 
-/// When the tries of a call are sent.
+/// How this run of attempts relates to other runs of the same call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Run {
-    /// All of them now.
+    /// There are no other runs.
     Only,
-    /// Now, and maybe later, too.
+    /// Later runs may follow.
     First,
-    /// There were some before, which may have arrived.
+    /// An earlier run may have reached a node.
     Later,
 }
 
-/// How long one try may take.
+/// The timeouts of one attempt.
 struct Try {
-    /// What the node is told.
+    /// The timeout sent to the node.
     told: Duration,
     turn: Turn,
 }
 
 impl Try {
-    /// One of a perform that has so much time left, at one of so many addresses. Where there are several, none is given
-    /// all of the time: it may hang. And a node that is told less than it is given still says what became of the call.
+    /// Divides the remaining time among the addresses. With several, none gets all of it, because it may hang. The
+    /// node's timeout is shorter than the client's, so that it can still report the outcome.
     fn new(left: Duration, addresses: usize) -> Try {
         let left = left.min(TOLD_MAX);
         let whole = left + MARGIN;
@@ -64,16 +64,16 @@ impl Try {
 }
 
 impl Client {
-    /// Performs a method, and waits until it is committed and visible on the node that was asked.
+    /// Performs a method, and waits until it is committed and visible on the responding node.
     ///
-    /// A node that cannot be reached is passed over, and so is one of several that does not answer within its share of
-    /// the time. Where an answer got lost, or a node does not know what became of the call, it is sent again, with the
-    /// same request id, for as long as its time lasts. Each try says when the first one was, by the cluster's own time, which is
-    /// asked for before: so it takes effect once also where the machine sleeps meanwhile, or its clocks are set.
+    /// Unreachable nodes are skipped. With several addresses, so is a node that exceeds its share of the timeout. If a
+    /// response is lost or a node does not know the outcome, the call is resent with the same request id until the
+    /// timeout. Each attempt carries the cluster time of the first one, which is fetched beforehand. The call therefore
+    /// takes effect only once, even if this machine sleeps or its clocks change.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] with the code `rejected` when the method refused, and others; all but
-    /// [`Unknown`](ClientError::Unknown) and [`NotVisible`](ClientError::NotVisible) mean that it took no effect.
+    /// Returns [`ClientError::Refused`] with the code `rejected` if the method rejects the call. Every error except
+    /// [`Unknown`](ClientError::Unknown) and [`NotVisible`](ClientError::NotVisible) means that the call had no effect.
     pub fn perform(&self, method: &str, args: Vec<Value>, options: &PerformOptions) -> Result<Performed, ClientError> {
         if let Some(request_id) = &options.request_id {
             return self.perform_as(request_id.clone(), method, args, options).map_err(|error| match error.code() {
@@ -88,7 +88,7 @@ impl Client {
             None => NumberedCall { client: rand::rng().random(), number: 1 },
         };
         let done = self.perform_as(call.to_string(), method, args, options);
-        // A series ends with an unknown outcome: the caller may ask for that, so no later call may replace it.
+        // An unknown outcome ends the series: the caller may look it up, so no later call may overwrite it.
         if !matches!(done, Err(ClientError::Unknown { .. } | ClientError::NotVisible { .. })) {
             last_calls().push(call);
         }
@@ -108,9 +108,10 @@ impl Client {
         self.perform_from(begun, Run::Only, body, &mut fate).1
     }
 
-    /// The same, for a caller that may perform the call again later than five minutes after this, or in another process. `first_try` is
-    /// `None` the first time, and says afterwards what to give the next time, with the same request id. It is `None` again where the call
-    /// took no effect.
+    /// Like `perform`, for a caller that may repeat the call more than five minutes later or from another process.
+    ///
+    /// Pass `None` as `first_try` the first time. The method sets it to the value to pass next time, along with the
+    /// same request id. If the call had no effect, it stays `None`.
     ///
     /// ```no_run
     /// # use conflux_http::client::{Client, ClientError, PerformOptions};
@@ -129,11 +130,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`perform`](Client::perform). A later time, [`Unknown`](ClientError::Unknown) also where no node can be reached, or refuses: an
-    /// earlier try may have taken effect.
+    /// As [`perform`](Client::perform). A repeated call also returns [`Unknown`](ClientError::Unknown) if the nodes are
+    /// unreachable or refuse it, because an earlier attempt may have taken effect.
     ///
-    /// Nothing is sent without a request id in the options, nor where the nodes do not tell the cluster's time, as behind a gateway that
-    /// hides `GET /time` ([`BadAnswer`](ClientError::BadAnswer)): a later try could take effect a second time.
+    /// Nothing is sent if `options` has no request id, or if the cluster time is unavailable, for example behind a
+    /// gateway that hides `GET /time` ([`BadAnswer`](ClientError::BadAnswer)). A later attempt could otherwise apply
+    /// the call twice.
     pub fn perform_again(
         &self,
         method: &str,
@@ -144,7 +146,7 @@ impl Client {
         let Some(request_id) = &options.request_id else {
             let message = "a call that may be performed again needs a request id: give all its tries the same one";
             let (code, message) = ("bad_request_id".into(), message.into());
-            // As a node says it.
+            // Use the same error as a node would.
             let refusal = Box::new(Refusal { status: 422, code, message, details: Map::new() });
             return Err(ClientError::Refused { address: self.addresses[0].to_string(), refusal });
         };
@@ -174,7 +176,7 @@ impl Client {
         Fate::new(request_id, Instant::now() + time, self.under_way)
     }
 
-    /// Gives also where the call began at last.
+    /// Runs the attempts. Also returns the `FirstTry` that was finally used.
     fn perform_from(
         &self,
         mut begun: FirstTry,
@@ -186,12 +188,12 @@ impl Client {
         'rounds: loop {
             let mut tried = Vec::new();
             let mut refused = None;
-            // Whether a node found no leader for as long as it was told to look for one.
+            // Whether a node waited its whole timeout for a leader.
             let mut waited = false;
             let is_judged = match &begun.time {
                 Ok(_) => true,
                 Err(_) if run == Run::Only => false,
-                // Without it, a later try could take effect a second time.
+                // Without the cluster time, a later attempt could apply the call twice.
                 Err(error) => return (begun.clone(), Err(error.clone())),
             };
             let (before, after) = self.addresses.split_at(begun.turn);
@@ -231,7 +233,7 @@ impl Client {
                             refused = Some(error);
                             break;
                         }
-                        // An older node came in the place of the one that told the time, and has no such field.
+                        // The node that returned the time was replaced by an older release that lacks this field.
                         Some("bad_body") if is_judged && run != Run::Later => {
                             self.told_time.forget();
                             begun.time = Err(untold(address, error));
@@ -258,7 +260,7 @@ impl Client {
             let Some(error) = refused else { return (begun, Err(ClientError::Unreachable { tried })) };
             let goes_on = match error.code() {
                 _ if waited => !left.is_zero() && !self.is_too_late(left),
-                // A node that is being opened is soon another one, and another time is soon told.
+                // An opening node will soon be ready, and a fresh cluster time is quick to fetch.
                 Some("not_ready" | "forgotten") => backoff.pause(left),
                 _ => false,
             };
@@ -275,13 +277,13 @@ impl Client {
         }
     }
 
-    /// Whether one of several addresses would have so little time to answer that it may well be cut off: then it would not
-    /// be known any more that nothing took effect.
+    /// Whether so little time remains that an attempt at one of several addresses is likely to time out. That would
+    /// turn a known failure into an unknown outcome.
     fn is_too_late(&self, left: Duration) -> bool {
         self.addresses.len() > 1 && left < SHARE_MIN
     }
 
-    /// What an answer says became of a call.
+    /// Parses the outcome of a call from a response.
     pub(super) fn performed(&self, address: &Address, answer: &Answer) -> Result<Performed, ClientError> {
         #[derive(Deserialize)]
         struct NotVisible {
@@ -304,12 +306,12 @@ impl Client {
     }
 }
 
-/// The body of a call's tries.
+/// Builds the request body that all attempts of a call share.
 fn body_of(method: &str, args: Vec<Value>, request_id: &str) -> Value {
     json!({"method": method, "args": args, "request_id": request_id})
 }
 
-/// A request id that nobody else draws, for [`PerformOptions::request_id`].
+/// Returns a random, unique request id for [`PerformOptions::request_id`].
 #[must_use]
 pub fn random_request_id() -> String {
     format!("{:032x}", rand::rng().random::<u128>())
@@ -326,7 +328,7 @@ mod tests {
         assert_eq!((one.told, one.turn.head), (seconds(9), seconds(9) + MARGIN));
         let one_of_three = Try::new(seconds(9), 3);
         assert_eq!((one_of_three.told, one_of_three.turn.head), (Duration::from_millis(2400), seconds(3)));
-        // As much as makes sense, but never more than there is.
+        // At least the minimum share, but never more than the remaining time.
         assert_eq!(Try::new(seconds(2), 9).turn.head, seconds(1));
         assert_eq!(Try::new(Duration::from_millis(300), 9).turn.head, Duration::from_millis(300));
     }

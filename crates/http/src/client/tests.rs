@@ -1,4 +1,4 @@
-//! The client against servers that answer as each test says.
+//! Tests of the client against scripted servers.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -11,12 +11,12 @@ use conflux::{JsonChange, JsonEvent};
 
 use super::*;
 
-/// A request, as it came.
+/// A received request.
 struct Asked {
-    /// As `POST /perform`.
+    /// The method and path, such as `POST /perform`.
     what: String,
     body: Value,
-    /// How often the same was asked for before.
+    /// The number of earlier requests with the same method and path.
     nth: usize,
 }
 
@@ -26,7 +26,7 @@ struct Server {
 }
 
 impl Server {
-    /// One that answers as it is told; where there is no answer, the connection ends.
+    /// Starts a server that responds with `answer`, or closes the connection if it returns `None`.
     fn start(answer: impl Fn(&Asked) -> Option<String> + Send + 'static) -> Server {
         let (listener, url) = listen();
         let (tell, asked) = mpsc::channel();
@@ -38,7 +38,7 @@ impl Server {
                 let asked = Asked { what, body, nth: *count };
                 *count += 1;
                 let answer = answer(&asked).unwrap_or_default();
-                // Before the client hears of it.
+                // Record the request before the client sees the response.
                 drop(tell.send(asked));
                 drop(stream.write_all(answer.as_bytes()));
             }
@@ -46,7 +46,7 @@ impl Server {
         Server { url, asked }
     }
 
-    /// The bodies of the performs that came since this was asked last.
+    /// Returns the bodies of the calls received since the last query.
     fn performs(&self) -> Vec<Value> {
         self.asked.try_iter().filter(|asked| asked.what == "POST /perform").map(|asked| asked.body).collect()
     }
@@ -58,12 +58,12 @@ fn listen() -> (TcpListener, String) {
     (listener, url)
 }
 
-/// An address at which nobody listens.
+/// Returns an address with no listener.
 fn nobody() -> String {
     listen().1
 }
 
-/// What is asked for, and the body.
+/// Returns the request's method and path, and its body.
 fn read(stream: &TcpStream) -> io::Result<(String, Value)> {
     let mut lines = BufReader::new(stream);
     let (mut head, mut length) = (String::new(), 0);
@@ -77,7 +77,7 @@ fn read(stream: &TcpStream) -> io::Result<(String, Value)> {
     Ok((what.to_owned(), serde_json::from_slice(&body).unwrap_or_default()))
 }
 
-/// A node that tells its time so, and answers everything else as it is told.
+/// A node that responds to `GET /time` with `time` and to everything else with `answer`.
 fn node_at(time: String, answer: impl Fn(&Asked) -> Option<String> + Send + 'static) -> Server {
     Server::start(move |asked| if asked.what == "GET /time" { Some(time.clone()) } else { answer(asked) })
 }
@@ -88,7 +88,7 @@ fn node(answer: impl Fn(&Asked) -> Option<String> + Send + 'static) -> Server {
 
 fn answer(status: u16, body: impl Display) -> String {
     let body = body.to_string();
-    // Only a redirection has a use for the location.
+    // Only redirects use the location header.
     let head = format!("HTTP/1.1 {status} Said\r\nlocation: /login\r\nconnection: close\r\n");
     format!("{head}content-length: {}\r\n\r\n{body}", body.len())
 }
@@ -105,7 +105,7 @@ fn done() -> String {
     answer(200, json!({"index": 1, "action": null}))
 }
 
-/// Events, as long as the connection lasts.
+/// An event stream that ends with the connection.
 fn events(text: &str) -> String {
     format!("HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n{text}")
 }
@@ -141,7 +141,7 @@ fn nodes_that_cannot_be_reached_are_passed_over() {
     let good = node(|_| Some(done()));
     let all = Client::new([&gone, &good.url, &other]).expect("the addresses are good");
     perform(&all, SECOND).expect("the second one serves");
-    // A client of one node does not ask where another client did.
+    // A single-node client does not inherit another client's cached address.
     let alone: Vec<bool> = all.each().map(|client| perform(&client, SECOND).is_ok()).collect();
     assert_eq!(alone, [false, true, false]);
 
@@ -159,7 +159,7 @@ fn a_node_that_is_full_is_passed_over() {
     let full = Server::start(|_| Some(error(503, "busy")));
     let good = node(|_| Some(done()));
     perform(&client([&full, &good]), SECOND).expect("the second one serves");
-    // Who told the time is asked first.
+    // The node that returned the time is tried first.
     assert_eq!((full.performs().len(), good.performs().len()), (0, 1));
     client([&full, &good]).subscribe(None).expect("the second one takes subscribers");
     assert_eq!(perform(&client([&full]), SECOND).expect_err("it is full").code(), Some("busy"));
@@ -206,7 +206,7 @@ fn what_was_never_proposed_is_tried_for_all_of_its_time() {
     perform(&client, SECOND * 60).expect("the fourth one is performed");
 }
 
-/// Nodes without a leader say so when their part of the time is over, and the rest of it is used.
+/// Leaderless nodes respond when their share of the timeout expires. The client then uses the remaining time.
 #[test]
 fn what_no_node_proposes_in_its_share_is_tried_for_all_of_the_time() {
     let leaderless = || {
@@ -219,16 +219,16 @@ fn what_no_node_proposes_in_its_share_is_tried_for_all_of_the_time() {
     let begun = Instant::now();
     let error = perform(&client([&first, &second]), SECOND * 4).expect_err("there is no leader");
     assert_eq!(error.code(), Some("never_proposed"));
-    // The last second is too short for an answer that is sure to be heard.
+    // The last second is too short to be sure of a response.
     assert!(begun.elapsed() >= SECOND * 3, "{:?}", begun.elapsed());
     assert!(first.performs().len() > 1, "it was asked again");
 }
 
-/// A node refuses more than an hour, and has a limit of its own: its answer comes before the time is over.
+/// A node refuses timeouts above an hour and has its own limit, so it responds before the client's deadline.
 #[test]
 fn a_call_with_hours_of_time_is_sent_again_and_again() {
     let server = node(|asked| {
-        // As long as that node waits for a leader.
+        // The time that this node waits for a leader.
         thread::sleep(SHARE_MIN);
         Some(if asked.nth == 0 { error(503, "never_proposed") } else { done() })
     });
@@ -242,12 +242,12 @@ fn what_tells_no_time_of_a_cluster_holds_no_perform_up() {
     for (status, page) in [(200, "<h1>Log</h1>"), (302, ""), (404, "<h1>No!</h1>"), (502, "<h1>No!</h1>")] {
         let server = node_at(answer(status, page), |_| Some(done()));
         perform(&client([&server]), SECOND).expect("it is let through");
-        // Then a call is under way for a part only of what nodes remember.
+        // Without it, retries are limited to part of the time for which nodes remember a call.
         assert_eq!(server.performs()[0].get("first_try"), None, "{status}");
     }
 }
 
-/// Otherwise the later try would be taken for the first one, and performed.
+/// Otherwise a later attempt would be mistaken for the first and performed again.
 #[test]
 fn a_call_that_may_come_again_is_not_sent_without_the_clusters_time() {
     let older = error(404, "no_such_path");
@@ -289,7 +289,7 @@ fn an_older_node_in_the_place_of_a_newer_one_is_performed_at() {
     assert_eq!(first_tries, [json!("1-1"), Value::Null]);
 }
 
-/// As if the machine of the caller had slept between the first two tries.
+/// Simulates a client machine that sleeps between the first two attempts.
 #[test]
 fn what_the_node_may_have_forgotten_is_not_performed_again() {
     let server = node(|asked| match asked.nth {
@@ -302,7 +302,7 @@ fn what_the_node_may_have_forgotten_is_not_performed_again() {
     assert_unknown(&error);
     assert!(error.to_string().contains("may have forgotten"), "{error}");
     assert_eq!(server.performs().len(), 2);
-    // The time that the client knows is too old by now, and nothing of the next call was sent before.
+    // The cached cluster time is now too old, but the next call has no earlier attempt.
     perform(&client, SECOND * 10).expect("it serves");
     assert_eq!(server.performs().len(), 2);
 }
@@ -310,7 +310,7 @@ fn what_the_node_may_have_forgotten_is_not_performed_again() {
 #[test]
 fn a_transfer_whose_answer_is_lost_is_not_asked_for_again() {
     let (lost, other) = (Server::start(|_| None), Server::start(|_| None));
-    // Who cannot be reached is passed over.
+    // An unreachable node is skipped.
     let client = Client::new([&nobody(), &lost.url, &other.url]).expect("the addresses are good");
     let error = client.transfer(None).expect_err("no answer comes");
     assert!(matches!(&error, ClientError::Lost { address, .. } if *address == lost.url), "{error}");
@@ -319,13 +319,13 @@ fn a_transfer_whose_answer_is_lost_is_not_asked_for_again() {
 
 #[test]
 fn what_no_node_says_after_a_loss_does_not_count_as_its_end() {
-    // The other one refuses, for a reason that tells nothing of the call.
+    // The second node refuses for a reason that says nothing about the outcome.
     let (lost, guarded) = (node(|_| None), node(|_| Some(error(401, "unauthorized"))));
     assert_unknown(&perform(&client([&lost, &guarded]), MS * 300).expect_err("no node knows"));
     assert!(!guarded.performs().is_empty());
 }
 
-/// A node that does not hear what became of a call, at a time when another one does.
+/// One node does not know the outcome of a call, but another does.
 #[test]
 fn what_one_node_does_not_know_is_asked_of_the_next() {
     let unsure = node(|_| Some(error(504, "unknown")));
@@ -334,7 +334,7 @@ fn what_one_node_does_not_know_is_asked_of_the_next() {
     perform(&both, SECOND * 10).expect("the second one answers");
     assert_eq!(unsure.performs().len(), 1);
     assert_eq!(both.outcome("x").expect_err("the second one knows of no such call").code(), Some("undecided"));
-    // By one way only, it is asked again until the time is up.
+    // With a single address, the client retries until the timeout.
     assert_unknown(&perform(&client([&unsure]), MS * 500).expect_err("nobody knows"));
     assert!(unsure.performs().len() > 1, "it was asked again");
 }
@@ -350,7 +350,7 @@ fn what_is_no_node_is_told() {
         assert!(error.to_string().contains(hint), "{status}: {error}");
     }
     let good = node(|_| Some(done()));
-    // It may be a success that something on the way has spoiled: then nobody knows.
+    // This may be a success that was corrupted in transit, so the outcome is unknown.
     for (status, page) in [(200, "nope"), (200, "{}"), (202, "{}"), (204, "")] {
         let spoiled = node(move |_| Some(answer(status, page)));
         let alone = client([&spoiled]);
@@ -361,7 +361,7 @@ fn what_is_no_node_is_told() {
         // Another node knows.
         perform(&client([&spoiled, &good]), SECOND).expect("the second one serves");
     }
-    // What stands in front of a node and cannot reach it: the next address may.
+    // A gateway that cannot reach its node: the next address may work.
     let gateway = Server::start(|_| Some(answer(502, "")));
     perform(&client([&gateway, &good]), SECOND).expect("the second one serves");
     client([&gateway, &good]).subscribe(None).expect("the second one takes subscribers");
@@ -399,7 +399,7 @@ fn a_node_that_restarts_while_it_is_being_opened_is_waited_for() {
             };
             drop(stream.write_all(answer.as_bytes()));
             if is_subscriber && subscribers == 1 {
-                // It is being opened for longer than anybody would be patient with a node that is gone.
+                // The node takes longer to open than the client would wait for an unreachable one.
                 thread::sleep(patience * 3 / 2);
             }
         }

@@ -1,14 +1,14 @@
-//! The cluster's own time, as its nodes told it last.
+//! A cache of the cluster time that a node last reported.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::ClientError;
 
-/// For how long a time that was told serves for further calls. An older one serves, too, but leaves less time for their retries.
+/// How long a cached time is reused for new calls. An older one would work, but leaves less time for retries.
 const FRESH: Duration = Duration::from_secs(120);
 
-/// Time that passes here, by the clock that says more: one misses what the machine sleeps, the other may be set.
+/// A stopwatch that takes the larger of two clocks: the monotonic clock misses sleep, and the wall clock can be set.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Watch {
     steady: Instant,
@@ -25,16 +25,16 @@ impl Watch {
     }
 }
 
-/// Where a perform begins.
+/// The starting point of a call.
 #[derive(Clone, Debug)]
 pub(super) struct FirstTry {
-    /// The cluster's time, or how it is not told.
+    /// The cluster time, or why it is unavailable.
     pub(super) time: Result<String, ClientError>,
-    /// Which address answers.
+    /// The position of the address that responded.
     pub(super) turn: usize,
 }
 
-/// What the nodes told last, shared by all clones of a client: they have the same addresses.
+/// The cached cluster time. All clones of a client share it, because they have the same addresses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ToldTime(Arc<Mutex<Option<(FirstTry, Watch)>>>);
 
@@ -48,14 +48,14 @@ impl ToldTime {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = told;
     }
 
-    /// Who did not tell the time may do so by now.
+    /// Clears a cached failure, because the node may report the time by now.
     pub(super) fn forget_refusal(&self) {
         if self.fresh().is_some_and(|first_try| first_try.time.is_err()) {
             self.forget();
         }
     }
 
-    /// A node took it for too old, or does not read it.
+    /// Clears the cache after a node rejected the time as too old or unsupported.
     pub(super) fn forget(&self) {
         self.set(None);
     }
