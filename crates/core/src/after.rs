@@ -1,4 +1,4 @@
-//! Two versions of a container in one program: a cluster goes from one to the other while it serves.
+//! Two versions of a container in one program, so that a cluster can upgrade from one to the other without downtime.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -19,16 +19,17 @@ use crate::payload_error::PayloadError;
 use crate::shape::Shape;
 use crate::wake::Wake;
 
-/// So many values of each type are made up to see whether the new version can read them.
+/// The number of random values per type used to check that the new version can decode them.
 const SAMPLES: u64 = 256;
 
-/// A container that takes the place of an earlier version while the cluster serves.
+/// A container that replaces an earlier version while the cluster keeps serving.
 ///
-/// The program has both. Its nodes run the earlier version as it was, beside nodes that have only that one. Once all voters run this
-/// program, the cluster goes on with the new version: `convert` makes the new state of the old one, on every node.
+/// The program contains both versions. Its nodes first run the earlier version unchanged, alongside nodes that have
+/// only that version. Once all voters run this program, the cluster switches to the new version, and every node calls
+/// `convert` to turn the old state into the new one.
 ///
-/// The new version still reads the methods, actions and rejections of the earlier one: add variants, and fields that have a default.
-/// The state may be another type altogether, and so may what the methods and the reducer do.
+/// The new version must still decode the earlier version's methods, actions and rejections, so only add variants, or
+/// fields with defaults. The state type and the behavior of the methods and the reducer may change completely.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -69,8 +70,8 @@ const SAMPLES: u64 = 256;
 /// # Ok::<(), conflux_core::after::CannotFollow>(())
 /// ```
 ///
-/// Give it to the node in place of `Words`. Callers see the new version's types at all times: until the cluster has upgraded, they are
-/// shown the converted state, and methods that are new fail. The next release can have `Words` alone.
+/// Pass it to the node instead of `Words`. Callers always see the new version's types: until the cluster has upgraded,
+/// they see the converted state, and new methods fail. The next release can contain only `Words`.
 pub struct After<Old: Container, New: Container> {
     old: Arc<Old>,
     new: Arc<New>,
@@ -85,7 +86,7 @@ impl<Old: Container, New: Container> fmt::Debug for After<Old, New> {
     }
 }
 
-/// Why a container cannot take the place of an earlier one.
+/// The reason a container cannot replace an earlier version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("version {new} of the container cannot take the place of version {old}: {why}")]
 pub struct CannotFollow {
@@ -95,11 +96,11 @@ pub struct CannotFollow {
 }
 
 impl<Old: Container, New: Container> After<Old, New> {
-    /// Has `new` take the place of `old`. It is checked with values that are made up that `new` reads the methods, actions and
-    /// rejections of `old`.
+    /// Creates a container in which `new` replaces `old`. Uses randomly generated values to check that `new` can decode
+    /// the methods, actions and rejections of `old`.
     ///
     /// # Errors
-    /// When it does not, or when `new` has no higher [`version`](Container::version).
+    /// Fails if that check fails, or if `new` does not have a higher [`version`](Container::version).
     pub fn new(old: Old, new: New, convert: fn(Old::State) -> New::State) -> Result<Self, CannotFollow> {
         let (before, after) = (old.version(), new.version());
         let fails = |why| CannotFollow { old: before, new: after, why };
@@ -120,7 +121,7 @@ impl<Old: Container, New: Container> After<Old, New> {
         Converted(Held::Old { state, convert: self.convert, seen: OnceLock::new() })
     }
 
-    /// A call as the earlier version knows it.
+    /// Converts a method to the earlier version's type.
     fn method_of_old(&self, method: &New::Method) -> Result<Old::Method, PayloadError> {
         kept(method, "method").map_err(|_| {
             PayloadError::new(format!(
@@ -131,7 +132,7 @@ impl<Old: Container, New: Container> After<Old, New> {
         })
     }
 
-    /// What the earlier version makes of a call.
+    /// Decides a call with the earlier version.
     fn judge_by_old(
         &self,
         state: &Old::State,
@@ -147,7 +148,7 @@ impl<Old: Container, New: Container> After<Old, New> {
     }
 }
 
-/// Checks with values that are made up that one type reads all of another. Types of which no value can be made up are not checked.
+/// Checks with random values that `New` can decode every `Old`. Skips the sampling if no values can be generated.
 fn check<Old: Payload, New: Payload>(role: &str) -> Result<(), String> {
     let has = New::variants();
     if let Some(gone) = Old::variants().into_iter().find(|name| !has.is_empty() && !has.contains(name)) {
@@ -160,14 +161,14 @@ fn check<Old: Payload, New: Payload>(role: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// A value as another type reads it.
+/// Converts a value to another type by encoding and decoding it.
 fn carried<From: Payload, To: Payload>(value: &From) -> Result<To, PayloadError> {
     let mut bytes = Vec::new();
     value.encode(&mut bytes)?;
     To::decode(&bytes)
 }
 
-/// A value of one version as one of the other, which must not lose anything of it.
+/// Like `carried`, but fails if the conversion loses information.
 fn kept<From: Payload, To: Payload>(value: &From, role: &str) -> Result<To, Failure> {
     let why = match carried::<From, To>(value) {
         Ok(other) => {
@@ -183,14 +184,14 @@ fn kept<From: Payload, To: Payload>(value: &From, role: &str) -> Result<To, Fail
     Err(Failure { message: format!("it cannot read the {role} {value}: {why}"), at: None })
 }
 
-/// A state of either version. It is seen as one of the new version.
+/// A state of either version, which dereferences to the new version's state type.
 pub struct Converted<Old, New>(Held<Old, New>);
 
 enum Held<Old, New> {
     Old {
         state: Old,
         convert: fn(Old) -> New,
-        /// What it is seen as, once it was looked at.
+        /// The converted state, computed on first access.
         seen: OnceLock<New>,
     },
     New(New),
@@ -323,7 +324,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     }
 
     fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), Failure> {
-        // As another node has it: there a `HashMap` has another order.
+        // Also convert a saved and restored copy, in which a `HashMap` has a different order, as on another node.
         let failed = |error: PayloadError| Failure { message: format!("the state: {error}"), at: None };
         let mut again = match &state.0 {
             Held::Old { state, .. } if is_trial => {
@@ -355,7 +356,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     }
 
     fn edition(&self) -> Option<Arc<[u8]>> {
-        // The earlier version's program reads no history that names editions.
+        // The program that has only the earlier version cannot read a history that contains editions.
         (!self.runs_old).then(|| edition::of_version(self.new.version()))
     }
 
@@ -375,7 +376,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     }
 
     fn fingerprint(&self, method: &New::Method) -> Result<Digest, PayloadError> {
-        // The same caller may have asked by the earlier program before.
+        // The caller may have sent the same call through the earlier program, so the fingerprints must match.
         if self.runs_old { self.method_of_old(method)?.digest() } else { self.new.fingerprint(method) }
     }
 

@@ -1,4 +1,4 @@
-//! The unit in the Raft log: many records in order, linked to a predecessor.
+//! Batches, the unit of the Raft log: an ordered list of records, linked to a predecessor batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,55 +17,55 @@ use crate::random::{self, RandomKey};
 use crate::roster::Roster;
 use crate::shared_action::{SharedAction, Together};
 
-/// The version of the batch layout. The one before had no `NEXT`.
+/// The version of the batch layout. Layout 2 has no `NEXT` records.
 const LAYOUT: u8 = 3;
 
-/// The same with an [`Addendum`] as the last record.
+/// Like `LAYOUT`, with an [`Addendum`] as the last record.
 const WITH_ADDENDUM: u8 = 4;
 
-/// What a batch says of itself, before its records.
+/// The metadata that precedes a batch's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Its name.
+    /// The batch's identifier.
     pub id: BatchId,
-    /// The batch that it was judged on top of. The store applies it onto that one only.
+    /// The batch after which this one was decided. A store applies this batch only directly after that one.
     pub prev: BatchId,
-    /// The place of its predecessor: its first action is the one after.
+    /// The index at the end of the predecessor. The batch's first action has the next index.
     pub base: Index,
     /// The container's version.
     pub version: u32,
-    /// The container's code, where it has a digest.
+    /// The digest of the container's code, if it has one.
     pub code: Digest,
-    /// The clocks, fixed before its methods ran.
+    /// The timestamps, fixed before the batch's methods ran.
     pub stamps: Stamps,
-    /// The source of its calls' randomness.
+    /// The seed of the calls' random streams.
     pub seed: u64,
-    /// Whether the replicas compare the states they apply it to: one that parted is noticed here.
+    /// Whether replicas compare the states to which they apply this batch, to detect divergence.
     pub compare: bool,
 }
 
 impl Header {
-    /// Its context without the random key: see [`Batch::with_context`].
+    /// Returns the batch's context without the random key: see [`Batch::with_context`].
     #[must_use]
     pub fn context(&self) -> BatchContext {
         BatchContext { base: self.base, stamps: self.stamps, seed: self.seed }
     }
 }
 
-/// What became of a call. Every decided call leaves one, so that nothing is judged twice.
+/// The logged result of a call. Every decided call has one, so that no call is decided twice.
 #[derive(Debug)]
 pub enum Verdict<C: Container> {
-    /// It made this action.
+    /// The method returned this action.
     Action(SharedAction<C::Action>),
-    /// There was nothing to do.
+    /// The method accepted the call without an action.
     Nothing,
-    /// It was refused.
+    /// The method rejected the call.
     Rejected(Arc<C::Rejection>),
-    /// The method or reducer broke.
+    /// The method or reducer failed.
     Failed(Arc<Failure>),
-    /// Its request id was used before, for the same call: the outcome is that call's.
+    /// The request id was already used for the same call, whose outcome applies.
     Repeated,
-    /// Its request id was used before, for another call.
+    /// The request id was already used for a different call.
     Conflict,
 }
 
@@ -82,55 +82,55 @@ impl<C: Container> Clone for Verdict<C> {
     }
 }
 
-/// A request id that the user chose, with a fingerprint of the call it names.
+/// A request id chosen by the user, with a fingerprint of its call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChosenId {
     /// The id.
     pub id: Arc<str>,
-    /// The digest of the method's bytes: the same id with another call is an error.
+    /// The digest of the encoded method. Reusing the id for a different call is an error.
     pub call: Digest,
 }
 
-/// The method behind a call, kept in the log where the audit option asks for it.
+/// A call's encoded method, kept in the log if the audit option is enabled.
 pub type Audit = Arc<[u8]>;
 
-/// One thing that a batch does. Everything that changes replicated state is one of these.
+/// One operation in a batch. Every change to replicated state is a record.
 #[derive(Debug)]
 pub enum Record<C: Container> {
     /// A node opens a session.
     Open(SessionId),
     /// A call was decided.
     Call {
-        /// Its session.
+        /// The call's session.
         session: SessionKey,
-        /// Its number there: the one that is next.
+        /// The call's number, which must be the session's next.
         number: CallNumber,
-        /// The origin holds the outcomes of all calls below this one: they can be forgotten.
+        /// The calling node has received the outcomes of all calls below this number, so they can be dropped.
         floor: CallNumber,
         /// The request id, if the user chose one.
         chosen: Option<Box<ChosenId>>,
         /// The encoded method, if kept.
         audit: Option<Audit>,
-        /// What became of it.
+        /// The result of the call.
         verdict: Verdict<C>,
     },
-    /// A call was given up by its origin before it was decided: it will never take effect.
+    /// A call was abandoned before it was decided, and will never take effect.
     Void {
-        /// Its session.
+        /// The call's session.
         session: SessionKey,
-        /// Its number there.
+        /// The call's number in that session.
         number: CallNumber,
         /// As in `Call`.
         floor: CallNumber,
     },
-    /// Sessions not seen since `sessions_before`, and chosen ids committed before `ids_before`, are forgotten.
+    /// Expires idle sessions and old chosen request ids.
     Sweep {
         /// Sessions last seen before this instant expire.
         sessions_before: Duration,
         /// Chosen ids decided before this instant are forgotten.
         ids_before: Duration,
     },
-    /// From here on, these are meant to vote. It may instead carry an [upgrade](Batch::upgrade) or an [addendum](Batch::addendum).
+    /// Sets the intended voters. May instead carry an [upgrade](Batch::upgrade) or an [addendum](Batch::addendum).
     Roster(Roster),
 }
 
@@ -157,12 +157,12 @@ impl<C: Container> Clone for Record<C> {
     }
 }
 
-/// Many records in order, judged on exactly the state at `header.prev`.
+/// An ordered list of records, decided on exactly the state after `header.prev`.
 #[derive(Debug)]
 pub struct Batch<C: Container> {
-    /// What it says of itself.
+    /// The batch's metadata.
     pub header: Header,
-    /// What it does. Sessions and histories hold them, too.
+    /// The records, which sessions and histories also share.
     pub records: Arc<Vec<Record<C>>>,
 }
 
@@ -172,21 +172,21 @@ impl<C: Container> Clone for Batch<C> {
     }
 }
 
-/// A batch that cannot be read.
+/// An error from decoding a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The layout is broken.
+    /// The bytes do not follow the batch layout.
     #[error("a batch is not in the layout of version {LAYOUT}: {0}")]
     Layout(#[from] CodecError),
-    /// A value inside is not one of this container's.
+    /// A value in the batch does not match this container's types.
     #[error(
         "a batch holds {what} that this container cannot read: {error}. If a newer program wrote it, start that one: the data \
          are as they were"
     )]
     Payload {
-        /// Which value.
+        /// The kind of value.
         what: &'static str,
-        /// Why.
+        /// The decoding error.
         error: PayloadError,
     },
 }
@@ -196,9 +196,9 @@ const OPEN: u8 = 1;
 const VOID: u8 = 2;
 const SWEEP: u8 = 3;
 const ROSTER: u8 = 4;
-/// A call that follows the one of the record before, with the same floor: most do.
+/// The common case: a call with the previous call's session and floor, and the next number.
 const NEXT: u8 = 5;
-/// Another edition. Releases that know none stop here.
+/// An upgrade to another edition. Releases without support for editions halt at this record.
 const UPGRADE: u8 = 6;
 const ADDENDUM: u8 = 7;
 
@@ -208,15 +208,15 @@ const REJECTED: u8 = 2;
 const FAILED: u8 = 3;
 const REPEATED: u8 = 4;
 const CONFLICT: u8 = 5;
-/// Flags beside the verdict, in the same byte.
+/// Flags stored in the same byte as the verdict's tag.
 const HAS_ID: u8 = 0x40;
 const HAS_AUDIT: u8 = 0x80;
 
 impl<C: Container> Batch<C> {
-    /// The batch as bytes.
+    /// Encodes the batch.
     ///
     /// # Errors
-    /// When a value refuses to be written.
+    /// Fails if a value cannot be serialized.
     pub fn encode(&self) -> Result<Vec<u8>, PayloadError> {
         let mut bytes = Vec::with_capacity(160 + self.records.len() * 48);
         let Header { id, prev, base, version, code, stamps, seed, compare } = &self.header;
@@ -238,15 +238,15 @@ impl<C: Container> Batch<C> {
         Ok(bytes)
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// When the bytes are no batch of this container.
+    /// Fails if the bytes are not a valid batch for this container.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let mut reader = Reader::new(bytes);
         let header = decode_header(&mut reader)?;
         let count = reader.count("the records of a batch", 2)?;
-        // A record takes more memory than its bytes: a count alone gets room for so many at most.
+        // A record is larger in memory than encoded, so limit the allocation that an untrusted count can cause.
         let room = count.min(RECORDS_AT_ONCE);
         let (mut records, mut actions) = (Vec::with_capacity(room), Together::with_capacity(room));
         let mut last = None;
@@ -262,15 +262,15 @@ impl<C: Container> Batch<C> {
         Ok(Batch { header, records: Arc::new(records) })
     }
 
-    /// Reads only what a batch says of itself.
+    /// Decodes only the header of a batch.
     ///
     /// # Errors
-    /// When the bytes are too short or of another layout.
+    /// Fails if the bytes are too short or have an unknown layout.
     pub fn peek(bytes: &[u8]) -> Result<Header, BatchError> {
         Ok(decode_header(&mut Reader::new(bytes))?)
     }
 
-    /// Returns its addendum, which it has from [format level](crate::level) 3 on.
+    /// Returns the addendum, which batches have from [format level](crate::level) 3 on.
     #[must_use]
     pub fn addendum(&self) -> Option<&Addendum> {
         self.records.last()?.addendum()
@@ -285,20 +285,20 @@ impl<C: Container> Batch<C> {
         random::scope(self.header.seed, self.key(), || work(&self.header.context()))
     }
 
-    /// How many bytes its records take in memory, beside what they point to.
+    /// Returns the size of the records in memory, excluding the data they point to.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.records.len() * size_of::<Record<C>>()
     }
 
-    /// How many actions it holds.
+    /// Returns the number of actions in the batch.
     #[must_use]
     pub fn actions(&self) -> u64 {
         self.records.iter().filter(|record| record.is_action()).count() as u64
     }
 }
 
-/// For how many records room is made before any of them was read.
+/// The maximum number of records for which decoding preallocates.
 const RECORDS_AT_ONCE: usize = 4096;
 
 fn decode_header(reader: &mut Reader<'_>) -> Result<Header, CodecError> {
@@ -318,7 +318,7 @@ fn decode_header(reader: &mut Reader<'_>) -> Result<Header, CodecError> {
     })
 }
 
-/// Elapsed time travels in nanoseconds: 64 bits of them are 584 years.
+/// The largest elapsed time that can be encoded: 64 bits of nanoseconds, or 584 years.
 pub(crate) const ELAPSED_MAX: Duration = Duration::from_nanos(u64::MAX);
 
 pub(crate) fn put_elapsed(bytes: &mut Vec<u8>, elapsed: Duration) {
@@ -334,13 +334,13 @@ impl<C: Container> Record<C> {
         if let Record::Roster(roster) = self { roster.addendum() } else { None }
     }
 
-    /// Whether it takes the state on.
+    /// Returns whether the record contains an action.
     pub(crate) fn is_action(&self) -> bool {
         matches!(self, Record::Call { verdict: Verdict::Action(_), .. })
     }
 
-    /// The position of a call whose record says by itself what became of it. `None` where the request ids that users chose
-    /// have a say, or where no call is decided.
+    /// Returns the position of a call whose outcome follows from this record alone. Returns `None` if the record
+    /// involves the table of chosen request ids, or is neither a call nor a void.
     #[inline]
     pub(crate) fn plain(&self) -> Option<Position> {
         match *self {
@@ -352,7 +352,7 @@ impl<C: Container> Record<C> {
         }
     }
 
-    /// `last` is the position of the last call before it.
+    /// `last` is the position of the previous call in the batch.
     fn encode(&self, bytes: &mut Vec<u8>, last: &mut Option<Position>) -> Result<(), PayloadError> {
         match self {
             Record::Open(id) => {
@@ -450,7 +450,7 @@ pub(crate) fn chosen_id(reader: &mut Reader<'_>) -> Result<ChosenId, CodecError>
     Ok(ChosenId { id, call: reader.digest("the call of a request id")? })
 }
 
-/// Where a call is among those of its session.
+/// A call's position in its session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) session: SessionKey,
@@ -459,13 +459,13 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// That of the call behind it.
+    /// Returns the position of the following call.
     fn next(self) -> Option<Position> {
         Some(Position { number: CallNumber(self.number.0.checked_add(1)?), ..self })
     }
 
     fn encode(self, bytes: &mut Vec<u8>) {
-        // The floor is near the number, so its distance is short.
+        // The floor is close to the number, so their difference makes a short varint.
         let below = self.number.0.checked_sub(self.floor.0).expect("a floor is never above the call that carries it");
         put_varints(bytes, [self.session.0, self.number.0, below]);
     }
@@ -480,20 +480,20 @@ impl Position {
 }
 
 impl<C: Container> Verdict<C> {
-    /// The verdict alone as bytes.
+    /// Encodes the verdict on its own.
     ///
     /// # Errors
-    /// When a value refuses to be written.
+    /// Fails if a value cannot be serialized.
     pub fn to_bytes(&self) -> Result<Vec<u8>, PayloadError> {
         let mut bytes = vec![self.tag()];
         self.encode(&mut bytes)?;
         Ok(bytes)
     }
 
-    /// Reads what [`to_bytes`](Self::to_bytes) wrote.
+    /// Decodes the output of [`to_bytes`](Self::to_bytes).
     ///
     /// # Errors
-    /// When the bytes are no verdict of this container.
+    /// Fails if the bytes are not a valid verdict for this container.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BatchError> {
         let mut reader = Reader::new(bytes);
         let tag = reader.u8("the verdict of a call")?;
@@ -522,7 +522,7 @@ impl<C: Container> Verdict<C> {
         }
     }
 
-    /// `hold` says where an action goes.
+    /// `hold` chooses where a decoded action is stored.
     pub(crate) fn decode(
         tag: u8,
         reader: &mut Reader<'_>,

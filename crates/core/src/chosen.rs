@@ -16,10 +16,11 @@ use crate::payload_error::PayloadError;
 /// The fingerprint that matches every call.
 const ANY_CALL: Digest = Digest(0);
 
-/// Outcomes up to this size are remembered as long as their ids, whose number is limited.
+/// Outcomes up to this size are kept for as long as their ids. The number of ids is limited.
 const SMALL_BYTES_MAX: usize = 128;
 
-/// The total size of all larger outcomes. Beyond it the oldest are dropped. Their ids stay, so their calls never run again.
+/// The maximum total size of remembered outcomes over 128 bytes. Beyond it, the oldest are dropped. Their ids are kept,
+/// so their calls never run again.
 pub const OUTCOME_BYTES_MAX: usize = 32 << 20;
 
 /// Returns whether a call is the one that an id was remembered for.
@@ -44,7 +45,7 @@ impl<C: Container> Clone for Entry<C> {
 #[derive(Debug)]
 pub(crate) struct ChosenIds<C: Container> {
     entries: BTreeMap<Arc<str>, Entry<C>>,
-    /// The ids in the order of their decisions, each with the time of that.
+    /// The ids in decision order, each with the time of its decision.
     order: BTreeMap<u64, (Duration, Arc<str>)>,
     /// The sizes of the outcomes above [`SMALL_BYTES_MAX`], and their sum.
     large: BTreeMap<u64, usize>,
@@ -78,7 +79,8 @@ impl<C: Container> ChosenIds<C> {
         self.order.first_key_value().map(|(_, (decided, _))| *decided)
     }
 
-    /// Returns the fingerprint and the outcome of an id. A call that a later one of its client has replaced counts as decided.
+    /// Returns the fingerprint and outcome of an id. A numbered call counts as decided once its client has made a later
+    /// one.
     pub(crate) fn find(&self, id: &str) -> Option<(Digest, Outcome<C>)> {
         match self.entries.get(id) {
             Some(entry) => Some((entry.call, entry.outcome.clone())),
@@ -86,7 +88,7 @@ impl<C: Container> ChosenIds<C> {
         }
     }
 
-    /// Returns the fingerprint that [`find`](Self::find) will give once the ids in `added` are inserted.
+    /// Returns the fingerprint that [`find`](Self::find) will return once the ids in `added` are inserted.
     pub(crate) fn call_after(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> Option<Digest> {
         if self.has_later(added, id) {
             return Some(ANY_CALL);
@@ -115,7 +117,7 @@ impl<C: Container> ChosenIds<C> {
         earlier.find(|earlier| NumberedCall::prefix(earlier).is_some())
     }
 
-    /// Returns whether the table does not grow by this id.
+    /// Returns whether this id would replace an entry instead of growing the table.
     pub(crate) fn replaces_one(&self, id: &str) -> bool {
         self.earlier(id).is_some()
     }
@@ -126,7 +128,7 @@ impl<C: Container> ChosenIds<C> {
             self.remove(&earlier);
         }
         let mut bytes = Vec::new();
-        // An outcome that cannot be written stops the leader before its batch is proposed.
+        // An outcome that cannot be serialized stops the leader before its batch is proposed.
         let _ = outcome.encode(&mut bytes);
         self.push(chosen, outcome, bytes.len(), now);
         while self.is_bounded

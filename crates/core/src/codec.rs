@@ -1,29 +1,29 @@
-//! The fixed layout under everything conflux itself writes: little-endian integers, and lengths checked before use.
+//! Primitives for conflux's own binary formats: little-endian integers, and lengths that are checked before use.
 
 use std::sync::Arc;
 
 use crate::digest::Digest;
 use crate::ids::{BatchId, Incarnation, NODE_NAME_BYTES_MAX, NodeName, SessionId};
 
-/// Bytes that are not what they claim to be.
+/// An error from decoding malformed bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// The bytes end too early.
+    /// The input ends too early.
     #[error("the bytes end inside {what}: {needed} are needed, {left} are left")]
     Short {
-        /// What was being read.
+        /// The item being read.
         what: &'static str,
-        /// How many bytes it takes.
+        /// The number of bytes needed.
         needed: u64,
-        /// How many there are.
+        /// The number of bytes remaining.
         left: u64,
     },
     /// A value that the layout does not allow.
     #[error("{what} holds {came}, which is not allowed")]
     Invalid {
-        /// What was being read.
+        /// The item being read.
         what: &'static str,
-        /// What it held.
+        /// The invalid value.
         came: String,
     },
     /// Bytes are left over at the end.
@@ -32,33 +32,33 @@ pub enum CodecError {
 }
 
 impl CodecError {
-    /// An [`Invalid`](CodecError::Invalid).
+    /// Creates an [`Invalid`](CodecError::Invalid) error.
     pub fn invalid(what: &'static str, came: impl ToString) -> Self {
         CodecError::Invalid { what, came: came.to_string() }
     }
 }
 
-/// Reads a byte string from the front.
+/// A cursor that decodes a byte slice from the front. The `what` arguments name the item in error messages.
 #[derive(Clone, Debug)]
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Over all of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Reader(bytes)
     }
 
-    /// How many bytes are left.
+    /// Returns the number of unread bytes.
     #[must_use]
     pub fn left(&self) -> usize {
         self.0.len()
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     ///
     /// # Errors
-    /// When there are fewer.
+    /// Fails if fewer bytes remain.
     #[inline]
     pub fn take(&mut self, what: &'static str, count: usize) -> Result<&'a [u8], CodecError> {
         if count > self.0.len() {
@@ -73,19 +73,19 @@ impl<'a> Reader<'a> {
         Ok(self.take(what, N)?.try_into().expect("as many bytes were taken"))
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails at the end of the input.
     #[inline]
     pub fn u8(&mut self, what: &'static str) -> Result<u8, CodecError> {
         Ok(self.array::<1>(what)?[0])
     }
 
-    /// One byte, 0 or 1.
+    /// Reads a boolean, encoded as the byte 0 or 1.
     ///
     /// # Errors
-    /// When there is none, or it is another.
+    /// Fails at the end of the input, or on any other byte.
     pub fn flag(&mut self, what: &'static str) -> Result<bool, CodecError> {
         match self.u8(what)? {
             0 => Ok(false),
@@ -94,37 +94,37 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Four bytes.
+    /// Reads a little-endian `u32`.
     ///
     /// # Errors
-    /// When there are fewer.
+    /// Fails if fewer than 4 bytes remain.
     pub fn u32(&mut self, what: &'static str) -> Result<u32, CodecError> {
         Ok(u32::from_le_bytes(self.array(what)?))
     }
 
-    /// Eight bytes.
+    /// Reads a little-endian `u64`.
     ///
     /// # Errors
-    /// When there are fewer.
+    /// Fails if fewer than 8 bytes remain.
     pub fn u64(&mut self, what: &'static str) -> Result<u64, CodecError> {
         Ok(u64::from_le_bytes(self.array(what)?))
     }
 
-    /// Sixteen bytes.
+    /// Reads a digest.
     ///
     /// # Errors
-    /// When there are fewer.
+    /// Fails if fewer than 16 bytes remain.
     pub fn digest(&mut self, what: &'static str) -> Result<Digest, CodecError> {
         Ok(Digest(u128::from_le_bytes(self.array(what)?)))
     }
 
-    /// An integer of 1 to 10 bytes, 7 bits each, the lowest first (LEB128).
+    /// Reads a LEB128 integer: 1 to 10 bytes of 7 bits each, least significant first.
     ///
     /// # Errors
-    /// When it is cut off or does not fit 64 bits.
+    /// Fails if the integer is truncated or exceeds 64 bits.
     #[inline]
     pub fn varint(&mut self, what: &'static str) -> Result<u64, CodecError> {
-        // Most are small.
+        // Fast path: most values fit in one byte.
         if let [byte @ 0..0x80, rest @ ..] = self.0 {
             self.0 = rest;
             return Ok(u64::from(*byte));
@@ -148,10 +148,10 @@ impl<'a> Reader<'a> {
         Err(CodecError::invalid(what, "an integer of more than 64 bits"))
     }
 
-    /// A count of what happened one by one. It can be added to, as nothing happened 2^63 times.
+    /// Reads an event counter as a varint. The result is below 2^63, so it can be incremented without overflow.
     ///
     /// # Errors
-    /// When it is cut off or so large that it is not true.
+    /// Fails if the integer is truncated, or is 2^63 or more.
     pub fn tally(&mut self, what: &'static str) -> Result<u64, CodecError> {
         match self.varint(what)? {
             tally if tally >> 63 == 0 => Ok(tally),
@@ -159,10 +159,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count of things of at least `each` bytes: never more than can still follow, so it is safe to allocate for.
+    /// Reads the number of following items, each of at least `each` bytes. The count is checked against the remaining
+    /// input, so it is safe to allocate for.
     ///
     /// # Errors
-    /// When that many cannot follow.
+    /// Fails if the remaining input cannot hold that many items.
     pub fn count(&mut self, what: &'static str, each: usize) -> Result<usize, CodecError> {
         let count = self.varint(what)?;
         let needed = count.saturating_mul(each.max(1) as u64);
@@ -172,19 +173,19 @@ impl<'a> Reader<'a> {
         Ok(usize::try_from(count).expect("it is no more than the bytes that are left"))
     }
 
-    /// A length, then as many bytes.
+    /// Reads a length-prefixed byte string.
     ///
     /// # Errors
-    /// When they are cut off.
+    /// Fails if the input is truncated.
     pub fn bytes(&mut self, what: &'static str) -> Result<&'a [u8], CodecError> {
         let count = self.count(what, 1)?;
         self.take(what, count)
     }
 
-    /// A length, then as many bytes of UTF-8, at most `max`.
+    /// Reads a length-prefixed UTF-8 string of at most `max` bytes.
     ///
     /// # Errors
-    /// When they are cut off, too many, or no UTF-8.
+    /// Fails if the string is truncated, too long or not valid UTF-8.
     pub fn text(&mut self, what: &'static str, max: usize) -> Result<&'a str, CodecError> {
         let bytes = self.bytes(what)?;
         if bytes.len() > max {
@@ -193,10 +194,10 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(bytes).map_err(|error| CodecError::invalid(what, error))
     }
 
-    /// A node's name.
+    /// Reads a node name.
     ///
     /// # Errors
-    /// When it is cut off, empty, too long or no UTF-8.
+    /// Fails if the name is truncated, empty, too long or not valid UTF-8.
     pub fn node_name(&mut self) -> Result<NodeName, CodecError> {
         match self.text("a node's name", NODE_NAME_BYTES_MAX)? {
             "" => Err(CodecError::invalid("a node's name", "nothing")),
@@ -204,53 +205,53 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A batch id.
+    /// Reads a batch id.
     ///
     /// # Errors
-    /// When it is cut off.
+    /// Fails if the input is truncated.
     pub fn batch_id(&mut self) -> Result<BatchId, CodecError> {
         let what = "a batch id";
         let (term, incarnation, counter) = (self.u64(what)?, self.u64(what)?, self.u64(what)?);
         Ok(BatchId { term, incarnation: Incarnation(incarnation), counter })
     }
 
-    /// A session id.
+    /// Reads a session id.
     ///
     /// # Errors
-    /// When it is cut off or its name is not allowed.
+    /// Fails if the input is truncated or the node name is invalid.
     pub fn session_id(&mut self) -> Result<SessionId, CodecError> {
         let node = self.node_name()?;
         let incarnation = Incarnation(self.u64("a session id")?);
         Ok(SessionId { node, incarnation, number: self.u64("a session id")? })
     }
 
-    /// Says that everything was read.
+    /// Checks that the whole input was read.
     ///
     /// # Errors
-    /// When bytes are left.
+    /// Fails if bytes remain.
     pub fn end(self) -> Result<(), CodecError> {
         if self.0.is_empty() { Ok(()) } else { Err(CodecError::Trailing(self.0.len() as u64)) }
     }
 }
 
-/// Writes what [`Reader`] reads. Writing to memory cannot fail.
+/// Encodes the values that [`Reader`] decodes. Writing to memory cannot fail.
 pub trait Writer {
     /// Appends raw bytes.
     fn put(&mut self, bytes: &[u8]);
 
-    /// One byte.
+    /// Appends one byte.
     fn put_u8(&mut self, value: u8) {
         self.put(&[value]);
     }
-    /// Four bytes.
+    /// Appends a little-endian `u32`.
     fn put_u32(&mut self, value: u32) {
         self.put(&value.to_le_bytes());
     }
-    /// Eight bytes.
+    /// Appends a little-endian `u64`.
     fn put_u64(&mut self, value: u64) {
         self.put(&value.to_le_bytes());
     }
-    /// Sixteen bytes.
+    /// Appends a digest as 16 bytes.
     fn put_digest(&mut self, value: Digest) {
         self.put(&value.0.to_le_bytes());
     }
@@ -263,18 +264,18 @@ pub trait Writer {
         }
         self.put_u8(value as u8);
     }
-    /// A length and the bytes.
+    /// Appends a length-prefixed byte string.
     fn put_bytes(&mut self, bytes: &[u8]) {
         self.put_varint(bytes.len() as u64);
         self.put(bytes);
     }
-    /// A batch id.
+    /// Appends a batch id.
     fn put_batch_id(&mut self, id: BatchId) {
         self.put_u64(id.term);
         self.put_u64(id.incarnation.0);
         self.put_u64(id.counter);
     }
-    /// A session id.
+    /// Appends a session id.
     fn put_session_id(&mut self, id: &SessionId) {
         self.put_bytes(id.node.as_bytes());
         self.put_u64(id.incarnation.0);
@@ -294,11 +295,11 @@ impl Writer for Vec<u8> {
     }
 }
 
-/// Appends three integers as [`Writer::put_varint`] does. One piece of a known length takes half the instructions of as many
-/// single bytes.
+/// Appends three integers as [`Writer::put_varint`] does. One fixed-size copy takes half the instructions of pushing
+/// the bytes individually.
 #[inline]
 pub(crate) fn put_varints(bytes: &mut Vec<u8>, values: [u64; 3]) {
-    // Ten bytes each at most.
+    // Each varint takes at most ten bytes.
     let (mut piece, mut length) = ([0; 32], 0);
     for mut value in values {
         while value >= 0x80 {
@@ -361,7 +362,7 @@ mod tests {
     fn an_integer_of_more_than_64_bits_is_none() {
         let varint = |last: u8| Reader::new(&[&[0x80; 9][..], &[last]].concat()).varint("it");
         assert_eq!((varint(0), varint(1)), (Ok(0), Ok(1 << 63)));
-        // Bits that fall out of it, and one byte more.
+        // Bits beyond the 64th, or an eleventh byte.
         for last in [2, 0x7f, 0x80, 0x81] {
             assert!(matches!(varint(last), Err(CodecError::Invalid { .. })), "{last:x}");
         }

@@ -1,4 +1,4 @@
-//! The user's definition: initial state, methods, reducer.
+//! The `Container` trait, with which users define an initial state, methods and a reducer.
 
 use std::fmt::{Debug, Display};
 use std::io::{Read, Write};
@@ -16,10 +16,10 @@ use crate::random::{Seed, Stream};
 use crate::shape::{CONTAINER, Shape, Type};
 use crate::wake::Wake;
 
-/// A replicated, predictable state: what one hands to a node.
+/// The definition of a replicated, deterministic state, which a node runs.
 ///
-/// A container is a value, so it can also be a script or a set of closures. Its three functions are synchronous and
-/// deterministic: [`decide`](Self::decide) and [`reduce`](Self::reduce) depend on nothing but what they are given.
+/// A container is a value, so it can also wrap a script or a set of closures. Its three required functions are
+/// synchronous and deterministic: [`decide`](Self::decide) and [`reduce`](Self::reduce) depend only on their arguments.
 ///
 /// ```
 /// use conflux_core::{Container, Context, Reject};
@@ -49,29 +49,30 @@ use crate::wake::Wake;
 /// assert_eq!(Words.methods(), ["append"]);
 /// ```
 pub trait Container: Send + Sync + 'static {
-    /// The value that all nodes hold. Cloned when a reader keeps an old one, and once per leadership: a large state
-    /// wants a persistent collection.
+    /// The replicated state. It is cloned when a reader still holds an old version, and once per leadership, so a large
+    /// state should use persistent collections.
     ///
-    /// It must be written in the same order on every node: no `HashSet`, whose digest would differ on each of them, so
-    /// that its snapshots are refused as damaged. (A `HashMap` passes, as the order of maps does not count.)
+    /// It must serialize in the same order on every node. Do not use `HashSet`: its digest would differ between nodes,
+    /// and snapshots would be rejected as damaged. `HashMap` is fine, because digests ignore the order of map entries.
     ///
-    /// It may nest 1,024 levels deep: a call that would make it nest deeper fails. In a state of more than some thousand values
-    /// that is found out in time if an action adds no more than a few levels to its own.
+    /// It may nest up to 1,024 levels deep; a call that would nest it deeper fails. For states of more than a few
+    /// thousand values, the check is reliable only if the reducer adds at most a few levels to the action's own depth.
     type State: Payload + Clone;
-    /// What a caller asks for; usually an enum.
+    /// A caller's request; usually an enum.
     type Method: Payload + Clone;
-    /// What is replicated.
+    /// A state change, as replicated in the log.
     type Action: Payload + Debug;
-    /// Why a method refuses.
+    /// The reason a method rejects a call.
     type Rejection: Payload + Debug + Display;
 
-    /// The state at index 0.
+    /// Returns the state at index 0.
     fn initial(&self) -> Self::State;
 
-    /// A method: judges the call on the provisional state; runs on the leader only.
+    /// Validates a call against the provisional state and returns the action to replicate, if any. Runs only on the
+    /// leader.
     ///
     /// # Errors
-    /// The rejection that the caller is told.
+    /// Returns the rejection that the caller receives.
     fn decide(
         &self,
         state: &Self::State,
@@ -79,16 +80,16 @@ pub trait Container: Send + Sync + 'static {
         context: &Context<'_>,
     ) -> Result<Option<Self::Action>, Self::Rejection>;
 
-    /// What tells a call from others that have the same request id.
+    /// Returns a digest that distinguishes this call from other calls with the same request id.
     ///
     /// # Errors
-    /// When the method refuses to be written, or this container cannot judge it.
+    /// Fails if the method cannot be serialized, or this container cannot decide it.
     #[doc(hidden)]
     fn fingerprint(&self, method: &Self::Method) -> Result<Digest, PayloadError> {
         method.digest()
     }
 
-    /// As [`decide`](Self::decide), where a call can fail without a panic.
+    /// Like [`decide`](Self::decide), but can report a failure without panicking.
     #[doc(hidden)]
     fn judge(
         &self,
@@ -99,48 +100,49 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("the method", || self.decide(state, method, context))
     }
 
-    /// The reducer: takes the state through an action; runs on every node, and on the leader's fork.
+    /// Applies an action to the state. Runs on every node, and on the leader's fork.
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>);
 
-    /// Tells apart versions of the container whose actions mean different things. A node never applies a batch of
-    /// another version than its own: it halts and says so.
+    /// Returns the container's version, which distinguishes containers whose actions have different meanings. A node
+    /// never applies a batch of a different version: it halts with an error.
     fn version(&self) -> u32 {
         1
     }
 
-    /// Brings a state that an earlier version saved into what this one expects: fills a new field from the others, say.
-    /// Called once, when data of another version or other code are taken up on purpose (recovery and restore), before the
-    /// actions behind that state are reduced. A history that was never saved begins with [`initial`](Self::initial), and is not
-    /// migrated.
+    /// Converts a state saved by an earlier version, for example by computing a new field from the others.
+    ///
+    /// Called once when data of another version or other code is loaded deliberately (recovery and restore), before the
+    /// actions that follow that state are reduced. A history without a saved state starts from
+    /// [`initial`](Self::initial) and is not migrated.
     ///
     /// # Panics
-    /// It may, where it cannot: then the data are not taken up, and stay as they are.
+    /// May panic if the state cannot be converted. The data is then not loaded and stays unchanged.
     fn migrate(&self, from_version: u32, state: &mut Self::State) {
         let _ = (from_version, state);
     }
 
-    /// A digest of the container's code where there is one to take (a script's source); nodes that differ refuse each
-    /// other.
+    /// Returns a digest of the container's code, if it has one (such as a script's source). Nodes with different
+    /// digests reject each other.
     fn code(&self) -> Digest {
         Digest::default()
     }
 
-    /// The digests by which earlier releases of conflux knew the same code. Data and nodes that show one of them are taken as
-    /// those of this container.
+    /// Returns the digests that earlier releases of conflux computed for the same code. Data and nodes with one of
+    /// these digests are accepted as belonging to this container.
     fn earlier_codes(&self) -> Vec<Digest> {
         Vec::new()
     }
 
-    /// The whole code as bytes, where it can be taken along in the history, so that nodes run the code that the cluster runs,
-    /// whatever they were started with. None where the program is the code.
+    /// Returns the container's complete code as bytes, if it can be stored in the history. Nodes then run the cluster's
+    /// code regardless of the code they were started with. Returns `None` if the code is compiled into the program.
     fn edition(&self) -> Option<Arc<[u8]>> {
         None
     }
 
-    /// The container of an [`edition`](Self::edition), with the limits and options of this one.
+    /// Creates a container from an [`edition`](Self::edition), with the limits and options of `self`.
     ///
     /// # Errors
-    /// Why the code does not load.
+    /// Returns the reason the code cannot be loaded.
     fn of_edition(&self, edition: &[u8]) -> Result<Self, String>
     where
         Self: Sized,
@@ -149,8 +151,8 @@ pub trait Container: Send + Sync + 'static {
         Err("this program is its own code: start the new program".into())
     }
 
-    /// The other version of the container, where the program has two: see [`After`](crate::After). A node runs the one that its cluster
-    /// runs.
+    /// Returns the other version of the container, if the program contains two: see [`After`](crate::After). A node
+    /// runs the same version as its cluster.
     fn other_version(&self) -> Option<Self>
     where
         Self: Sized,
@@ -168,7 +170,7 @@ pub trait Container: Send + Sync + 'static {
         if is_it(self) { None } else { self.other_version().filter(is_it) }
     }
 
-    /// What its values are made of, by which programs with other types are told apart.
+    /// Returns the schema of the container's types, which is used to detect programs with different types.
     #[doc(hidden)]
     fn shape(&self) -> Shape
     where
@@ -177,11 +179,11 @@ pub trait Container: Send + Sync + 'static {
         Shape::of::<Self>()
     }
 
-    /// Goes on with the state of the container that a cluster ran before this one. `is_trial`: a leader tries it before anything is
-    /// proposed, so there may be limits.
+    /// Converts `state` from `before`, the container that the cluster ran until now. `is_trial` is true when the leader
+    /// tests the conversion before proposing anything, in which case resource limits may apply.
     ///
     /// # Errors
-    /// Why the state is not taken up.
+    /// Fails if the state cannot be converted.
     fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), Failure>
     where
         Self: Sized,
@@ -190,7 +192,8 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("migrate", || self.migrate(before.version(), state))
     }
 
-    /// Whether it may have a [`migrate`](Self::migrate) of its own, so that another version means another shape of the state.
+    /// Returns whether the container may have its own [`migrate`](Self::migrate). If so, a version change is assumed to
+    /// change the shape of the state.
     fn migrates(&self) -> bool {
         true
     }
@@ -201,98 +204,103 @@ pub trait Container: Send + Sync + 'static {
         None
     }
 
-    /// Whether a state has all that an earlier one has, and maybe more: then code that knows the earlier one can go on with it.
+    /// Returns whether `state` contains everything in `earlier`, so that code written for `earlier` can continue with
+    /// it.
     fn extends(&self, earlier: &Self::State, state: &Self::State) -> bool {
         let _ = (earlier, state);
         false
     }
 
-    /// Whether its functions may take long: those of a script, whose loops end at a limit only. Then nothing else waits
-    /// behind them for a thread.
+    /// Returns whether the container's functions may run for a long time, as a script's can until it reaches a limit.
+    /// If so, the runtime does not let other work wait for the thread that runs them.
     fn may_take_long(&self) -> bool {
         false
     }
 
-    /// Whether a batch that takes long says so meanwhile, by [`long::goes_on`](crate::long::goes_on). Then short ones are not
-    /// taken for long.
+    /// Returns whether a slow batch reports itself while it runs, by calling [`long::goes_on`](crate::long::goes_on).
+    /// If so, the runtime need not treat short batches as slow.
     fn tells_when_long(&self) -> bool {
         false
     }
 
-    /// Whether a copy of the state takes no time, however large it is, and shares what is not changed since. Then a leader takes
-    /// what its provisional state came to for the committed one, instead of reducing each action twice.
+    /// Returns whether cloning the state takes constant time and shares unchanged parts. If so, the leader reuses its
+    /// provisional state as the committed state instead of reducing each action twice.
     fn copies_at_once(&self) -> bool {
         false
     }
 
-    /// When a state wants something done by itself, and what: a lease that ends, a reminder, a daily job. Once the time has come, the
-    /// leader performs that method, before all calls that come later. Depends on the state alone.
+    /// Returns the state's next timer: a method and the time to perform it, such as a lease expiry, a reminder or a
+    /// daily job. When it is due, the leader performs the method before all calls that arrive later. The result must
+    /// depend only on the state.
     ///
-    /// The action has to change the state so that it asks for something else. Where it does not, or the method fails, it is tried
-    /// again after a second, and then less and less often. A state gets 1,000 such calls in a row, and 100 a second in the long run;
-    /// beyond that, other calls go first. [`Wake::at_time`] names a time of the wall clock.
+    /// The resulting action must change the state so that it requests a different timer. If it does not, or the method
+    /// fails, the leader retries after a second and then backs off. Timers are limited to bursts of 1,000 calls and a
+    /// sustained 100 per second; beyond that, other calls have priority. Use [`Wake::at_time`] for a wall-clock time.
     fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
         let _ = state;
         None
     }
 
-    /// The names of the methods, for the program, HTTP and devtools.
+    /// Returns the method names, for the CLI, HTTP and devtools.
     fn methods(&self) -> Vec<String> {
         Self::Method::variants()
     }
 
-    /// Makes a method of a name and JSON arguments.
+    /// Builds a method from a name and JSON arguments.
     ///
     /// # Errors
-    /// Says which name or argument was wrong, and what is allowed.
+    /// The error says which name or argument is wrong, and what is allowed.
     fn method(&self, name: &str, arguments: Vec<serde_json::Value>) -> Result<Self::Method, CallError> {
         Self::Method::from_call(name, arguments)
     }
 
-    /// Makes a call up, for a simulation: it performs what this gives, and the same stream of random numbers gives the same
-    /// calls. `None` is nothing this time. Ask it by [`sampled`].
+    /// Generates a random call for a simulation to perform, or `None` to skip a turn. The same random stream must
+    /// produce the same calls. Call it through [`sampled`].
     ///
-    /// The provided one makes up any value of the type of the methods: see [`Payload::sample`]. One's own makes those up
-    /// that matter.
+    /// The default implementation generates any value of the method type: see [`Payload::sample`]. Override it to
+    /// generate the calls that matter.
     ///
     /// # Errors
-    /// When no call can be made up, in words.
+    /// Returns a message if no call can be generated.
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
         Self::Method::sample(random).map(Some).map_err(|error| error.to_string())
     }
 
-    /// What must hold of every state. Where it does not hold, it says what is wrong; so does its panic.
+    /// Checks a condition that must hold for every state. A panic also counts as a violation.
     ///
-    /// Asked by development tools and simulations, and never while a cluster serves: it changes no outcome. Ask it by
-    /// [`holds`].
+    /// Development tools, simulations and the checks before an upgrade use it. It is not checked for ordinary calls and
+    /// does not affect their outcomes. Call it through [`holds`].
     ///
     /// # Errors
-    /// What is wrong with the state.
+    /// Returns a description of the violation.
     fn invariant(&self, state: &Self::State) -> Result<(), String> {
         let _ = state;
         Ok(())
     }
 
-    /// Writes a state, for a snapshot, and gives the state's digest.
+    /// Writes a state for a snapshot and returns the state's digest.
     ///
     /// # Errors
-    /// When the state refuses to be written, or `output` to be written to.
+    /// Fails if the state cannot be serialized or writing to `output` fails.
     fn save(&self, state: &Self::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {
         state.write(output)
     }
 
-    /// Reads what [`save`](Self::save) wrote. A container that lives elsewhere (a script engine) makes it there.
+    /// Reads a state written by [`save`](Self::save). A container with an external runtime, such as a script engine,
+    /// builds the state there.
     ///
     /// # Errors
-    /// When the bytes are no such state.
+    /// Fails if the bytes are not a valid state.
     fn restore(&self, input: &mut dyn Read) -> Result<Self::State, PayloadError> {
         Self::State::read(input)
     }
 
-    /// Decides calls in order, each on the state that the calls before it left, and takes `state` along.
+    /// Decides calls in order and applies each action to `state`, so that every call sees the effects of the earlier
+    /// ones.
     ///
-    /// The provided one does it a call at a time; a container that lives elsewhere overrides it to hop once a batch.
-    /// It may stop early (see [`Decided::damaged`] and [`ACTION_BYTES_MAX`]); it must decide at least one call of a batch that has any.
+    /// The default implementation handles one call at a time. A container with an external runtime overrides it to
+    /// enter that runtime once per batch. An implementation may stop early (see [`Decided::damaged`] and
+    /// [`ACTION_BYTES_MAX`]), but must decide at least one call of a non-empty batch.
     fn decide_batch(
         &self,
         state: &mut Self::State,
@@ -318,7 +326,8 @@ pub trait Container: Send + Sync + 'static {
                         return Ok(Decision::Rejected(rejection));
                     }
                 };
-                // What followers will read is what is reduced here too: a field that serde skips cannot differ.
+                // Reduce the action as followers will decode it, so that fields skipped by serde cannot cause
+                // divergence.
                 let write = || check_written(&action, "action", &mut bytes).and_then(|()| read_back(&bytes));
                 let action = panics::caught("writing the action", write).flatten()?;
                 let context = batch.reducing(nth, index.next(), &origin);
@@ -338,10 +347,11 @@ pub trait Container: Send + Sync + 'static {
         decided
     }
 
-    /// Takes a state through the actions of a batch. The provided one calls [`reduce`](Self::reduce) for each.
+    /// Applies the actions of a batch to a state. The default implementation calls [`reduce`](Self::reduce) for each.
     ///
     /// # Errors
-    /// A reducer that fails on what passed on the leader is not deterministic: the node stops.
+    /// Fails if the reducer fails. These actions succeeded on the leader, so the reducer is not deterministic and the
+    /// node halts.
     fn reduce_batch(
         &self,
         state: &mut Self::State,
@@ -356,11 +366,11 @@ pub trait Container: Send + Sync + 'static {
         })
     }
 
-    /// Takes a copy of a state through an action that other code made, before an upgrade. Nothing is committed by it, so there may be
-    /// limits.
+    /// Applies an action produced by other code to a copy of the state, as a check before an upgrade. Nothing is
+    /// committed, so resource limits may apply.
     ///
     /// # Errors
-    /// When the reducer fails, or reaches a limit.
+    /// Fails if the reducer fails or reaches a limit.
     fn try_reduce(
         &self,
         state: &mut Self::State,
@@ -371,18 +381,18 @@ pub trait Container: Send + Sync + 'static {
     }
 }
 
-/// Asks a container's [invariant](Container::invariant). It is the user's code, and may panic: then it does not hold.
+/// Checks a container's [invariant](Container::invariant), treating a panic as a violation.
 ///
 /// # Errors
-/// What is wrong with the state.
+/// Returns a description of the violation.
 pub fn holds<C: Container>(container: &C, state: &C::State) -> Result<(), String> {
     panics::caught("the invariant", || container.invariant(state)).map_err(|failure| failure.to_string()).flatten()
 }
 
-/// Has a container [make a call up](Container::sample). That is the user's code, and may panic.
+/// [Generates a random call](Container::sample), catching panics in the user's code.
 ///
 /// # Errors
-/// When no call can be made up, or making it up panics.
+/// Fails if no call can be generated or the container panics.
 pub fn sampled<C: Container>(container: &C, random: &mut Random) -> Result<Option<C::Method>, String> {
     panics::caught("sample", || container.sample(random)).map_err(|failure| failure.to_string()).flatten()
 }
@@ -394,12 +404,12 @@ fn read_back<T: Payload>(bytes: &[u8]) -> Result<T, Failure> {
     })
 }
 
-/// The most bytes of one action or rejection, and about the most of one batch: larger entries would hold up heartbeats.
-/// Binds on the leader, before anything is proposed.
+/// The maximum size of one action or rejection, and the approximate maximum of one batch. Larger entries would delay
+/// heartbeats. The leader enforces it before proposing.
 pub const ACTION_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What cannot be written fails its call, before the state is touched: once in a batch, it would stop every leader that
-/// the call is sent to.
+/// Serializes `value` and checks its size, so that the call fails before the state is modified. Inside a batch, an
+/// unserializable value would halt every leader that receives the call.
 fn check_written<T: Payload>(value: &T, what: &str, bytes: &mut Vec<u8>) -> Result<(), Failure> {
     let failed = |message| Err(Failure { message, at: None });
     match value.encode(bytes) {
@@ -411,32 +421,32 @@ fn check_written<T: Payload>(value: &T, what: &str, bytes: &mut Vec<u8>) -> Resu
     }
 }
 
-/// One call of a batch, on its way to be decided.
+/// A call in a batch that is waiting to be decided.
 #[derive(Clone, Debug)]
 pub struct Call<M> {
-    /// What is asked for.
+    /// The requested method.
     pub method: M,
-    /// Who asks.
+    /// The session and number of the call.
     pub origin: Origin,
 }
 
-/// One action of a batch, on its way to be reduced.
+/// An action in a batch that is waiting to be reduced.
 #[derive(Debug)]
 pub struct Reduction<'a, A> {
     /// The action.
     pub action: &'a A,
-    /// Its place.
+    /// The action's index.
     pub index: Index,
-    /// The how-many-th decided call of its batch, from 0: chooses its random stream.
+    /// The zero-based position among the batch's decided calls, which selects the random stream.
     pub nth: usize,
-    /// The session of the node that asked for it.
+    /// The session of the node that made the call.
     pub session: &'a SessionId,
-    /// The call in that session.
+    /// The call's number in that session.
     pub number: CallNumber,
 }
 
 impl<'a, A> Reduction<'a, A> {
-    /// The context in which it is reduced.
+    /// Returns the context for reducing this action.
     #[must_use]
     pub fn context(&self, batch: &BatchContext) -> Context<'a> {
         let seed = Seed::of(batch.seed, self.nth, Stream::Reduce);
@@ -444,56 +454,56 @@ impl<'a, A> Reduction<'a, A> {
     }
 }
 
-/// What the calls of one batch share.
+/// The context shared by all calls of one batch.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchContext {
-    /// The place before the first action of the batch.
+    /// The index before the batch's first action.
     pub base: Index,
-    /// The clocks.
+    /// The batch's timestamps.
     pub stamps: Stamps,
-    /// The source of all its random streams, unless the batch has a [key](crate::RandomKey). The key is available only on the thread
-    /// that called the container, so make contexts there.
+    /// The seed of the batch's random streams, unless the batch has a [key](crate::RandomKey). The key is available
+    /// only on the thread that called the container, so create contexts on that thread.
     pub seed: u64,
 }
 
 impl BatchContext {
-    /// The context in which the `nth` call of the batch is decided.
+    /// Returns the context for deciding the `nth` call of the batch.
     #[must_use]
     pub fn deciding<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
         Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Decide))
     }
 
-    /// The context in which the action of the `nth` call of the batch is reduced.
+    /// Returns the context for reducing the action of the `nth` call of the batch.
     #[must_use]
     pub fn reducing<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
         Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Reduce))
     }
 }
 
-/// What a method said.
+/// The result of running a method.
 #[derive(Debug)]
 pub enum Decision<A, R> {
-    /// It makes an action.
+    /// The method returned an action.
     Action(A),
-    /// There is nothing to do.
+    /// The method accepted the call without an action.
     Nothing,
-    /// It refuses.
+    /// The method rejected the call.
     Rejected(R),
-    /// It broke: a bug in the container.
+    /// The call failed because of a bug in the container.
     Failed(Failure),
 }
 
-/// What [`Container::decide_batch`] gives back.
+/// The result of [`Container::decide_batch`].
 pub struct Decided<C: Container> {
-    /// One a call, in order, for as many calls as were decided.
+    /// One decision for each call that was decided, in order.
     pub decisions: Vec<Decision<C::Action, C::Rejection>>,
-    /// The state was left half-written by a reducer that broke; the last decision is that failure. The fork is thrown
-    /// away after this batch.
+    /// Whether a failed reducer left the state partially modified. If so, the last decision is that failure, and the
+    /// fork is discarded after this batch.
     pub damaged: bool,
 }
 
 impl<C: Container> Decided<C> {
-    /// Nothing decided yet.
+    /// Creates an empty result with capacity for `calls` decisions.
     #[must_use]
     pub fn with_capacity(calls: usize) -> Self {
         Decided { decisions: Vec::with_capacity(calls), damaged: false }
@@ -501,7 +511,7 @@ impl<C: Container> Decided<C> {
 }
 
 impl Shape {
-    /// That of a container's actions, methods, state and rejections.
+    /// Returns the combined shape of a container's actions, methods, state and rejections.
     #[must_use]
     pub fn of<C: Container>() -> Shape {
         let mut types = vec![Type::of_kind(CONTAINER)];

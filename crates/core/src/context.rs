@@ -1,4 +1,4 @@
-//! What a method or a reducer may know of the world, handed to it so that it never has to ask.
+//! The deterministic inputs of methods and reducers: index, time, origin and randomness.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -10,19 +10,19 @@ use crate::random::Seed;
 /// The two clocks of a batch, fixed before its methods run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamps {
-    /// Milliseconds since 1970 by the leader's wall clock, never less than the batch before. For people.
+    /// Milliseconds since 1970 on the leader's wall clock, never less than in the previous batch. Intended for display.
     pub time_ms: u64,
-    /// How long this history has been served, by the leaders' monotonic clocks. The only clock that may expire things:
-    /// a wall clock set a year ahead must not.
+    /// How long this history has been served, measured by the leaders' monotonic clocks. Only this clock may be used
+    /// for expiry, so that a wall clock set a year ahead expires nothing.
     pub elapsed: Duration,
 }
 
-/// Who asked.
+/// The source of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The session of the node on which the method was performed.
     pub session: SessionId,
-    /// The call in that session.
+    /// The call's number in that session.
     pub number: CallNumber,
 }
 
@@ -34,7 +34,7 @@ impl Origin {
     }
 }
 
-/// Given to every method and reducer. Neither may read a clock or a random source of its own.
+/// The context passed to every method and reducer. Neither may use any other clock or source of randomness.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     index: Index,
@@ -45,7 +45,7 @@ pub struct Context<'a> {
 }
 
 impl Context<'static> {
-    /// A context for unit tests of a container's rules: of the first action, asked for on node `a`, with both clocks at their beginning.
+    /// Returns a context for unit tests of a container: index 1, node `a`, and both clocks at zero.
     ///
     /// ```
     /// # use conflux_core::Context;
@@ -63,7 +63,8 @@ impl Context<'static> {
 }
 
 impl<'a> Context<'a> {
-    /// A context as a store or a fork makes it; [`for_tests`](Context::for_tests) is shorter.
+    /// Creates a context from its parts, as a store or fork does. In tests, [`for_tests`](Context::for_tests) is
+    /// shorter.
     #[must_use]
     pub fn new(index: Index, stamps: Stamps, origin: &'a Origin, seed: u64) -> Self {
         Context::of(index, stamps, (&origin.session, origin.number), Seed::Plain(seed))
@@ -73,43 +74,46 @@ impl<'a> Context<'a> {
         Context { index, stamps, session, number, seed }
     }
 
-    /// The same at another place.
+    /// Returns this context with a different index.
     #[must_use]
     pub fn with_index(self, index: Index) -> Self {
         Context { index, ..self }
     }
 
-    /// The same at another [`time_ms`](Context::time_ms).
+    /// Returns this context with a different [`time_ms`](Context::time_ms).
     #[must_use]
     pub fn with_time_ms(self, time_ms: u64) -> Self {
         Context { stamps: Stamps { time_ms, ..self.stamps }, ..self }
     }
 
-    /// The same at another [`elapsed`](Context::elapsed).
+    /// Returns this context with a different [`elapsed`](Context::elapsed).
     #[must_use]
     pub fn with_elapsed(self, elapsed: Duration) -> Self {
         Context { stamps: Stamps { elapsed, ..self.stamps }, ..self }
     }
 
-    /// The same with other [randomness](Context::random).
+    /// Returns this context with a different seed for its [randomness](Context::random).
     #[must_use]
     pub fn with_seed(self, seed: u64) -> Self {
         Context { seed: Seed::Plain(seed), ..self }
     }
 
-    /// The place this call's action takes, if it makes one. In a reducer: the place of the action.
+    /// Returns the index that this call's action will have, if it produces one. In a reducer, returns the action's
+    /// index.
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
     }
 
-    /// Milliseconds since 1970, the same on every node. For people, not for expiry: see [`elapsed`](Self::elapsed).
+    /// Returns milliseconds since 1970, identical on every node. Use it for display; for expiry, use
+    /// [`elapsed`](Self::elapsed).
     #[must_use]
     pub fn time_ms(&self) -> u64 {
         self.stamps.time_ms
     }
 
-    /// How long this history has been served. Never goes back and is not moved by wall clocks: leases use this.
+    /// Returns how long this history has been served. It is monotonic and independent of wall clocks, so use it for
+    /// leases.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.stamps.elapsed
@@ -121,14 +125,15 @@ impl<'a> Context<'a> {
         &self.session.node
     }
 
-    /// Who asked.
+    /// Returns the session and number of the call.
     #[must_use]
     pub fn origin(&self) -> Origin {
         Origin { session: self.session.clone(), number: self.number }
     }
 
-    /// Randomness that is the same on every node. Each call starts the same stream; methods and reducers have
-    /// different ones. From [format level](crate::level) 3 on, its values reveal nothing about other values.
+    /// Returns a random stream that is identical on every node. Each call to this function restarts the same stream; a
+    /// method and its reducer get different streams. From [format level](crate::level) 3 on, its values reveal nothing
+    /// about other values.
     #[must_use]
     pub fn random(&self) -> Random {
         self.seed.stream()

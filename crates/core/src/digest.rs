@@ -1,21 +1,21 @@
-//! Fingerprints of states, to see that replicas agree.
+//! Fingerprints of states, used to check that replicas agree.
 
 use std::fmt;
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-/// A 128-bit fingerprint. Not cryptographic: it finds mistakes, not forgers.
+/// A 128-bit fingerprint. It is not cryptographic: it detects accidental differences, not tampering.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub u128);
 
 impl Digest {
-    /// The digest of bytes that are canonical already.
+    /// Returns the digest of bytes that are already in canonical form.
     #[must_use]
     pub fn of_bytes(bytes: &[u8]) -> Digest {
         Digest(xxh3_128(bytes))
     }
 
-    /// The digest of bytes that lie in several pieces: that of all of them in a row.
+    /// Returns the digest of the concatenation of `pieces`.
     #[must_use]
     pub fn of_pieces<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Digest {
         let mut hasher = Xxh3::new();

@@ -1,10 +1,10 @@
-//! Whole numbers as they are written in JSON. Readers that have no room for one make a float of it, and digits are lost.
+//! Finds integer literals in JSON text. Parsers convert integers that are too large to floats, which loses digits.
 
-/// The most digits that JavaScript writes for a whole number; a longer one has another form there (`1e+21`).
+/// The most digits that JavaScript prints for an integer. Longer ones use exponent notation (`1e+21`).
 const DIGITS_MAX: usize = 21;
 
-/// The whole numbers in a JSON text, with their places in it. What is in strings is none, nor is what has a fraction or an
-/// exponent.
+/// Iterates over the integer literals in a JSON text, with their byte offsets. Skips strings, and numbers with a
+/// fraction or an exponent.
 ///
 /// ```
 /// let text = r#"{"id": 9007199254740993, "name": "7", "price": 1.5, "count": -2}"#;
@@ -34,15 +34,15 @@ pub fn whole_numbers(json: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// The first whole number in a JSON text that is longer than any that JavaScript writes. Everything that reads it as a
-/// [`serde_json::Value`] changes it: it is an identifier, and belongs in quotes.
+/// Returns the first integer in a JSON text that has more digits than JavaScript ever prints. Parsing it as a
+/// [`serde_json::Value`] would change it. Such a number is an identifier and should be quoted.
 #[must_use]
 pub fn too_long(json: &str) -> Option<&str> {
     let mut numbers = whole_numbers(json).map(|(_, number)| number);
     numbers.find(|number| number.trim_start_matches('-').len() > DIGITS_MAX)
 }
 
-/// The place behind the string that begins here.
+/// Returns the offset just past the string that begins at `start`.
 fn end_of_string(bytes: &[u8], start: usize) -> usize {
     let mut at = start + 1;
     while let Some(byte) = bytes.get(at) {

@@ -1,4 +1,4 @@
-//! Editions: the whole code of a container, where a history carries it.
+//! Editions: complete copies of a container's code, stored in the replicated history.
 
 use std::any::Any;
 use std::fmt;
@@ -9,39 +9,40 @@ use crate::container::{ACTION_BYTES_MAX, Container};
 use crate::digest::Digest;
 use crate::ids::Index;
 
-/// The most bytes of an edition: it goes through the log as one entry.
+/// The maximum size of an edition, which has to fit in one log entry.
 pub const EDITION_BYTES_MAX: usize = ACTION_BYTES_MAX;
 
-/// The most bytes of a note, and of the name of who upgrades.
+/// The maximum size of an upgrade's note, and of its author's name.
 pub const NOTE_BYTES_MAX: usize = 1024;
 
-/// The most editions that a history tells of. The first are forgotten first.
+/// The maximum number of editions that a history remembers. The oldest are forgotten first.
 const EDITIONS_MAX: usize = 1024;
 
-/// The edition of a container whose program is its code.
+/// Returns the edition of a container that is compiled into the program. It contains only the version.
 pub(crate) fn of_version(version: u32) -> Arc<[u8]> {
     format!(r#"{{"version":{version}}}"#).into_bytes().into()
 }
 
-/// Reads what [`of_version`] wrote.
+/// Parses the output of [`of_version`].
 pub(crate) fn version(edition: &[u8]) -> Option<u32> {
     let digits = std::str::from_utf8(edition).ok()?.strip_prefix(r#"{"version":"#)?.strip_suffix('}')?;
     digits.parse().ok()
 }
 
-/// A change of the code that a cluster runs: from its place on, the history goes on with this edition.
+/// A change of the code that a cluster runs. From the upgrade's index on, the history uses this edition.
 #[derive(Clone)]
 pub struct Upgrade {
-    /// As [`Container::edition`] gives it.
+    /// The code, as returned by [`Container::edition`].
     code: Arc<[u8]>,
     by: Arc<str>,
     note: Arc<str>,
-    /// The container of `code`, once it was made: the leader's store takes that of its fork.
+    /// The cached container for `code`, so that the leader's store reuses the one its fork loaded.
     made: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Upgrade {
-    /// An upgrade to this code; `by` and `note` say to people who asked for it, and why. What is too long of them is cut off.
+    /// Creates an upgrade to `code`. `by` and `note` record who requested it and why; each is truncated to
+    /// `NOTE_BYTES_MAX`.
     #[must_use]
     pub fn new(code: Arc<[u8]>, by: &str, note: &str) -> Upgrade {
         let cut = |text: &str| Arc::from(&text[..text.floor_char_boundary(NOTE_BYTES_MAX)]);
@@ -62,10 +63,10 @@ impl Upgrade {
         &self.note
     }
 
-    /// The container of this code, made once by the one that ran before.
+    /// Returns the container for this code. It is loaded through `before` on first use and then cached.
     ///
     /// # Errors
-    /// Why the code does not load.
+    /// Returns the reason the code cannot be loaded.
     pub fn container<C: Container>(&self, before: &C) -> Result<Arc<C>, String> {
         if let Some(Ok(made)) = self.made.get().cloned().map(Arc::downcast::<C>) {
             return Ok(made);
@@ -89,7 +90,7 @@ impl Upgrade {
     }
 }
 
-// What it holds once is a container, which any number of threads share anyway.
+// The `OnceLock` holds a container, which is shared between threads anyway.
 impl std::panic::UnwindSafe for Upgrade {}
 impl std::panic::RefUnwindSafe for Upgrade {}
 
@@ -108,32 +109,33 @@ impl PartialEq for Upgrade {
 
 impl Eq for Upgrade {}
 
-/// An edition that a history ran, or runs.
+/// A past or current edition of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Edition {
     /// The digest of its code.
     pub code: Digest,
-    /// What it says its version is.
+    /// The version that the code declares.
     pub version: u32,
-    /// The place from which on it counts: 0 for the one that the history began with.
+    /// The index from which the edition applies; 0 for the initial edition.
     pub index: Index,
-    /// When it took over, in milliseconds since 1970; 0 for the first.
+    /// The time of the upgrade in milliseconds since 1970; 0 for the initial edition.
     pub time_ms: u64,
-    /// Who asked for it.
+    /// The author of the upgrade.
     pub by: Arc<str>,
-    /// Why, if they said so.
+    /// The author's note, which may be empty.
     pub note: Arc<str>,
-    /// Whether the upgrade to it did more than add to the state, or ran `migrate` for another version. Earlier editions cannot return then.
+    /// Whether the upgrade did more than add to the state, or ran `migrate` for another version. If so, the cluster
+    /// cannot roll back to earlier editions.
     pub has_converted: bool,
 }
 
-/// What a history remembers of its editions.
+/// The editions that a history remembers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Editions {
-    /// Since the first upgrade: all of them, the present one last.
+    /// All editions, with the current one last. Empty until the first upgrade.
     pub(crate) ran: Arc<Vec<Edition>>,
-    /// The code of the one before the present one.
+    /// The code of the previous edition.
     pub(crate) former: Option<Arc<[u8]>>,
 }
 
@@ -180,7 +182,7 @@ impl Editions {
             })
         };
         let mut ran: Vec<Edition> = (0..count).map(edition).collect::<Result<_, CodecError>>()?;
-        // A table may end here. Then any upgrade may have converted the state.
+        // The flags are optional. Without them, assume that every upgrade converted the state.
         if reader.left() > 0 {
             for edition in &mut ran {
                 edition.has_converted = reader.flag("whether an upgrade converted the state")?;

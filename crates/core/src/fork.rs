@@ -1,4 +1,4 @@
-//! The leader's provisional copy: what methods are run against, one batch after another.
+//! The leader's provisional copy of the store, on which it runs methods and builds batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,53 +23,52 @@ use crate::stack::deep;
 use crate::store::{Halt, Store};
 use crate::wake::Wake;
 
-/// What a node asks of the leader.
+/// A request from a node to the leader.
 #[derive(Debug)]
 pub enum Request<C: Container> {
-    /// To open a session. `as_of` is how far its store was when it asked: see [`Fork::batch`].
+    /// Opens a session. See [`Fork::batch`] for how `as_of` is used.
     Open {
         /// The session.
         id: SessionId,
-        /// The elapsed time of the asking node's store.
+        /// The elapsed time of the requesting node's store when it sent the request.
         as_of: Duration,
     },
-    /// To run a method.
+    /// Runs a method.
     Call {
         /// The session, which must be open.
         session: SessionKey,
-        /// The call's number there.
+        /// The call's number in that session.
         number: CallNumber,
-        /// The origin holds the outcomes of all calls below.
+        /// The calling node has received the outcomes of all calls below this number.
         floor: CallNumber,
         /// The request id, if the user chose one.
         chosen: Option<Box<ChosenId>>,
-        /// The encoded method, where it is to be kept.
+        /// The encoded method, if it should be kept in the log.
         audit: Option<Audit>,
         /// The method.
         method: C::Method,
     },
-    /// To make sure that a call never takes effect.
+    /// Ensures that a call never takes effect.
     Void {
         /// The session, which must be open.
         session: SessionKey,
-        /// The call's number there.
+        /// The call's number in that session.
         number: CallNumber,
         /// As in `Call`.
         floor: CallNumber,
     },
-    /// To change who is meant to vote. One that would leave nobody, or too many, is left out, and so is what changes
-    /// nothing.
+    /// Changes the intended voters. Ignored if it changes nothing, or would leave no voters or too many.
     Roster {
-        /// What is asked for.
+        /// The requested change.
         change: RosterChange,
-        /// Who votes now, by the engine.
+        /// The current voters, according to the Raft engine.
         voters: BTreeSet<NodeName>,
     },
 }
 
 impl<C: Container> Request<C> {
-    /// Whether every replica could read back what is logged of it. One that could not would stop the whole cluster, so
-    /// what a peer or a program asks for is not trusted here.
+    /// Returns whether every replica could decode the record for this request. An undecodable record would halt the
+    /// whole cluster, so requests from peers and programs are not trusted.
     fn is_sound(&self) -> bool {
         match self {
             Request::Open { id, .. } => (1..=NODE_NAME_BYTES_MAX).contains(&id.node.len()),
@@ -85,29 +84,31 @@ impl<C: Container> Request<C> {
     }
 }
 
-/// When calls that have a chosen id were tried first, by the clock of the history: see [`Fork::batch_of_tries`].
+/// The elapsed time at which each call with a chosen id was first tried: see [`Fork::batch_of_tries`].
 pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 
-/// How long things are kept; the leader's own, because what is forgotten is logged.
+/// Retention limits for sessions and request ids. Only the leader's limits apply, because expiry is recorded in the
+/// log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// How long a session lives without a call.
     pub session: Duration,
     /// How long a chosen request id is remembered.
     pub chosen_id: Duration,
-    /// How many chosen request ids are remembered at most. None is forgotten early for that: while there are so many, a call
-    /// with another one is not taken. Binds on the leader, before anything is proposed.
+    /// The maximum number of remembered chosen request ids. Ids are never evicted early; while the table is full, calls
+    /// with new ids are not accepted. The leader enforces this before proposing.
     pub chosen_ids_max: usize,
 }
 
 impl Default for Retention {
-    /// An hour, and five minutes, and 1,048,576 chosen ids: some 3,500 a second, all the time.
+    /// Keeps sessions for an hour, and up to 1,048,576 chosen ids for five minutes (a sustained 3,500 or so per
+    /// second).
     fn default() -> Self {
         Retention { session: Duration::from_secs(3600), chosen_id: Duration::from_secs(300), chosen_ids_max: 1 << 20 }
     }
 }
 
-/// The provisional state of one leadership. Every batch it makes is judged on top of the one before.
+/// The provisional state of one leadership. Each batch is decided on the state that the previous batch produced.
 pub struct Fork<C: Container> {
     pub(crate) store: Store<C>,
     pub(crate) term: u64,
@@ -124,7 +125,8 @@ pub struct Fork<C: Container> {
 }
 
 impl<C: Container> Fork<C> {
-    /// Forks a store. It must hold everything up to the first entry of `term`, and this must be that term's leader.
+    /// Forks a store. The store must have applied everything up to the first entry of `term`, and this node must be the
+    /// leader of that term.
     #[must_use]
     pub fn new(store: Store<C>, term: u64, incarnation: Incarnation, retention: Retention) -> Self {
         let (elapsed_at_fork, nesting) = (store.stamps.elapsed, Nesting::of::<C>(&store.state));
@@ -151,18 +153,19 @@ impl<C: Container> Fork<C> {
         Batch { header, records: Arc::new(records) }
     }
 
-    /// Goes on with another edition.
+    /// Replaces the provisional store after a change of edition.
     pub(crate) fn go_on_with(&mut self, store: Store<C>) {
         self.nesting = Nesting::of::<C>(&store.state);
         self.store = store;
     }
 
-    /// For a fork that follows a [damaged](Self::is_damaged) one: it finds out which call made the state nest too deep, if one did.
+    /// Starts with small batches to identify the call that nested the state too deeply, if there was one. Call this on
+    /// a fork that replaces a [damaged](Self::is_damaged) one.
     pub fn find_out(&mut self) {
         self.nesting.find_out();
     }
 
-    /// The term it was made for.
+    /// Returns the term for which the fork was created.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.term
@@ -174,26 +177,27 @@ impl<C: Container> Fork<C> {
         &self.store
     }
 
-    /// A reducer broke and left the state half-written: wait until what was made is applied, then fork anew.
+    /// Returns whether a failed call left the provisional state unusable. If so, wait until the fork's batches are
+    /// applied, then create a new fork.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.damaged
     }
 
-    /// The state after the last batch, for a store that comes to the same place: see [`Store::apply_made`]. Only where a copy
-    /// [takes no time](Container::copies_at_once).
+    /// Returns the state after the last batch, for use with [`Store::apply_made`]. Returns `None` if the fork is
+    /// damaged, or unless cloning the state [takes constant time](Container::copies_at_once).
     #[must_use]
     pub fn made(&self) -> Option<Arc<C::State>> {
         (!self.damaged && self.store.container.copies_at_once()).then(|| self.store.state.clone())
     }
 
-    /// The call that a session waits for, if it is open.
+    /// Returns the next call number that a session expects, or `None` if it is not open.
     #[must_use]
     pub fn next(&self, session: SessionKey) -> Option<CallNumber> {
         self.store.sessions.get(session).map(Session::next)
     }
 
-    /// The clocks for the next batch: the leader's wall clock, and its monotonic time since the fork.
+    /// Returns the timestamps for the next batch, given the leader's wall clock and its monotonic time since the fork.
     #[must_use]
     pub fn stamps(&self, wall_ms: u64, since_fork: Duration) -> Stamps {
         let last = self.store.stamps;
@@ -201,25 +205,27 @@ impl<C: Container> Fork<C> {
         Stamps { time_ms: wall_ms.max(last.time_ms), elapsed: elapsed.min(ELAPSED_MAX) }
     }
 
-    /// Whether something is due to be forgotten, so that even an idle leader makes a batch.
+    /// Returns whether a session or request id is due to expire, in which case even an idle leader should create a
+    /// batch.
     #[must_use]
     pub fn is_due(&mut self, elapsed: Duration) -> bool {
         let Retention { session, chosen_id, .. } = self.retention;
         self.store.sessions.sweep::<C>(elapsed, session, chosen_id).is_some()
     }
 
-    /// Makes the next batch of the requests that fit, in order. A call that is not the next of its session, or whose
-    /// session is not open, is left out: its origin sends it again when it sees that nothing came of it. So is a request
-    /// that no replica could read back. `None` when there is nothing to log. A call with a chosen id for which there is no
-    /// room becomes a void: its number is passed over, and it never takes effect.
+    /// Builds the next batch from the admissible requests, in order. Returns `None` if there is nothing to log.
     ///
-    /// An `Open` is refused if it was asked before the last instant that a sweep expired sessions up to: else a delayed
-    /// copy of it could bring an expired session to life again, and with it calls that have been decided. The instant is
-    /// replicated, so leaders that keep sessions for different lengths of time agree; and it never outruns the clock of
-    /// the last batch, so that a node that has caught up is never refused, however long the cluster was idle.
+    /// A call is omitted if its session is not open or it is not the session's next call; the calling node resends it
+    /// when it sees no outcome. A request that replicas could not decode is also omitted. If the table of chosen ids is
+    /// full, a call with a new id becomes a void: its number is consumed and it never takes effect.
+    ///
+    /// An `Open` is refused if its `as_of` precedes the cutoff of the latest session sweep. Otherwise a delayed
+    /// duplicate could revive an expired session, and with it calls that were already decided. The cutoff is
+    /// replicated, so leaders with different retention settings agree on it. It never exceeds the time of the last
+    /// batch, so a node that has caught up is never refused, however long the cluster was idle.
     ///
     /// # Errors
-    /// When the fork contradicts itself.
+    /// Fails if the batch is inconsistent with the fork's own store.
     pub fn batch(
         &mut self,
         counter: u64,
@@ -231,9 +237,9 @@ impl<C: Container> Fork<C> {
         self.batch_of_tries(counter, stamps, seed, requests, &FirstTries::new(), compare)
     }
 
-    /// The same, where it is known of some calls when they were tried first: an instant that the clock of the history had reached
-    /// on some replica before. One whose id is not known, and may have been decided and forgotten since, becomes a void: see
-    /// [`Sessions::chosen_forgotten`](crate::Sessions::chosen_forgotten).
+    /// Like `batch`, with the time at which some calls were first tried. Each time is an elapsed time that some replica
+    /// had reached before the first try. A call with an unknown id becomes a void if the id may have been decided and
+    /// expired since then: see [`Sessions::chosen_forgotten`](crate::Sessions::chosen_forgotten).
     ///
     /// # Errors
     /// As [`batch`](Self::batch).
@@ -247,14 +253,14 @@ impl<C: Container> Fork<C> {
         compare: bool,
     ) -> Result<Option<Batch<C>>, Halt> {
         if !first_tries.is_empty() {
-            // What is decided here is decided later than any instant that a caller can have been told.
+            // This batch must be strictly later than any time that a caller can have observed.
             let later = self.store.stamps.elapsed.saturating_add(Duration::from_nanos(1));
             stamps.elapsed = stamps.elapsed.max(later).min(ELAPSED_MAX);
         }
         assert!(!self.damaged, "a damaged fork is thrown away");
         let sweep = self.store.sessions.sweep(stamps.elapsed, self.retention.session, self.retention.chosen_id);
         if let Some(sweep) = &sweep {
-            // At once, so that what comes is judged on the table as it will be; a second time it changes nothing.
+            // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
             self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
         }
         let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries);
@@ -279,7 +285,7 @@ impl<C: Container> Fork<C> {
         Ok(Some(batch))
     }
 
-    /// What the next batch says of itself.
+    /// Returns the header of the next batch.
     pub(crate) fn header(&self, counter: u64, stamps: Stamps, seed: u64, compare: bool) -> Header {
         let store = &self.store;
         Header {
@@ -294,9 +300,9 @@ impl<C: Container> Fork<C> {
         }
     }
 
-    /// Runs calls on the provisional state, or the first of them.
+    /// Runs the calls, or a prefix of them, on the provisional state.
     fn decide(&mut self, context: &BatchContext, mut calls: Vec<Call<C::Method>>) -> Decided<C> {
-        // Those behind are asked for again.
+        // The remaining calls will be resent.
         calls.truncate(self.nesting.calls_max());
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
@@ -308,13 +314,13 @@ impl<C: Container> Fork<C> {
         decided
     }
 
-    /// The calls of a batch made the state nest too deep, and it cannot be taken back. One call alone fails for that. Of several,
-    /// none is decided: the next fork [finds out](Self::find_out) which it was.
+    /// Discards a state that the batch nested too deeply, because the change cannot be undone. A single call fails. Of
+    /// several calls none is decided, and the next fork [identifies](Self::find_out) the culprit.
     #[cold]
     fn give_up_state(&mut self, is_one: bool) -> Decided<C> {
         let initial = Arc::new(self.store.container.initial());
         let state = std::mem::replace(&mut self.store.state, initial);
-        // It may be too deep to be dropped anywhere else.
+        // Dropping it on the normal stack could overflow.
         deep(|| drop(state));
         let mut decided = Decided { decisions: Vec::new(), damaged: true };
         if is_one {
@@ -324,7 +330,7 @@ impl<C: Container> Fork<C> {
         decided
     }
 
-    /// Sorts out which requests fit.
+    /// Selects the requests that may go into the next batch.
     fn admit(&self, requests: Vec<Request<C>>, first_tries: &FirstTries) -> Admitted<C> {
         let sessions = &self.store.sessions;
         let most = requests.len();
@@ -336,8 +342,8 @@ impl<C: Container> Fork<C> {
             // One more for the addendum.
             records: Vec::with_capacity(most + 1),
         };
-        // Of each session that has a call in this batch, the next one, and the chosen ids of this batch. Calls of a session
-        // come one after another: the last is at hand.
+        // Track each session's next call number and the ids chosen in this batch. A session's calls are usually
+        // adjacent, so `last` caches the most recent session.
         let mut nexts: BTreeMap<SessionKey, CallNumber> = BTreeMap::new();
         let mut last: Option<(&Session<C>, SessionKey, CallNumber)> = None;
         let mut chosen_here: BTreeMap<Arc<str>, Digest> = BTreeMap::new();
@@ -397,7 +403,7 @@ impl<C: Container> Fork<C> {
                         admitted.calls.push(Call { method, origin: Origin { session: by.id().clone(), number } });
                         admitted.open.push(admitted.records.len());
                     }
-                    // Of those that are yet to be decided, it is said below.
+                    // `Nothing` is a placeholder until `decide` fills in the verdict.
                     let verdict = known.unwrap_or(Verdict::Nothing);
                     admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
                 }
@@ -406,7 +412,7 @@ impl<C: Container> Fork<C> {
         admitted
     }
 
-    /// What the provisional table knows of a call.
+    /// Looks up a call in the provisional session table.
     #[must_use]
     pub fn find(&self, id: &SessionId, number: CallNumber) -> Found<C> {
         self.store.sessions.find(id, number)
@@ -417,18 +423,18 @@ struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
     calls: Vec<Call<C::Method>>,
-    /// Which of the records these are the calls of. Their verdicts are missing.
+    /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,
     records: Vec<Record<C>>,
 }
 
-/// Says of the records that were open what was decided.
+/// Writes the decisions into the records at the positions in `open`.
 fn decide<C: Container>(records: &mut [Record<C>], open: &[usize], decisions: Vec<Decision<C::Action, C::Rejection>>) {
     let mut actions = Together::with_capacity(decisions.len());
     for (at, decision) in open.iter().zip(decisions) {
         let Record::Call { verdict, chosen, .. } = &mut records[*at] else { unreachable!("only calls are open") };
         *verdict = match decision {
-            // A chosen id is remembered for long, and the batch is not to be held for that.
+            // A chosen id is retained for a long time, and must not keep the whole batch alive.
             Decision::Action(action) if chosen.is_some() => Verdict::Action(SharedAction::new(action)),
             Decision::Action(action) => Verdict::Action(actions.hold(action)),
             Decision::Nothing => Verdict::Nothing,

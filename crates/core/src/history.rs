@@ -1,4 +1,4 @@
-//! The recent past: what a subscriber is owed, and what the state was at an earlier index.
+//! Recent actions, kept to catch subscribers up and to reconstruct the state at an earlier index.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,44 +8,46 @@ use crate::container::Container;
 use crate::ids::Index;
 use crate::store::{Changes, Committed};
 
-/// Recent actions, and a state from which the oldest of them goes on.
+/// Recent actions, and the state before the oldest of them.
 ///
 /// From `base` on, actions are contiguous up to the present.
 pub struct History<C: Container> {
-    /// The older of two segments begins here.
+    /// The start of the older of two segments.
     base: (Index, Arc<C::State>),
-    /// Where the younger segment begins: the base to be, once the older one is dropped.
+    /// The start of the newer segment, which becomes `base` when the older one is dropped.
     middle: Option<(Index, Arc<C::State>)>,
-    /// What happened since `base`.
+    /// The batches applied since `base`.
     batches: VecDeque<Changes<C>>,
     actions_max: usize,
     bytes_max: usize,
-    /// Of the younger segment.
+    /// The encoded size of the newer segment.
     bytes: usize,
-    /// How often the past was forgotten at once.
+    /// The number of calls to `reset`.
     resets: u64,
-    /// The state that `base` was before: see [`History::take_left`].
+    /// The previous state of `base`: see [`History::take_left`].
     left: Option<Arc<C::State>>,
 }
 
-/// What a subscriber whose last index is known is owed.
+/// The data that a subscriber needs next, given the last index it has seen.
 #[derive(Debug)]
 pub enum Owed<C: Container> {
-    /// Nothing yet.
+    /// The subscriber is up to date.
     Nothing,
-    /// These actions, contiguous from the one after its last.
+    /// Contiguous actions, starting directly after the subscriber's last index.
     Changes(Vec<Committed<C>>),
-    /// The actions after its last are gone: it starts again from the present.
+    /// The actions after the subscriber's last index were dropped, so it must restart from the current state.
     Reset,
 }
 
-/// A state, and the actions that lead on from it.
+/// A state and the actions that follow it.
 pub type Path<C> = (Arc<<C as Container>::State>, Vec<Committed<C>>);
 
 impl<C: Container> History<C> {
-    /// No past yet. Holds at least half of `actions_max` actions once they have happened, and at most `actions_max` and
-    /// what one batch adds: only between batches is there a state to go on from. With 0 it holds none. Of large actions it
-    /// holds fewer: about `bytes_max` bytes, as they are written.
+    /// Creates an empty history that starts at `state`.
+    ///
+    /// It retains at least half of `actions_max` actions once that many exist. It retains at most `actions_max` plus
+    /// one batch, because a segment can only start between batches. With 0 it retains none. If actions are large, it
+    /// retains fewer: about `bytes_max` encoded bytes.
     #[must_use]
     pub fn new(index: Index, state: Arc<C::State>, actions_max: usize, bytes_max: usize) -> Self {
         History {
@@ -60,19 +62,19 @@ impl<C: Container> History<C> {
         }
     }
 
-    /// The present.
+    /// Returns the latest index.
     #[must_use]
     pub fn last(&self) -> Index {
         self.batches.back().map_or(self.base.0, Changes::last)
     }
 
-    /// The earliest index whose state can still be told.
+    /// Returns the earliest index whose state can still be reconstructed.
     #[must_use]
     pub fn first(&self) -> Index {
         self.base.0
     }
 
-    /// Adds what batches of so many bytes changed; `state` is the state after them.
+    /// Appends applied batches. `bytes` is their encoded size, and `state` is the state after them.
     pub fn extend(&mut self, batches: impl IntoIterator<Item = Changes<C>>, bytes: usize, state: &Arc<C::State>) {
         self.batches.extend(batches.into_iter().filter(|changes| !changes.is_empty()));
         let last = self.last();
@@ -81,8 +83,8 @@ impl<C: Container> History<C> {
             self.base = (last, state.clone());
             return;
         }
-        // A segment is half of the whole at least. Few segments keep a state copy, and the copy-on-write it costs, a
-        // rare thing; the older one is dropped only when the younger is enough alone.
+        // A segment covers at least half the limit. Each segment keeps a state and so costs a copy-on-write; large
+        // segments make that rare. The older segment is dropped only when the newer one suffices on its own.
         let younger = self.middle.as_ref().unwrap_or(&self.base).0;
         let actions = (last.0 - younger.0) as usize;
         self.bytes += bytes;
@@ -98,24 +100,25 @@ impl<C: Container> History<C> {
         }
     }
 
-    /// The last state that was given up, for who wants to drop it elsewhere: of a large one that takes long.
+    /// Takes the most recently discarded state, so that the caller can drop it elsewhere. Dropping a large state is
+    /// slow.
     pub fn take_left(&mut self) -> Option<Arc<C::State>> {
         self.left.take()
     }
 
-    /// Forgets the past: a snapshot was installed.
+    /// Clears the history after a snapshot was installed.
     pub fn reset(&mut self, index: Index, state: Arc<C::State>) {
         let resets = self.resets + 1;
         *self = History { resets, ..History::new(index, state, self.actions_max, self.bytes_max) };
     }
 
-    /// How often the past was forgotten. What was told before the last time may not be what is so at that place.
+    /// Returns the number of resets. Data obtained before the last reset may no longer be valid for its index.
     #[must_use]
     pub fn resets(&self) -> u64 {
         self.resets
     }
 
-    /// What comes after `last`, at most `max` actions.
+    /// Returns up to `max` actions after `last`.
     #[must_use]
     pub fn since(&self, last: Index, max: usize) -> Owed<C> {
         if last < self.base.0 && !bugs::is(Bug::GapAtSnapshot) {
@@ -132,14 +135,14 @@ impl<C: Container> History<C> {
         self.after(Index(self.last().0.saturating_sub(count as u64)))
     }
 
-    /// The actions behind a place.
+    /// Iterates over the actions with an index greater than `last`.
     fn after(&self, last: Index) -> impl Iterator<Item = Committed<C>> {
         let from = self.batches.partition_point(|changes| changes.last() <= last);
         self.batches.range(from..).flat_map(move |changes| changes.after(last))
     }
 
-    /// What is needed to tell the state at `index`: an earlier state, and the actions from there. `None` when that past
-    /// is gone, or has not come.
+    /// Returns an earlier state and the actions that lead from it to the state at `index`. Returns `None` if `index` is
+    /// no longer retained or is in the future.
     #[must_use]
     pub fn path_to(&self, index: Index) -> Option<Path<C>> {
         if index < self.base.0 || index > self.last() {

@@ -1,4 +1,4 @@
-//! The counts and names that everything else is ordered by.
+//! Identifiers and counters for nodes, actions, batches, sessions and requests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,22 +11,23 @@ pub type NodeName = Arc<str>;
 /// The longest node name, in bytes.
 pub const NODE_NAME_BYTES_MAX: usize = 256;
 
-/// A *place*: the dense count of this container's actions, 1, 2, 3 and so on; 0 is the initial state.
+/// The position of an action in the container's history: 1, 2, 3 and so on, without gaps. The initial state has index
+/// 0.
 ///
-/// Every index a user sees is one of these. It is never the index of the Raft log: blank and membership entries slip
-/// in between there, and the calls of one batch share an entry.
+/// Every index that users see is of this type. It differs from the Raft log index, because the log also has blank and
+/// membership entries, and all calls of a batch share one entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Index(pub u64);
 
 impl Index {
-    /// The place of the next action.
+    /// Returns the index of the next action.
     #[must_use]
     pub fn next(self) -> Index {
         self.plus(1)
     }
 
-    /// The place `count` actions later.
+    /// Returns the index `count` actions later.
     #[must_use]
     pub fn plus(self, count: u64) -> Index {
         Index(self.0.checked_add(count).expect("2^64 actions cannot have happened"))
@@ -39,9 +40,10 @@ impl fmt::Display for Index {
     }
 }
 
-/// The life of one node between two losses of its memory: drawn anew whenever its data is not there any more.
+/// A random identifier of one lifetime of a node's data. A node gets a new one whenever it has lost its data.
 ///
-/// A node without a disk has a new one at each start, so it can never vote with amnesia under its earlier identity.
+/// A node without a disk gets a new one at each start, so it never votes under an identity whose earlier votes it has
+/// forgotten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
@@ -51,16 +53,16 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// Names a batch, for ever: an id that was refused is never used again.
+/// The unique identifier of a batch. It is never reused, even if the batch was refused.
 ///
-/// Otherwise a late child of the refused batch would fit its namesake, and be applied to a state it never saw.
+/// Otherwise a delayed successor of the refused batch could match the new batch and be applied to a state it never saw.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId {
-    /// The Raft term of the leader that made it.
+    /// The Raft term of the leader that created the batch.
     pub term: u64,
     /// The incarnation of that leader.
     pub incarnation: Incarnation,
-    /// Counts the batches of that process; never reset while it lives.
+    /// A counter of that process's batches, never reset while the process runs.
     pub counter: u64,
 }
 
@@ -75,12 +77,13 @@ impl fmt::Display for BatchId {
     }
 }
 
-/// A session: one node's ordered stream of calls. A node opens the next number when the earlier one has expired.
+/// The identifier of a session, which is one node's ordered stream of calls. When a session expires, the node opens one
+/// with the next number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId {
-    /// The node whose calls these are.
+    /// The node that makes the calls.
     pub node: NodeName,
-    /// Its incarnation.
+    /// That node's incarnation.
     pub incarnation: Incarnation,
     /// 1 for the first session of that incarnation.
     pub number: u64,
@@ -92,11 +95,11 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// The short name of an open session inside batches: the how-many-th session that was ever opened.
+/// The compact identifier of an open session inside batches. The nth session ever opened has key n.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionKey(pub u64);
 
-/// The how-many-th call of its session: contiguous, from 1.
+/// The sequence number of a call in its session. Numbers start at 1 and have no gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallNumber(pub u64);
 
@@ -114,20 +117,20 @@ impl CallNumber {
 /// The longest request id that a user may choose, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 256;
 
-/// What a perform can be asked for again by.
+/// The identifier with which a call can be retried or looked up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RequestId {
-    /// Made from the session and the number of the call. Written `node/incarnation/session/number`.
+    /// Derived from the call's session and number. Formatted as `node/incarnation/session/number`.
     Call(SessionId, CallNumber),
-    /// Chosen by the user: any string that does not look like the other form.
+    /// Chosen by the user: any string that does not have the form of a `Call` id.
     Chosen(Arc<str>),
 }
 
 impl RequestId {
-    /// Reads what [`Display`](fmt::Display) wrote; anything else is a chosen id.
+    /// Parses the output of [`Display`](fmt::Display). Any other string is a chosen id.
     #[must_use]
     pub fn parse(text: &str) -> RequestId {
-        // One call has one id: what only reads like it ("+1", "01") is another string, and so a chosen id.
+        // Only the canonical spelling identifies a call. Variants such as "+1" or "01" are chosen ids.
         let call = Self::parse_call(text).filter(|call| call.to_string() == text);
         call.unwrap_or_else(|| RequestId::Chosen(text.into()))
     }
@@ -154,18 +157,19 @@ impl fmt::Display for RequestId {
 
 /// The request id of a call that its client has numbered: `client:`, 32 hex digits for the client, `:`, and 16 for the number.
 ///
-/// A client has one call under way, and takes a higher number only once that call is decided. From [format level](crate::level) 3 on, a
-/// cluster remembers only a client's last call, and never performs one with a lower number. Below that level it is an ordinary id.
+/// A client has one call in flight, and uses a higher number only once that call is decided. From
+/// [format level](crate::level) 3 on, a cluster remembers only a client's last call, and never performs one with a
+/// lower number. Below that level it is an ordinary id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NumberedCall {
-    /// A random name. Concurrent calls need different ones.
+    /// A random client identifier. Concurrent calls need different ones.
     pub client: u128,
     /// The number of the call.
     pub number: u64,
 }
 
 impl NumberedCall {
-    /// Returns the start that all ids of the same client share, or `None` for an id of another form.
+    /// Returns the prefix shared by all ids of the same client, or `None` for an id of another form.
     pub(crate) fn prefix(id: &str) -> Option<&str> {
         let is_hex =
             |text: &str, len| text.len() == len && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));

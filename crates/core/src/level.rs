@@ -23,11 +23,11 @@ pub const FORMAT_LEVEL_MIN: u8 = 2;
 /// A history remembers this many settled sets of files, and forgets the oldest first.
 const SETTLED_MAX: usize = 256;
 
-/// The part of a batch that exists from level 3 on. The history has that level after the batch.
+/// The extra record that batches have from level 3 on. Applying the batch raises the history to its level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Addendum {
-    /// The level.
+    /// The format level.
     pub level: u8,
     /// The source of the batch's random numbers.
     pub key: RandomKey,
@@ -56,14 +56,14 @@ impl Addendum {
     }
 }
 
-/// Files that nodes were started with, and to which no restart may upgrade the cluster.
+/// Digests of the files that nodes were started with, and to which a restart must not upgrade the cluster.
 ///
-/// These are files that an upgrade by command has superseded, whose deploy was refused, or with which a restored or recovered cluster was
-/// first started.
+/// These are files that an explicit upgrade has superseded, whose deploy was refused, or with which a restored or
+/// recovered cluster was first started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettledFiles {
     codes: Arc<Vec<Digest>>,
-    /// The history was restored or recovered, and no leader has named its files since.
+    /// The history was restored or recovered, and no leader has recorded its files since.
     is_pending: bool,
 }
 

@@ -1,4 +1,4 @@
-//! How deep a value nests, and how many values are in it: serde goes through it, and nothing is written.
+//! Measures a value's nesting depth and value count with a serde serializer that writes nothing.
 
 use std::fmt::{Display, Error};
 
@@ -6,26 +6,27 @@ use serde::{Serialize, Serializer, ser};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extent {
-    /// How many levels deep it nests, as MessagePack.
+    /// The nesting depth when encoded as MessagePack.
     pub(crate) levels: usize,
-    /// How many values are in it, itself included.
+    /// The number of values, including the outermost one.
     pub(crate) values: usize,
 }
 
 impl Extent {
-    /// That of a value. Where it nests deeper than `levels_max`, it tells one level more, and not all values.
+    /// Measures a value. If it nests deeper than `levels_max`, the result has `levels_max + 1` levels and an incomplete
+    /// count.
     pub(crate) fn of<T: Serialize + ?Sized>(value: &T, levels_max: usize) -> Extent {
         let mut extent = Extent::default();
-        // What else is wrong with the value is found by those who write it.
+        // Other errors are reported when the value is actually serialized.
         let _ = value.serialize(Walk { extent: &mut extent, levels: 0, levels_max });
         extent
     }
 }
 
-/// Stands before a value, or in one that has parts.
+/// The serializer for one value, and for the elements of a compound value.
 struct Walk<'a> {
     extent: &'a mut Extent,
-    /// How many levels are around it.
+    /// The number of enclosing levels.
     levels: usize,
     levels_max: usize,
 }
@@ -41,7 +42,7 @@ impl Walk<'_> {
         value.serialize(Walk { extent: &mut *self.extent, levels, levels_max: self.levels_max })
     }
 
-    /// What is in a variant, which is written as a map from its name.
+    /// Enters a variant, which is encoded as a map from its name to its contents.
     fn variant(mut self) -> Result<Self, Error> {
         self.part(&())?;
         self.levels += 1;
@@ -123,7 +124,7 @@ impl Serializer for Walk<'_> {
         self.serialize_str("")
     }
 
-    /// As in the log.
+    /// Matches the log's encoding.
     fn is_human_readable(&self) -> bool {
         false
     }

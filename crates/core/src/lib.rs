@@ -1,9 +1,10 @@
-//! The rules of conflux, a replicated state container: what a batch is, when it may take effect, and what each caller
-//! and subscriber is owed. Pure: no clock, no I/O, no task, no engine; everything is handed in.
+//! The rules of conflux, a replicated state container: what a batch is, when it may take effect, and what callers and
+//! subscribers are guaranteed. This crate is pure: it has no clock, I/O, tasks or Raft engine, and receives all inputs
+//! as arguments.
 //!
-//! A [`Container`] is what users write. The leader makes a [`Fork`] of its [`Store`] and turns requests into batches;
-//! each [`Batch`] names its predecessor, and every store applies it onto that one only. So an action never meets a state
-//! that its method did not see, whatever the engine in between loses or reorders.
+//! Users implement [`Container`]. The leader makes a [`Fork`] of its [`Store`] and turns requests into batches. Each
+//! [`Batch`] names its predecessor, and a store applies it only directly after that predecessor. An action is therefore
+//! never applied to a state that its method did not see, even if the Raft engine loses or reorders batches.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -37,7 +38,7 @@
 
 pub mod after;
 pub mod batch;
-// Public for the crates above only.
+// Public only for the other conflux crates.
 #[doc(hidden)]
 pub mod bugs;
 pub mod call;
@@ -52,9 +53,9 @@ pub mod edition;
 mod failure;
 pub mod fork;
 
-/// What this was called before.
+/// Compatibility module for the former name of `SharedAction`.
 pub mod held {
-    /// Another name of the same.
+    /// Deprecated alias of `SharedAction`.
     #[deprecated(note = "it is called `SharedAction`")]
     pub type Held<A> = crate::shared_action::SharedAction<A>;
 }

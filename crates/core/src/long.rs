@@ -1,8 +1,8 @@
-//! Work that turns out to take long.
+//! Lets a container report that the current batch is slow.
 //!
-//! Most batches are short, and run where they stand: to hand the thread's other work over first costs more than they do. A
-//! container that [says so](crate::Container::tells_when_long) calls [`goes_on`] once a batch takes longer, and the shell hands
-//! the other work over then.
+//! Most batches are short and run inline, because handing off the thread's other tasks would cost more than the batch.
+//! A container that [opts in](crate::Container::tells_when_long) calls [`goes_on`] once a batch turns out to be slow,
+//! and the runtime then hands off the other tasks.
 
 use std::cell::Cell;
 
@@ -10,7 +10,7 @@ thread_local! {
     static OTHERS: Cell<Option<fn()>> = const { Cell::new(None) };
 }
 
-/// Runs `work`. When it tells that it takes long, `others` has the other work of this thread go on elsewhere.
+/// Runs `work`. If it calls `goes_on`, `others` is called to move this thread's other tasks elsewhere.
 pub fn watched<T>(others: fn(), work: impl FnOnce() -> T) -> T {
     struct Before(Option<fn()>);
     impl Drop for Before {
@@ -22,9 +22,10 @@ pub fn watched<T>(others: fn(), work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Tells that the work in hand takes long. It may be told again: the first time may have been too short to hand anything over.
+/// Reports that the current work is slow. It may be called repeatedly, because one call may be too brief to hand
+/// anything off.
 pub fn goes_on() {
-    // Not while it is handed over: what is called there may tell, too.
+    // Unset the callback while it runs, because it may call `goes_on` itself.
     if let Some(others) = OTHERS.take() {
         others();
         OTHERS.set(Some(others));

@@ -1,4 +1,4 @@
-//! How a fork sees that a time comes for which its state waits.
+//! Finds the next timer that the fork's state requests.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::panics;
 use crate::store::Halt;
 use crate::wake::Wake;
 
-/// How far ahead a state may ask to be woken: what is later was meant for another clock.
+/// The furthest ahead that a timer may be set. A later time was probably meant for the wall clock.
 const WAKE_MAX: Duration = Duration::from_secs(20 * 366 * 24 * 3600);
 
-/// Asks a state when it wants to be woken next, `elapsed` after the beginning of its cluster. Runs the container's code.
+/// Returns a state's next timer, given the cluster's current `elapsed` time. Runs the container's code.
 ///
 /// # Errors
-/// When the container breaks, or names a time that never comes.
+/// Fails if the container fails, or returns an elapsed time more than about 20 years ahead.
 pub fn next_wake<C: Container>(
     container: &C,
     state: &C::State,
@@ -38,26 +38,26 @@ pub fn next_wake<C: Container>(
 }
 
 impl<C: Container> Fork<C> {
-    /// Asks the provisional state when it wants to be woken next. Runs the container's code.
+    /// Recomputes the provisional state's next timer. Runs the container's code.
     pub fn look_ahead(&mut self) {
         self.next_wake = next_wake(&*self.store.container, &self.store.state, self.store.stamps.elapsed);
     }
 
-    /// What it said when it was asked last.
+    /// Returns the timer found by the last call to `look_ahead`.
     ///
     /// # Errors
-    /// When the container broke, or the time is not one that comes.
+    /// Fails if the container failed or returned a time too far ahead.
     pub fn next_wake(&self) -> Result<Option<&Wake<C::Method>>, &Failure> {
         self.next_wake.as_ref().map(Option::as_ref)
     }
 
-    /// A batch that does nothing but say how late it is: the next leader goes on from there.
+    /// Creates a batch that only records the current time, so that the next leader continues from that time.
     ///
     /// # Errors
-    /// When the fork contradicts itself.
+    /// Fails if the batch is inconsistent with the fork's own store.
     pub fn tick(&mut self, counter: u64, stamps: Stamps, seed: u64) -> Result<Batch<C>, Halt> {
         let header = self.header(counter, stamps, seed, false);
-        // What was forgotten before is forgotten again.
+        // Repeating the previous sweep is a no-op.
         let sweep = Record::Sweep { sessions_before: self.store.sessions.swept_before(), ids_before: Duration::ZERO };
         let batch = self.complete(header, vec![sweep]);
         self.store.advance(&batch, |_, _, _, _| {})?;

@@ -1,41 +1,42 @@
-//! How deep the leader's provisional state nests.
+//! Limits the nesting depth of the leader's provisional state.
 //!
-//! A thread's stack is small: copying a value that nests some thousand levels deep ends the process. A committed state of that
-//! kind would end every node, again at each start. So the leader looks at the state before it proposes a batch, and fails
-//! the call that would make it nest deeper than [`LEVELS_MAX`].
+//! Cloning a value that nests a few thousand levels deep overflows the stack and aborts the process. If such a state
+//! were committed, it would crash every node, again at each restart. The leader therefore checks the state before it
+//! proposes a batch, and fails the call that would nest it deeper than [`LEVELS_MAX`].
 //!
-//! It looks only at states whose types can nest without end. A small one is looked at behind each batch. A large one takes
-//! milliseconds, so it is looked at only when the actions since the last time may have made it too deep.
+//! Only states whose types can nest without bound are checked. A small state is measured after each batch. Measuring a
+//! large one takes milliseconds, so it is done only when the actions since the last check may have exceeded the limit.
 
 use crate::container::{Container, Decision};
 use crate::panics;
 use crate::payload::Payload;
 
-/// Any thread can copy and drop a state of so many levels. JSON objects take most: 0.5 KB a level, 1.6 without optimization. Threads
-/// commonly have 2 MiB.
+/// The depth that any thread can clone and drop. JSON objects need the most stack: 0.5 KB per level, or 1.6 KB without
+/// optimization. Threads commonly have 2 MiB.
 pub(crate) const LEVELS_MAX: usize = 1024;
 
-/// A state of no more values is looked at behind each batch. That takes some 40 us.
+/// A state with at most this many values is measured after each batch, which takes about 40 us.
 const VALUES_ALWAYS: usize = 8192;
 
-/// A reducer is taken to put an action below no more new levels than this: a list in a struct in a variant has three.
+/// The assumed maximum number of levels that a reducer adds around an action. A list in a struct in a variant adds
+/// three.
 const LEVELS_AN_ACTION: usize = 4;
 
 pub(crate) struct Nesting {
-    /// The state's type can nest without end, and the type of the actions.
+    /// Whether the state type and the action type, respectively, can nest without bound.
     is_endless: bool,
     are_actions_endless: bool,
-    /// How deep the state was when it was looked at last, and how many values it had.
+    /// The state's depth and value count at the last measurement.
     levels: usize,
     values: usize,
-    /// How many levels the actions since then may have added.
+    /// The estimated maximum number of levels added since then.
     added: usize,
-    /// How many calls the next batch may have.
+    /// The maximum number of calls in the next batch.
     calls_max: usize,
 }
 
 impl Nesting {
-    /// Of the state that a leadership begins with.
+    /// Measures the state at the start of a leadership.
     pub(crate) fn of<C: Container>(state: &C::State) -> Nesting {
         let extent = C::State::shape().is_endless().then(|| extent(state, usize::MAX)).flatten();
         let (levels, values) = extent.unwrap_or_default();
@@ -44,17 +45,18 @@ impl Nesting {
         Nesting { is_endless, are_actions_endless, levels, values, added: 0, calls_max: usize::MAX }
     }
 
-    /// The next batch has one call, those behind it more and more.
+    /// Limits the next batch to one call. The limit then doubles with each batch.
     pub(crate) fn find_out(&mut self) {
         self.calls_max = 1;
     }
 
-    /// How many calls the next batch may have. Where a batch makes the state too deep, the next fork finds out by which call.
+    /// Returns the call limit for the next batch. After a batch nests too deeply, the next fork uses it to isolate the
+    /// call.
     pub(crate) fn calls_max(&self) -> usize {
         self.calls_max
     }
 
-    /// Whether a batch has made the state too deep: it must not be committed.
+    /// Returns whether a batch has nested the state too deeply, in which case it must not be committed.
     pub(crate) fn is_too_deep<C: Container>(
         &mut self,
         state: &C::State,
@@ -72,7 +74,7 @@ impl Nesting {
         }
         let is_due = self.levels + self.added > LEVELS_MAX || self.values <= VALUES_ALWAYS;
         if self.added > 0 && is_due {
-            // One that was too deep already goes on, and becomes no deeper.
+            // A state that already exceeded the limit stays usable, but may not grow deeper.
             let most = self.levels.max(LEVELS_MAX);
             let (levels, values) = extent(state, most).unwrap_or_default();
             if levels > most {
@@ -85,8 +87,8 @@ impl Nesting {
     }
 }
 
-/// How deep a value nests, and how many values are in it. Going through it is the user's code, and may panic: those who write it
-/// find that out.
+/// Returns a value's depth and value count. A panic in the user's `Serialize` is ignored here, and reported when the
+/// value is actually serialized.
 fn extent(value: &impl Payload, levels_max: usize) -> Option<(usize, usize)> {
     panics::caught("writing it", || value.extent(levels_max)).ok().flatten()
 }

@@ -1,4 +1,4 @@
-//! What became of calls, as a session holds it.
+//! The outcomes of calls, and their compact storage in sessions.
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,38 +15,38 @@ static FORGOTTEN: LazyLock<Arc<Failure>> = LazyLock::new(|| {
     Arc::new(Failure { message, at: Some("the table of request ids".into()) })
 });
 
-/// What finally became of a call.
+/// The final result of a call.
 #[derive(Debug)]
 pub enum Outcome<C: Container> {
-    /// It took effect.
+    /// The call took effect.
     Committed {
-        /// The place of its action.
+        /// The index of its action.
         index: Index,
         /// The action.
         action: SharedAction<C::Action>,
     },
-    /// There was nothing to do.
+    /// The method accepted the call without an action.
     Nothing {
-        /// The place it was judged at.
+        /// The index at which the call was decided.
         index: Index,
     },
-    /// The method refused.
+    /// The method rejected the call.
     Rejected {
-        /// The place it was judged at.
+        /// The index at which the call was decided.
         index: Index,
-        /// Why.
+        /// The reason.
         rejection: Arc<C::Rejection>,
     },
-    /// The method or reducer broke.
+    /// The method or reducer failed.
     Failed {
-        /// The place it was judged at.
+        /// The index at which the call was decided.
         index: Index,
-        /// How.
+        /// The failure.
         failure: Arc<Failure>,
     },
-    /// Its origin gave it up before it was decided: it never takes effect.
+    /// The call was abandoned before it was decided, and will never take effect.
     Void,
-    /// Its request id was used before, for another call.
+    /// The request id was already used for a different call.
     Conflict,
 }
 
@@ -64,18 +64,19 @@ impl<C: Container> Clone for Outcome<C> {
 }
 
 impl<C: Container> Outcome<C> {
-    /// Returns the stand-in for an outcome that is no longer remembered. This enum cannot gain a variant for it.
+    /// Returns the placeholder for an outcome that is no longer remembered. This enum cannot gain a variant for it.
     pub(crate) fn forgotten() -> Self {
         Outcome::Failed { index: Index(0), failure: FORGOTTEN.clone() }
     }
 
-    /// Returns whether this only stands in for the outcome of a repeated call. That call took effect or never will.
+    /// Returns whether this is a placeholder for the dropped outcome of a repeated call. That call either took effect
+    /// or never will.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
         matches!(self, Outcome::Failed { index: Index(0), failure } if *failure == *FORGOTTEN)
     }
 
-    /// What a verdict comes to that was judged at this place, or led to it.
+    /// Converts a verdict to an outcome. `index` is the index after the call.
     pub(crate) fn of(verdict: &Verdict<C>, index: Index) -> Self {
         match verdict {
             Verdict::Action(action) => Outcome::Committed { index, action: action.clone() },
@@ -87,7 +88,8 @@ impl<C: Container> Outcome<C> {
         }
     }
 
-    /// The place of its action; of what made none, the place it was judged at. A void and a conflict have none.
+    /// Returns the index of the action or, without one, the index at which the call was decided. Returns `None` for
+    /// `Void` and `Conflict`.
     #[must_use]
     pub fn index(&self) -> Option<Index> {
         match self {
@@ -100,7 +102,7 @@ impl<C: Container> Outcome<C> {
     }
 }
 
-/// Calls of one session that follow each other, and what became of them.
+/// Consecutive calls of one session, with their outcomes.
 #[derive(Debug)]
 pub(crate) struct Run<C: Container> {
     pub(crate) first: CallNumber,
@@ -109,15 +111,16 @@ pub(crate) struct Run<C: Container> {
 
 #[derive(Debug)]
 enum Of<C: Container> {
-    /// Decided by one batch, whose records are held as they are: most calls come in runs, and nobody asks for most outcomes.
+    /// A range of one batch's records. Outcomes are built on demand, because most calls arrive in runs and most
+    /// outcomes are never requested.
     Records {
         all: Arc<Vec<Record<C>>>,
         from: usize,
         count: usize,
-        /// The place before the first of them.
+        /// The index before the first record.
         index: Index,
     },
-    /// One by itself.
+    /// A single outcome.
     One(Outcome<C>),
 }
 
@@ -138,7 +141,7 @@ impl<C: Container> Run<C> {
         Run { first: number, of: Of::One(outcome) }
     }
 
-    /// So many [plain](Record::plain) records from one on, before which the place was `index`.
+    /// Creates a run of `count` [plain](Record::plain) records starting at `from`. `index` is the index before them.
     pub(crate) fn records(
         first: CallNumber,
         all: Arc<Vec<Record<C>>>,
@@ -156,12 +159,12 @@ impl<C: Container> Run<C> {
         }
     }
 
-    /// The call behind the last one.
+    /// Returns the call number after the last one in the run.
     pub(crate) fn end(&self) -> CallNumber {
         CallNumber(self.first.0 + self.len() as u64)
     }
 
-    /// What became of a call of it.
+    /// Returns the outcome of a call in the run.
     pub(crate) fn find(&self, number: CallNumber) -> Outcome<C> {
         match &self.of {
             Of::One(outcome) => outcome.clone(),
@@ -173,7 +176,7 @@ impl<C: Container> Run<C> {
         }
     }
 
-    /// What became of each, in order.
+    /// Iterates over the call numbers and outcomes in order.
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = (CallNumber, Outcome<C>)> {
         let (one, records, mut index) = match &self.of {
             Of::One(outcome) => (Some(outcome.clone()), &[][..], Index::default()),
@@ -189,7 +192,7 @@ impl<C: Container> Run<C> {
     }
 }
 
-/// What became of the call of a plain record; `index` is the place after it.
+/// Returns the outcome of a plain record. `index` is the index after it.
 fn outcome<C: Container>(record: &Record<C>, index: Index) -> Outcome<C> {
     match record {
         Record::Call { verdict, .. } => Outcome::of(verdict, index),
@@ -200,7 +203,7 @@ fn outcome<C: Container>(record: &Record<C>, index: Index) -> Outcome<C> {
 const VOID: u8 = 0x10;
 
 impl<C: Container> Outcome<C> {
-    /// As the verdict it came from, and its place. A void has neither.
+    /// Returns the verdict and index of this outcome, or `None` for a void.
     fn verdict(&self) -> Option<(Verdict<C>, Index)> {
         Some(match self {
             Outcome::Committed { index, action } => (Verdict::Action(action.clone()), *index),

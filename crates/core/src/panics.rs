@@ -1,7 +1,7 @@
-//! Panics of containers: caught, and told as failures.
+//! Catches panics in container code and converts them to failures.
 //!
-//! Only a panic hook learns where a panic happened, and a hook is the whole program's. So nothing is installed here: a
-//! program that wants places in its failures calls [`note`] from a hook of its own.
+//! Only a panic hook learns the location of a panic, and the hook is global, so this module does not install one. A
+//! program that wants locations in its failures calls [`note`] from its own hook.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
@@ -9,14 +9,14 @@ use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
 use crate::failure::Failure;
 
 thread_local! {
-    /// A container's code runs on this thread, and its panic would be caught.
+    /// Whether this thread is running container code whose panics are caught.
     static CATCHING: Cell<bool> = const { Cell::new(false) };
-    /// Where the last such panic happened, unless it was told.
+    /// The location of the last such panic, until it is reported.
     static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// For a panic hook: keeps the place of a panic that a container's failure will tell. False for all other panics, which
-/// the hook must show.
+/// Records the location of a panic in container code. Call this from a panic hook. Returns `false` for all other
+/// panics, which the hook must print itself.
 pub fn note(info: &PanicHookInfo<'_>) -> bool {
     if !CATCHING.get() {
         return false;
@@ -26,17 +26,17 @@ pub fn note(info: &PanicHookInfo<'_>) -> bool {
     true
 }
 
-/// Runs a container's code; a panic is its failure, and tells the place where a hook [notes](note) it.
+/// Runs container code and converts a panic to a failure. The failure includes the location if a hook [noted](note) it.
 ///
 /// # Errors
-/// When it panics.
+/// Fails if `run` panics.
 pub fn caught<T>(what: &str, run: impl FnOnce() -> T) -> Result<T, Failure> {
     let before = CATCHING.replace(true);
     let ended = catch_unwind(AssertUnwindSafe(run));
     CATCHING.set(before);
     ended.map_err(|panic| {
         let place = PLACE.take();
-        // A container that lives elsewhere says where it broke by itself.
+        // A container with an external runtime panics with a `Failure` that has its own location.
         panic
             .downcast()
             .map_or_else(|panic| Failure { at: place, ..Failure::of_panic(what, &*panic) }, |failure| *failure)

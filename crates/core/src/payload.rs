@@ -1,7 +1,7 @@
-//! How the user's own values become bytes, JSON and digests.
+//! Conversion of user values to and from bytes, and to JSON and digests.
 //!
-//! Everything serde can write has all of this for free. A container whose values live elsewhere (in another language's
-//! heap) implements [`Payload`] itself.
+//! Every serde type gets these conversions automatically. A container whose values live in another language's heap
+//! implements [`Payload`] itself.
 
 use std::cell::Cell;
 use std::io::{ErrorKind, Read, Write};
@@ -25,50 +25,50 @@ use crate::shape::Shape;
 use crate::stack::{self, deep};
 use crate::walker;
 
-/// The reader's own limit does not count enums, so it is set to where our own has refused already: an empty array may be one
-/// deeper.
+/// The depth limit for `rmp_serde`. Its limit does not count enums, so it is set just above our own check, which
+/// rejects first. An empty array may be one level deeper.
 const DEPTH_MAX: usize = STATE_NESTING_MAX + 2;
 
-/// Reads a value that came from elsewhere. Reading it is the user's code, and may panic.
+/// Decodes a value from an external source, catching panics in the user's `Deserialize`.
 ///
 /// # Errors
-/// When the bytes are not such a value, or reading them panics.
+/// Fails if the bytes are not a valid `T`, or decoding panics.
 pub fn decode_foreign<T: Payload>(bytes: &[u8]) -> Result<T, PayloadError> {
     crate::panics::caught("reading it", || T::decode(bytes)).map_err(PayloadError::new).flatten()
 }
 
-/// Writes a value that was given by somebody. Writing it is the user's code, and may panic.
+/// Encodes a value supplied by a caller, catching panics in the user's `Serialize`.
 ///
 /// # Errors
-/// When the value refuses to be written, or writing it panics.
+/// Fails if the value cannot be serialized, or encoding panics.
 pub fn encode_foreign<T: Payload>(value: &T, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
     crate::panics::caught("writing it", || value.encode(bytes)).map_err(PayloadError::new).flatten()
 }
 
-/// The digest of a value. Writing it is the user's code, and may panic.
+/// Computes a value's digest, catching panics in the user's `Serialize`.
 ///
 /// # Errors
-/// When the value refuses to be written, or writing it panics.
+/// Fails if the value cannot be serialized, or encoding panics.
 pub fn digest_foreign<T: Payload>(value: &T) -> Result<Digest, PayloadError> {
     crate::panics::caught("writing it", || value.digest()).map_err(PayloadError::new).flatten()
 }
 
-/// A value that travels: in the log, in snapshots, in JSON to people and programs.
+/// A value that can be stored in the log and in snapshots, and converted to JSON.
 ///
-/// Implemented for every type that serde reads and writes: bytes are MessagePack with named fields, so fields and
-/// variants can be added later.
+/// Implemented for every type that serde can serialize and deserialize. The encoding is MessagePack with named fields,
+/// so fields and variants can be added later.
 pub trait Payload: Sized + Send + Sync + 'static {
-    /// Appends the value's bytes.
+    /// Appends the encoded value to `bytes`.
     ///
     /// # Errors
-    /// When the value refuses to be written.
+    /// Fails if the value cannot be serialized.
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError>;
 
-    /// Writes what [`encode`](Self::encode) appends, and gives the value's [`digest`](Self::digest). A large value is written
-    /// a piece at a time where that can be, and once for both.
+    /// Writes the same bytes as [`encode`](Self::encode) and returns the value's [`digest`](Self::digest). Where
+    /// possible, implementations stream the value and compute both in one pass.
     ///
     /// # Errors
-    /// When the value refuses to be written, or `output` to be written to.
+    /// Fails if the value cannot be serialized or writing to `output` fails.
     fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
         let mut bytes = Vec::new();
         self.encode(&mut bytes)?;
@@ -77,13 +77,14 @@ pub trait Payload: Sized + Send + Sync + 'static {
         self.digest()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote. The bytes may come from the network: no panic, no unbounded memory.
+    /// Decodes the output of [`encode`](Self::encode). The bytes may come from the network, so implementations must not
+    /// panic or allocate without bound.
     ///
     /// # Errors
-    /// When the bytes are not such a value.
+    /// Fails if the bytes are not a valid value of this type.
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError>;
 
-    /// Reads a value that is all there is in `input`, a piece at a time where that can be.
+    /// Reads a value that makes up all of `input`, streaming where possible.
     ///
     /// # Errors
     /// As [`decode`](Self::decode), or when `input` cannot be read.
@@ -93,16 +94,16 @@ pub trait Payload: Sized + Send + Sync + 'static {
         Self::decode(&bytes)
     }
 
-    /// The value as JSON, for programs and people.
+    /// Converts the value to JSON.
     ///
     /// # Errors
-    /// When JSON cannot hold it (a map with keys that are no strings, say).
+    /// Fails if JSON cannot represent the value, such as a map whose keys are not strings.
     fn to_json(&self) -> Result<Value, PayloadError>;
 
     /// Appends the text of [`to_json`](Self::to_json), without building the value if possible.
     ///
     /// # Errors
-    /// When JSON cannot hold the value. Then `text` may end with a part of it.
+    /// Fails if JSON cannot represent the value. `text` may then end with partial output.
     fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
         serde_json::to_writer(text, &self.to_json()?).map_err(PayloadError::new)
     }
@@ -110,7 +111,7 @@ pub trait Payload: Sized + Send + Sync + 'static {
     /// A digest of the value's canonical bytes, equal on all nodes that hold an equal value.
     ///
     /// # Errors
-    /// When the value refuses to be written.
+    /// Fails if the value cannot be serialized.
     fn digest(&self) -> Result<Digest, PayloadError>;
 
     /// The names of an enum's variants, as serde writes them; empty for other types.
@@ -119,15 +120,15 @@ pub trait Payload: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// What values of the type are made of, by which programs with other types are told apart. Nothing is known of a type
-    /// that serde does not read.
+    /// Returns the type's schema, which is used to detect programs with different types. It is unknown for types that
+    /// do not use serde.
     #[must_use]
     fn shape() -> Shape {
         Shape::default()
     }
 
-    /// How many levels deep it nests, down to `levels_max` and one more, and how many values are in it. `None` where that cannot be
-    /// told.
+    /// Returns the nesting depth, capped at `levels_max + 1`, and the number of values. Returns `None` if they cannot
+    /// be measured.
     #[doc(hidden)]
     fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
         let _ = levels_max;
@@ -148,21 +149,20 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Makes a value from a name and positional arguments, as the program and HTTP receive a call.
+    /// Builds a value from a name and positional arguments, the form in which the CLI and HTTP receive calls.
     ///
     /// # Errors
-    /// Says which name or argument was wrong, and what is allowed.
+    /// The error says which name or argument is wrong, and what is allowed.
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError>;
 
-    /// Makes a value up, for a simulation that performs whatever there is to be performed: the same stream of random
-    /// numbers makes the same value. Small numbers and few words mostly, so that different values meet at the same keys,
-    /// and odd ones now and then.
+    /// Generates a random value for simulations. The same random stream produces the same value. Values mostly use
+    /// small numbers and a few words, so that they collide on the same keys, with occasional edge cases.
     ///
-    /// The provided one fails. What serde reads is made up by asking the type what it is made of. That goes wrong for
-    /// types that take only a few of many values, as a text that has to be a date.
+    /// The default implementation fails. For serde types, values are generated through `Deserialize`. That fails for
+    /// types that accept only a small part of their inputs, such as a string that must be a date.
     ///
     /// # Errors
-    /// When no value can be made up.
+    /// Fails if no value can be generated.
     fn sample(random: &mut Random) -> Result<Self, PayloadError> {
         let _ = random;
         Err(PayloadError::new("no value of it can be made up; give the container a `sample` of its own"))
@@ -178,7 +178,7 @@ impl Formatter for AsValue {
     }
 }
 
-/// Reads a value a piece at a time.
+/// Reads a value from a stream.
 fn read<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, PayloadError> {
     let last = Cell::new(0);
     let mut reader = HashingReader::new(input, &last);
@@ -213,17 +213,17 @@ where
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
         check_nesting(bytes)?;
-        // Read where it lies, which is twice as fast as a piece at a time.
+        // Decoding in place is twice as fast as streaming.
         let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
         deserializer.set_max_depth(DEPTH_MAX);
         let value = match T::deserialize(&mut deserializer) {
             Ok(value) => value,
-            // It takes longer, and is rarely needed.
+            // The reader that handles nested options is slower and rarely needed.
             Err(_) if nil::may_be_in(bytes) => return read(&mut &*bytes),
             Err(error) => return Err(PayloadError::new(error)),
         };
-        // That reader does not say where it came to an end, but that it did. What is asked for goes into no list and no map, whose
-        // end would look alike.
+        // This deserializer does not expose its position, so detect trailing bytes by reading one more value. `()`
+        // never descends into a list or map, whose truncation would cause the same error as the end of input.
         match <()>::deserialize(&mut deserializer) {
             Err(Error::InvalidMarkerRead(end)) if end.kind() == ErrorKind::UnexpectedEof => Ok(value),
             _ => {

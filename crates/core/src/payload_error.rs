@@ -1,6 +1,6 @@
-//! Why a value cannot be written or read.
+//! The error type for encoding and decoding user values.
 
-/// A value could not be written or read.
+/// A value could not be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct PayloadError(pub String);

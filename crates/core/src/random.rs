@@ -17,13 +17,13 @@ impl fmt::Debug for RandomKey {
 }
 
 thread_local! {
-    /// The seed and the key of the batch that runs on this thread. `BatchContext` cannot gain a field, and containers that wrap
-    /// others pass on nothing else.
+    /// The seed and key of the batch running on this thread. This is a thread-local because `BatchContext` cannot gain
+    /// a field, and containers that wrap others forward nothing else.
     static RUNNING: Cell<Option<(u64, RandomKey)>> = const { Cell::new(None) };
 }
 
 impl RandomKey {
-    /// Runs `work`, in which the contexts of the batch with this seed draw from this key.
+    /// Runs `work` with this key as the source of randomness for the contexts of the batch with this seed.
     pub fn scope<R>(self, seed: u64, work: impl FnOnce() -> R) -> R {
         scope(seed, Some(self), work)
     }
@@ -99,7 +99,7 @@ impl Clone for Random {
 }
 
 impl Random {
-    /// The stream of a seed. It is predictable.
+    /// Creates a predictable stream from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Random(Generator::SplitMix(seed))
@@ -146,7 +146,7 @@ impl Random {
     }
 }
 
-/// Which of a call's two streams.
+/// Selects one of a call's two streams.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stream {
     Decide,
@@ -168,7 +168,7 @@ mod tests {
         let mut random = Random::new(1_234_567);
         assert_eq!(random.next_u64(), 6_457_827_717_110_365_317);
         assert_eq!(random.next_u64(), 3_203_168_211_198_807_973);
-        // The third is 9,817,491,932,198,370,423, and what is made of it is fixed with it.
+        // The third value is 9,817,491,932,198,370,423. The results derived from it must not change either.
         assert_eq!(random.clone().below(1000), 532);
         assert_eq!(random.unit().to_bits(), 0.532_207_304_062_419_2_f64.to_bits());
     }

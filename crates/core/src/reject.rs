@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A refusal with a message for people, and data for programs if wanted.
+/// A rejection with a human-readable message and optional machine-readable data.
 ///
 /// ```
 /// use conflux_core::Reject;
@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Reject {
-    /// What is told to the caller.
+    /// The message for the caller.
     pub message: String,
-    /// What else the caller's program may want to know.
+    /// Additional data for the calling program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<serde_json::Value>,
 }
 
 impl Reject {
-    /// A refusal with a message only.
+    /// Creates a rejection with only a message.
     pub fn new(message: impl Into<String>) -> Self {
         Reject { message: message.into(), data: None }
     }
@@ -40,7 +40,7 @@ impl From<String> for Reject {
     }
 }
 
-/// The rejection of a container that refuses nothing.
+/// The rejection type of a container that never rejects a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Never {}
 

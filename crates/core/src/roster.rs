@@ -1,7 +1,7 @@
-//! Who is meant to vote: the replicated intent that the leader drives the engine's membership towards.
+//! The roster: the replicated set of intended voters, towards which the leader moves the Raft membership.
 //!
-//! The engine knows who does vote. What is meant is written into the history first, so that a change that a leader
-//! began and did not live to finish is finished by the next one.
+//! The Raft engine knows only the actual voters. The intent is committed first, so that the next leader can finish a
+//! change that its predecessor started. A node that is intended to vote is said to have a *seat*.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,19 +11,20 @@ use crate::edition::Upgrade;
 use crate::ids::{Incarnation, NodeName};
 use crate::level::Addendum;
 
-/// The most names that may have a seat.
+/// The maximum number of intended voters.
 pub const SEATS_MAX: usize = 64;
-/// The most removed incarnations that are remembered; the one that was removed first is forgotten first.
+/// The maximum number of removed incarnations that are remembered. The oldest are forgotten first.
 pub const TOMBSTONES_MAX: usize = 4096;
 
-/// The names that are meant to vote, and the incarnations that are never let in again.
+/// The names of the intended voters, and the removed incarnations that may never rejoin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
-    /// `None` until a change was first asked for: the founders vote.
+    /// `None` until the first change; until then the founding members vote.
     seats: Option<BTreeSet<NodeName>>,
-    /// In the order in which they were removed.
+    /// Removed incarnations, oldest first.
     tombstones: Vec<(NodeName, Incarnation)>,
-    /// Only in a record, whose other fields are then unused. `Record` cannot gain variants, because programs match on it.
+    /// Set only in a `Record::Roster`, and then the other fields are unused. `Record` cannot gain variants, because
+    /// programs match on it.
     carried: Option<Box<Carried>>,
 }
 
@@ -33,35 +34,35 @@ enum Carried {
     Addendum(Addendum),
 }
 
-/// A change of who is meant to vote.
+/// A change to the intended voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RosterChange {
-    /// The name is to vote, once a node of that name has joined and caught up.
+    /// Makes the named node a voter once it has joined and caught up.
     Seat(NodeName),
-    /// The name is not to vote any more, and may go on as a learner.
+    /// Removes the named node from the voters. It may continue as a learner.
     Unseat(NodeName),
-    /// The name is not to vote any more, and none of these incarnations is let in again.
+    /// Removes the named node from the voters and bars the given incarnations from rejoining.
     Remove {
-        /// The name.
+        /// The node's name.
         name: NodeName,
-        /// Those that the leader knows.
+        /// The node's incarnations that the leader knows.
         incarnations: BTreeSet<Incarnation>,
     },
 }
 
-/// Why a change of the roster is refused.
+/// The reason a roster change is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
-    /// Somebody must vote.
+    /// The change would remove the last voter.
     #[error("{0} is the only voter: give another node a seat first")]
     LastSeat(NodeName),
-    /// No more can vote.
+    /// The change would exceed `SEATS_MAX` voters.
     #[error("{SEATS_MAX} nodes have a seat already, which is the most: take one away first")]
     Full,
 }
 
 impl RosterChange {
-    /// The name it is about.
+    /// Returns the name of the affected node.
     #[must_use]
     pub fn name(&self) -> &NodeName {
         match self {
@@ -69,7 +70,7 @@ impl RosterChange {
         }
     }
 
-    /// The change as bytes, to be sent to a leader.
+    /// Encodes the change for sending to the leader.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -88,10 +89,10 @@ impl RosterChange {
         bytes
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// When the bytes are no such change.
+    /// Fails if the bytes are not a valid change.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let tag = reader.u8("a change of the roster")?;
@@ -140,29 +141,29 @@ impl Roster {
         if let Some(Carried::Addendum(addendum)) = self.carried.as_deref() { Some(addendum) } else { None }
     }
 
-    /// The names that are meant to vote; `None` while nothing else was asked for than the founders.
+    /// Returns the intended voters, or `None` if the roster was never changed and the founding members vote.
     #[must_use]
     pub fn seats(&self) -> Option<&BTreeSet<NodeName>> {
         self.seats.as_ref()
     }
 
-    /// Whether that incarnation was removed for good.
+    /// Returns whether that incarnation was permanently removed.
     #[must_use]
     pub fn is_removed(&self, name: &NodeName, incarnation: Incarnation) -> bool {
         self.tombstones.iter().any(|(removed, of)| *of == incarnation && removed == name)
     }
 
-    /// Whether some node of that name was removed for good.
+    /// Returns whether any incarnation of that name was permanently removed.
     #[must_use]
     pub fn has_removed(&self, name: &NodeName) -> bool {
         self.tombstones.iter().any(|(removed, _)| removed == name)
     }
 
-    /// The roster after a change; the same one when it changes nothing. `voters` are those who vote now: they have the
-    /// seats as long as no others were named.
+    /// Returns the roster after a change, which may leave it unchanged. `voters` are the current voters; they fill the
+    /// seats if the roster has none yet.
     ///
     /// # Errors
-    /// When nobody would vote, or too many would.
+    /// Fails if there would be no voters or too many.
     pub fn after(&self, change: &RosterChange, voters: &BTreeSet<NodeName>) -> Result<Roster, RosterError> {
         let mut next = self.clone();
         let seats = next.seats.get_or_insert_with(|| voters.clone());
@@ -241,7 +242,7 @@ mod tests {
         let roster = Roster::default().after(&RosterChange::Seat("c".into()), &founders).expect("there is room");
         assert_eq!(roster.seats(), Some(&names(&["a", "b", "c"])));
         let remove = RosterChange::Remove { name: "a".into(), incarnations: [Incarnation(1), Incarnation(2)].into() };
-        // Who votes now does not matter any more.
+        // Once the roster has seats, the current voters are ignored.
         let roster = roster.after(&remove, &names(&["x"])).expect("others are left");
         assert_eq!(roster.seats(), Some(&names(&["b", "c"])));
         assert!(roster.is_removed(&"a".into(), Incarnation(2)));

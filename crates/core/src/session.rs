@@ -1,4 +1,4 @@
-//! The replicated table that makes a perform exactly-once: who has called what, and what became of it.
+//! The replicated session table, which records calls and their outcomes so that each call takes effect exactly once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use crate::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::outcome::{Outcome, Run};
 use crate::payload_error::PayloadError;
 
-/// A batch that fits the chain but not the table. Every replica would find the same, so nothing can be right: stop.
+/// A batch has the right predecessor but is inconsistent with the store. Every replica would find the same error, so
+/// the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Corrupt {
     /// A call of a session that is not open.
@@ -24,58 +25,58 @@ pub enum Corrupt {
     NotNext {
         /// The session.
         session: SessionId,
-        /// The call that came.
+        /// The call number in the batch.
         came: u64,
-        /// The call that was to come.
+        /// The expected call number.
         next: u64,
     },
-    /// A session that is open already.
+    /// The batch opens a session that is already open.
     #[error("a batch opens session {0}, which is open")]
     OpenTwice(SessionId),
-    /// A repeated request id that nobody used before.
+    /// The batch marks a request id as already used, but the table has no matching entry.
     #[error("a batch repeats request id {0:?}, which is not remembered for this call")]
     NotRemembered(Arc<str>),
-    /// A request id that is remembered, and used again as if it were new.
+    /// The batch uses a remembered request id as if it were new.
     #[error("a batch uses request id {0:?} as a new one, but it is remembered")]
     Remembered(Arc<str>),
-    /// A batch that names itself as its predecessor: it would fit onto itself for ever.
+    /// The batch names itself as its predecessor, so it could be applied any number of times.
     #[error("batch {0} names itself as its predecessor")]
     OwnPredecessor(BatchId),
-    /// The clock that expires things goes back.
+    /// The elapsed time went backwards.
     #[error("a batch was made at {came:?}, its predecessor at {is:?}")]
     Clock {
-        /// What the batch says.
+        /// The batch's elapsed time.
         came: Duration,
-        /// What its predecessor said.
+        /// The predecessor's elapsed time.
         is: Duration,
     },
-    /// The batch starts at another place than its predecessor ended.
+    /// The batch does not start at the index where its predecessor ended.
     #[error("a batch starts at index {came}, its predecessor ended at {is}")]
     Place {
-        /// Where it starts.
+        /// The batch's base index.
         came: Index,
-        /// Where the state is.
+        /// The store's index.
         is: Index,
     },
 }
 
-/// The most outcomes that are held for one session. An origin that lets them grow beyond that, though it has long had
-/// them, is not served any more until it says so. Binds on the leader, before anything is proposed.
+/// The maximum number of outcomes retained for one session. At this limit, the leader admits no further calls of the
+/// session until its outcomes are acknowledged.
 pub const OUTCOMES_MAX: usize = 1 << 20;
 
-/// So many sessions that have expired are known by name; of earlier ones it is not known any more that they were open.
+/// The number of expired sessions whose ids are remembered. Older ones look as if they had never been opened.
 const EXPIRED_MAX: usize = 4096;
 
-/// One session.
+/// An open session: its next call number and its retained outcomes.
 #[derive(Debug)]
 pub struct Session<C: Container> {
     id: SessionId,
-    /// The outcomes of all calls below this one are forgotten: the origin has them.
+    /// The outcomes of all calls below this number are dropped, because the calling node has received them.
     floor: CallNumber,
     /// The call to be decided next. `floor <= next`.
     next: CallNumber,
     last_seen: Duration,
-    /// What became of the calls `floor..next`, in order; of the first run, some may be below the floor.
+    /// The outcomes of the calls `floor..next`, in order. The first run may also contain calls below the floor.
     runs: VecDeque<Run<C>>,
 }
 
@@ -86,7 +87,7 @@ impl<C: Container> Clone for Session<C> {
 }
 
 impl<C: Container> Session<C> {
-    /// Whose it is.
+    /// Returns the session's id.
     #[must_use]
     pub fn id(&self) -> &SessionId {
         &self.id
@@ -98,7 +99,7 @@ impl<C: Container> Session<C> {
         self.next
     }
 
-    /// What became of a call.
+    /// Looks up the outcome of a call.
     #[must_use]
     pub fn find(&self, number: CallNumber) -> Found<C> {
         if number < self.floor {
@@ -111,7 +112,7 @@ impl<C: Container> Session<C> {
         Found::Decided(self.runs[behind - 1].find(number))
     }
 
-    /// What became of the calls from one on, in order; of none where that one is forgotten.
+    /// Iterates in order over the outcomes from call `first` on. Yields nothing if the outcome of `first` was dropped.
     pub fn decided_from(&self, first: CallNumber) -> impl Iterator<Item = Outcome<C>> {
         let from = self.runs.partition_point(|run| run.end() <= first);
         let from = if first < self.floor { self.runs.len() } else { from };
@@ -119,22 +120,22 @@ impl<C: Container> Session<C> {
         all.skip_while(move |(number, _)| *number < first).map(|(_, outcome)| outcome)
     }
 
-    /// How many outcomes it holds.
+    /// Returns the number of retained outcomes.
     fn held(&self) -> usize {
         (self.next.0 - self.floor.0) as usize
     }
 
-    /// Whether it holds as many outcomes as it may.
+    /// Returns whether the session has reached `OUTCOMES_MAX`.
     pub(crate) fn is_full(&self) -> bool {
         self.held() >= OUTCOMES_MAX
     }
 
-    /// The outcomes that it holds.
+    /// Iterates over the retained outcomes.
     fn outcomes(&self) -> impl Iterator<Item = Outcome<C>> {
         self.decided_from(self.floor)
     }
 
-    /// A call can be decided: it is the next one.
+    /// Checks that `number` is the session's next call.
     fn check_next(&self, number: CallNumber) -> Result<(), Corrupt> {
         if number == self.next {
             return Ok(());
@@ -142,9 +143,9 @@ impl<C: Container> Session<C> {
         Err(Corrupt::NotNext { session: self.id.clone(), came: number.0, next: self.next.0 })
     }
 
-    /// Calls were decided, and what is below `floor` can be forgotten.
+    /// Records a run of decided calls and drops the runs below `floor`.
     fn decided(&mut self, run: Run<C>, floor: CallNumber, now: Duration) -> (&Run<C>, &SessionId) {
-        // A floor from a message that was overtaken may be older than one seen before.
+        // A reordered message may carry a lower floor than one already seen.
         self.floor = self.floor.max(floor);
         while self.runs.front().is_some_and(|run| run.end() <= self.floor) {
             self.runs.pop_front();
@@ -155,14 +156,14 @@ impl<C: Container> Session<C> {
     }
 }
 
-/// What the table knows of a call.
+/// The status of a call in the session table.
 #[derive(Debug)]
 pub enum Found<C: Container> {
-    /// What became of it.
+    /// The call was decided with this outcome.
     Decided(Outcome<C>),
-    /// It has not been decided: its session waits for it, or for one before it, or is yet to be opened.
+    /// The call is not decided: its session is waiting for it or for an earlier call, or has not been opened yet.
     Undecided,
-    /// It was decided and is not held any more, or its session has expired.
+    /// The call was decided and its outcome dropped, or its session has expired.
     Forgotten,
 }
 
@@ -171,13 +172,13 @@ pub enum Found<C: Container> {
 pub struct Sessions<C: Container> {
     open: BTreeMap<SessionKey, Session<C>>,
     keys: BTreeMap<SessionId, SessionKey>,
-    /// How many were ever opened: the last key.
+    /// The number of sessions ever opened, which is also the latest key.
     opened: u64,
     /// Every session that was not seen since this instant has expired.
     swept_before: Duration,
-    /// The last sessions that have expired, in that order: what tells one that is over from one that is yet to be opened.
+    /// The most recently expired sessions, oldest first, to distinguish them from sessions not yet opened.
     expired: VecDeque<SessionId>,
-    /// No open session was seen last before this instant: most sweeps need not look at each of them. Not replicated.
+    /// A lower bound on `last_seen` of all open sessions, so that most sweeps need no scan. Not replicated.
     seen_since: Duration,
     pub(crate) chosen: ChosenIds<C>,
 }
@@ -215,13 +216,13 @@ impl<C: Container> Sessions<C> {
         self.keys.get(id).copied()
     }
 
-    /// An open session.
+    /// Returns the open session with this key.
     #[must_use]
     pub fn get(&self, key: SessionKey) -> Option<&Session<C>> {
         self.open.get(&key)
     }
 
-    /// What became of a call that was named by its session.
+    /// Looks up a call by its session and number.
     #[must_use]
     pub fn find(&self, id: &SessionId, number: CallNumber) -> Found<C> {
         match self.key(id).and_then(|key| self.get(key)) {
@@ -231,45 +232,47 @@ impl<C: Container> Sessions<C> {
         }
     }
 
-    /// What became of a call that was named by its user; `None` when the id is not known (yet, or any more).
-    /// The outcome may be [forgotten](Outcome::is_forgotten).
+    /// Looks up a call by its chosen request id. Returns `None` if the id is not yet known or has expired. The outcome
+    /// may be [forgotten](Outcome::is_forgotten).
     #[must_use]
     pub fn find_chosen(&self, id: &str) -> Option<Outcome<C>> {
         self.chosen.find(id).map(|(_, outcome)| outcome)
     }
 
-    /// How many ids that users chose are remembered.
+    /// Returns the number of remembered chosen request ids.
     #[must_use]
     pub fn chosen_count(&self) -> usize {
         self.chosen.len()
     }
 
-    /// No chosen id that was decided later than this has been forgotten.
+    /// Returns an elapsed time such that no chosen id decided after it has expired.
     ///
-    /// So an id that is not known may have been decided and forgotten if the clock of the history
-    /// ([`Stamps::elapsed`](crate::Stamps::elapsed)) had not come so far on some replica before the call was first sent. No clock of
-    /// a caller has a say in this, and neither has how long the cluster was idle.
+    /// An unknown id may therefore have been decided and expired, unless some replica's
+    /// [`Stamps::elapsed`](crate::Stamps::elapsed) had reached this time before the call was first sent. This does not
+    /// depend on any caller's clock or on how long the cluster was idle.
     #[must_use]
     pub fn chosen_forgotten(&self) -> Duration {
         self.chosen.forgotten
     }
 
-    /// An upper bound of [`chosen_forgotten`](Self::chosen_forgotten) in a store that begins with a snapshot of this one, whose clock is at `now`:
-    /// ids are forgotten in the order in which they were decided, and none in the batch that decides it. Snapshots have the exact value from
-    /// [format level](crate::level) 3 on.
+    /// Returns an upper bound of [`chosen_forgotten`](Self::chosen_forgotten) for a store restored from a snapshot of
+    /// this one, taken at elapsed time `now`.
+    ///
+    /// The bound holds because ids expire in the order of their decisions, and never in the batch that decides them.
+    /// From [format level](crate::level) 3 on, snapshots store the exact value.
     #[must_use]
     pub fn chosen_forgotten_by_snapshots(&self, now: Duration) -> Duration {
         let oldest = self.chosen.oldest().unwrap_or(now);
         oldest.saturating_sub(Duration::from_nanos(1))
     }
 
-    /// The instant up to which sessions have expired. A session that was opened later is open.
+    /// Returns the cutoff of the latest session sweep. A session that was opened later is still open.
     #[must_use]
     pub fn swept_before(&self) -> Duration {
         self.swept_before
     }
 
-    /// What a sweep at `now` would have to forget.
+    /// Returns the sweep record for `now`, or `None` if nothing is due to expire.
     pub(crate) fn sweep<D: Container>(&mut self, now: Duration, life: Duration, window: Duration) -> Option<Record<D>> {
         let sessions_before = now.saturating_sub(life);
         let ids_before = now.saturating_sub(window);
@@ -280,7 +283,7 @@ impl<C: Container> Sessions<C> {
         due.then_some(Record::Sweep { sessions_before, ids_before })
     }
 
-    /// Takes the table through what is no call.
+    /// Applies an `Open` or `Sweep` record.
     pub(crate) fn change(&mut self, record: &Record<C>, now: Duration) -> Result<(), Corrupt> {
         match record {
             Record::Open(id) => {
@@ -305,14 +308,15 @@ impl<C: Container> Sessions<C> {
                 self.expired.drain(..self.expired.len().saturating_sub(EXPIRED_MAX));
                 self.chosen.expire(*ids_before);
             }
-            // Not of this table.
+            // Calls and voids go through `decide`. Rosters do not affect this table.
             Record::Roster(_) | Record::Call { .. } | Record::Void { .. } => {}
         }
         Ok(())
     }
 
-    /// Takes the table through the call of a record, and through those of the same session behind it that say by themselves
-    /// what became of them. `index` is the place before it. Gives the run of calls as it is held, and whose they are.
+    /// Applies the call at `records[from]`. If it has no chosen id, also applies the directly following calls of the
+    /// same session that have none. `index` is the index before the first call. Returns the stored run and its
+    /// session's id.
     ///
     /// Forks and stores run this same function.
     pub(crate) fn decide(
@@ -339,7 +343,7 @@ impl<C: Container> Sessions<C> {
         Ok(session.decided(Run::records(first, records.clone(), from, count, index), floor, now))
     }
 
-    /// Takes the table through a call that has an id which its user chose.
+    /// Applies a call that has a chosen request id.
     fn decide_chosen(
         &mut self,
         record: &Record<C>,
@@ -397,7 +401,7 @@ impl<C: Container> Sessions<C> {
         self.chosen.encode(bytes)
     }
 
-    /// `now` is the clock of the history, `expired`: whether the bytes tell of the sessions that have.
+    /// `now` is the history's elapsed time. `expired` is whether the layout includes the list of expired sessions.
     pub(crate) fn decode(reader: &mut Reader<'_>, now: Duration, expired: bool) -> Result<Self, BatchError> {
         let opened = reader.tally("the count of sessions")?;
         let mut sessions = Sessions { opened, swept_before: elapsed(reader)?, ..Sessions::default() };
@@ -410,7 +414,7 @@ impl<C: Container> Sessions<C> {
             let next = CallNumber(floor.0 + count as u64);
             let run = |number| Ok(Run::one(CallNumber(number), Outcome::decode(reader)?));
             let runs = (floor.0..next.0).map(run).collect::<Result<VecDeque<_>, BatchError>>()?;
-            // A key twice, an id twice, or a key yet to be given: each would let one session pass for another.
+            // A duplicate key, a duplicate id or a key not yet assigned would let one session impersonate another.
             let is_last = sessions.open.last_key_value().is_none_or(|(last, _)| *last < key);
             if !is_last || key.0 > opened || sessions.keys.insert(id.clone(), key).is_some() {
                 return Err(CodecError::invalid("a session's key", key.0).into());

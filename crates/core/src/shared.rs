@@ -1,4 +1,4 @@
-//! A container behind an `Arc` is a container: several nodes of one process can share one.
+//! Implements `Container` for `Arc<C>`, so that several nodes in one process can share a container.
 
 use std::io::{Read, Write};
 use std::sync::Arc;

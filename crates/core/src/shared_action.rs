@@ -4,23 +4,23 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-/// An action, as an `Arc` of it would be: cheap to clone, and the same for all who hold it.
+/// A shared reference to an action. Like an `Arc`, it is cheap to clone.
 ///
-/// The actions of a batch lie in one piece of memory, which is there for as long as any of them is held. Who keeps few of
-/// many for long keeps a copy of the action instead.
+/// All actions of a batch share one allocation, which lives as long as any of them is held. To keep a few actions for a
+/// long time, clone the actions themselves.
 ///
 /// ```
 /// let done = conflux_core::SharedAction::new(String::from("foo"));
 /// assert_eq!(done.len(), 3);
 /// ```
 pub struct SharedAction<A> {
-    /// Set before anybody else sees one of them.
+    /// Set before any of the actions is dereferenced.
     all: Arc<OnceLock<Vec<A>>>,
     nth: u32,
 }
 
 impl<A> SharedAction<A> {
-    /// One that lies by itself.
+    /// Wraps an action in its own allocation.
     #[must_use]
     pub fn new(action: A) -> Self {
         SharedAction { all: Arc::new(OnceLock::from(vec![action])), nth: 0 }
@@ -48,7 +48,7 @@ impl<A: fmt::Debug> fmt::Debug for SharedAction<A> {
     }
 }
 
-/// The actions of a batch that is being made.
+/// Collects the actions of a batch under construction.
 pub(crate) struct Together<A> {
     all: Arc<OnceLock<Vec<A>>>,
     actions: Vec<A>,
@@ -59,16 +59,16 @@ impl<A> Together<A> {
         Together { all: Arc::default(), actions: Vec::with_capacity(actions) }
     }
 
-    /// Takes one more. It must not be looked at before the [`end`](Self::end).
+    /// Adds an action. The result must not be dereferenced before [`end`](Self::end).
     pub(crate) fn hold(&mut self, action: A) -> SharedAction<A> {
         let nth = u32::try_from(self.actions.len()).expect("a batch has fewer than 2^32 actions");
         self.actions.push(action);
         SharedAction { all: self.all.clone(), nth }
     }
 
-    /// All are there.
+    /// Finishes the batch and makes its actions accessible.
     pub(crate) fn end(mut self) {
-        // Most calls may have made none.
+        // Most calls may have produced no action.
         self.actions.shrink_to_fit();
         let ended = self.all.set(self.actions);
         assert!(ended.is_ok(), "it ends once");

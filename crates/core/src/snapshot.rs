@@ -1,4 +1,4 @@
-//! A store as bytes.
+//! The snapshot format: saving and restoring a store.
 //!
 //! ```text
 //! layout u8  version u32  code u128  generation u64  index u64     what it says of itself
@@ -9,7 +9,7 @@
 //! digest u128                                                      that of the state
 //! ```
 //!
-//! The state comes last, and what is known only then behind it: it is written and read a piece at a time.
+//! The state comes last, followed only by its digest, so that it can be written and read as a stream.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -32,64 +32,65 @@ use crate::roster::Roster;
 use crate::session::Sessions;
 use crate::store::{Code, GENERATION_MAX, Halt, Store};
 
-/// The version of the layout. The one before did not tell of sessions that have expired.
+/// The version of the layout. Layout 3 has no list of expired sessions.
 const LAYOUT: u8 = 4;
 
-/// The same with the code that the history runs. Releases that know no editions refuse it.
+/// Layout 4 with the code that the history runs. Releases without support for editions reject it.
 const WITH_CODE: u8 = 5;
 
 /// Layouts 4 and 5 with a format level.
 const WITH_LEVEL: u8 = 6;
 const WITH_CODE_AND_LEVEL: u8 = 7;
 
-/// What it says of itself, and the length of the table.
+/// The size of the header, including the length of the table.
 const BEGIN_BYTES: usize = 1 + 4 + DIGEST_BYTES + 8 + 8 + 8;
 
 const DIGEST_BYTES: usize = 16;
 
-/// What a snapshot says of itself.
+/// The metadata in a snapshot's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origins {
-    /// The version of the container that it was taken from.
+    /// The version of the container that wrote the snapshot.
     pub version: u32,
-    /// Its code.
+    /// The digest of that container's code.
     pub code: Digest,
-    /// The place of the state in it.
+    /// The index of the saved state.
     pub index: Index,
 }
 
-/// A snapshot that cannot be used.
+/// An error from restoring a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// The bytes cannot be got.
+    /// Reading the input failed.
     #[error("a snapshot cannot be read: {0}")]
     Input(String),
-    /// Its layout is broken.
+    /// The bytes do not follow a known layout.
     #[error("a snapshot is not in a layout that is known: {0}")]
     Layout(#[from] CodecError),
-    /// Something inside cannot be read.
+    /// A value in the snapshot cannot be decoded.
     #[error("a snapshot cannot be read: {0}")]
     Payload(#[from] BatchError),
-    /// It is not of this container, or its state came out another than it went in.
+    /// The snapshot belongs to a different container, or the restored state differs from the saved one.
     #[error("a snapshot cannot be used: {0}")]
     Halt(#[from] Halt),
 }
 
 impl<C: Container> Store<C> {
-    /// Everything as bytes, for a snapshot. Without the head, a node that starts from it would skip everything after.
+    /// Encodes the whole store as a snapshot. This includes the head, without which a restored node would skip all
+    /// later batches.
     ///
     /// # Errors
-    /// When a value refuses to be written.
+    /// Fails if a value cannot be serialized.
     pub fn save(&self) -> Result<Vec<u8>, PayloadError> {
         let mut bytes = Vec::new();
         self.save_to(&mut bytes)?;
         Ok(bytes)
     }
 
-    /// Writes the same, the state a piece at a time.
+    /// Like `save`, but streams the snapshot to `output`.
     ///
     /// # Errors
-    /// When a value refuses to be written, or `output` to be written to.
+    /// Fails if a value cannot be serialized or writing to `output` fails.
     pub fn save_to(&self, output: &mut dyn Write) -> Result<(), PayloadError> {
         let mut table = Vec::new();
         table.put_batch_id(self.head);
@@ -99,7 +100,7 @@ impl<C: Container> Store<C> {
         lost.as_ref().unwrap_or(&self.sessions).encode(&mut table)?;
         self.roster.encode(&mut table);
         let carried = self.carried();
-        // Where the program is the code, the history tells of its editions alone.
+        // If the code is compiled into the program, the snapshot lists the editions but carries no code.
         let has_editions = carried.is_some() || !self.editions.ran.is_empty();
         if has_editions {
             self.write_editions(carried.as_deref().unwrap_or_default(), &mut table);
@@ -128,25 +129,26 @@ impl<C: Container> Store<C> {
         output.write_all(&digest.0.to_le_bytes()).map_err(PayloadError::new)
     }
 
-    /// Reads what [`save`](Self::save) wrote.
+    /// Restores a store from the output of [`save`](Self::save).
     ///
     /// # Errors
-    /// When the bytes are damaged, of another layout or version, or do not give the state they were taken from.
+    /// Fails if the bytes are damaged, have another layout or version, or do not reproduce the saved state.
     pub fn restore(container: Arc<C>, bytes: &[u8]) -> Result<Self, RestoreError> {
         Self::restore_by(container, bytes, Code::Same)
     }
 
-    /// The same for what other code may have saved. Of that no digest is compared: the same state in another shape has
-    /// another one. Whoever keeps the bytes guards them.
+    /// Like `restore`, for a snapshot that other code may have saved. With `Code::Changed` the digest is not compared,
+    /// because the same state has a different digest in a different shape. The caller must then ensure the integrity of
+    /// the bytes.
     ///
     /// # Errors
-    /// When the bytes are damaged or of another layout, or hold what this container cannot read.
+    /// Fails if the bytes are damaged, have another layout, or contain values that this container cannot decode.
     pub fn restore_by(container: Arc<C>, mut bytes: &[u8], code: Code) -> Result<Self, RestoreError> {
         let length = bytes.len() as u64;
         Self::restore_from(container, &mut bytes, length, code)
     }
 
-    /// The same of what is read a piece at a time; `length` is how many bytes there are in all.
+    /// Like `restore_by`, but reads from a stream of `length` bytes in total.
     ///
     /// # Errors
     /// As [`restore_by`](Self::restore_by), or when `input` cannot be read.
@@ -176,7 +178,7 @@ impl<C: Container> Store<C> {
         let time_ms = reader.u64("the time of a snapshot")?;
         let elapsed: Duration = crate::batch::elapsed(&mut reader)?;
         let sessions = Sessions::decode(&mut reader, elapsed, layout >= LAYOUT);
-        // Another version may have other actions: then that is why they cannot be read.
+        // Another version may have other action types, so report the mismatch instead of the decoding error.
         let mut sessions = sessions.map_err(|error| match &maker {
             Err(halt) if code == Code::Same => RestoreError::Halt(halt.clone()),
             _ => error.into(),
@@ -198,7 +200,7 @@ impl<C: Container> Store<C> {
             Ok(maker) => maker,
             Err(_) if code == Code::Changed => container.clone(),
             Err(halt) if carried.is_empty() => return Err(halt.into()),
-            // Whatever this node was started with.
+            // Use the code in the snapshot, regardless of the code this node was started with.
             Err(halt) => match C::of_edition(&container, &carried) {
                 Ok(made) => Arc::new(made),
                 Err(_) if container.edition().is_none() => return Err(halt.into()),
@@ -246,7 +248,8 @@ impl<C: Container> Store<C> {
         store.raise(level);
         let is = store.digest()?;
         if code == Code::Same && is != came_with {
-            // The bytes are those that were saved, and are read into another shape. Or the state has another digest each time.
+            // Accept the mismatch only if the bytes are intact and the new digest is stable. The state was then merely
+            // read into a different shape.
             if saved != Some(came_with) || store.digest_read_back()? != is {
                 return Err(RestoreError::Halt(Halt::Diverged { index, came: came_with, is }));
             }
@@ -255,7 +258,7 @@ impl<C: Container> Store<C> {
         Ok(store)
     }
 
-    /// The digest of the state once it was written and read.
+    /// Returns the digest of the state after a round trip through `save` and `restore`.
     fn digest_read_back(&self) -> Result<Digest, RestoreError> {
         let mut bytes = Vec::new();
         let again = self.container.save(&self.state, &mut bytes).and_then(|_| self.container.restore(&mut &*bytes));
@@ -265,26 +268,26 @@ impl<C: Container> Store<C> {
 }
 
 impl Origins {
-    /// Reads only what a snapshot says of itself.
+    /// Decodes only the header of a snapshot.
     ///
     /// # Errors
-    /// When the bytes are too short or of another layout.
+    /// Fails if the bytes are too short or have an unknown layout.
     pub fn of_snapshot(bytes: &[u8]) -> Result<Origins, RestoreError> {
         Ok(origins(&mut Reader::new(bytes))?.1)
     }
 }
 
-/// Whether a snapshot brings the code along that it is of.
+/// Returns whether a snapshot's layout includes the container's code.
 #[must_use]
 pub fn carries_code(bytes: &[u8]) -> bool {
     matches!(bytes.first(), Some(&(WITH_CODE | WITH_CODE_AND_LEVEL)))
 }
 
-/// Takes the digest of a state's bytes while they are read.
+/// A reader that computes the digest of a state's bytes as they are read.
 struct Digested<R> {
     input: R,
     outline: Outline,
-    /// They are not what serde writes: a container has its own way.
+    /// The bytes are not MessagePack, because the container uses its own format.
     failed: bool,
 }
 
@@ -302,7 +305,7 @@ impl<R: Read> Read for Digested<R> {
     }
 }
 
-/// So many bytes, or those that there are.
+/// Reads `length` bytes, or fewer if the input ends first.
 fn read(input: &mut dyn Read, length: u64) -> Result<Vec<u8>, RestoreError> {
     let mut bytes = Vec::new();
     let failed = |error: io::Error| RestoreError::Input(error.to_string());
@@ -310,7 +313,7 @@ fn read(input: &mut dyn Read, length: u64) -> Result<Vec<u8>, RestoreError> {
     Ok(bytes)
 }
 
-/// The layout of a snapshot, its beginning, and its generation.
+/// Decodes a snapshot's layout, metadata and generation.
 fn origins(reader: &mut Reader<'_>) -> Result<(u8, Origins, u64), CodecError> {
     let layout = match reader.u8("the layout of a snapshot")? {
         layout @ 3..=WITH_CODE_AND_LEVEL => layout,

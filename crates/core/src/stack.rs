@@ -1,7 +1,7 @@
-//! Room for states that nest deep.
+//! Extra stack space for deeply nested states.
 //!
-//! A value that holds values of its own type is written and read by functions that call themselves, with much on the stack for
-//! each level. Where a thread has too little, that is done on a larger stack.
+//! Recursive types are serialized and deserialized by recursive functions with large stack frames. If the thread has
+//! too little stack left, this work runs on a larger one.
 
 use serde::Serialize;
 
@@ -9,15 +9,15 @@ use crate::levels::Extent;
 use crate::message_pack::{NESTING_MAX, STATE_NESTING_MAX};
 use crate::payload_error::PayloadError;
 
-/// Only what is used of it takes memory.
+/// The size of the larger stack. Only the pages in use take memory.
 const STACK_BYTES: usize = 64 << 20;
 
 pub(crate) fn deep<T>(run: impl FnOnce() -> T) -> T {
-    // Who is on such a stack already stays there.
+    // Does not allocate again when already running on such a stack.
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, run)
 }
 
-/// How deep a value nests, down to so many levels and one more, and how many values are in it.
+/// Measures a value's nesting depth, capped at `levels_max + 1`, and its value count.
 pub(crate) fn extent<T: Serialize>(value: &T, levels_max: usize) -> Extent {
     let extent = Extent::of(value, levels_max.min(NESTING_MAX));
     if extent.levels <= NESTING_MAX || levels_max <= NESTING_MAX {
@@ -27,7 +27,7 @@ pub(crate) fn extent<T: Serialize>(value: &T, levels_max: usize) -> Extent {
     }
 }
 
-/// Runs something that goes through all of a value, unless it nests deeper than any state may.
+/// Runs `run`, which traverses `value`, on a sufficiently large stack. Fails if the value exceeds `STATE_NESTING_MAX`.
 pub(crate) fn through<T: Serialize, R>(value: &T, run: impl FnOnce() -> R) -> Result<R, PayloadError> {
     let levels = extent(value, STATE_NESTING_MAX).levels;
     if levels > STATE_NESTING_MAX {

@@ -1,4 +1,4 @@
-//! What every node holds, and the one function that takes it forward.
+//! The committed state that every node holds, and the application of batches to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,38 +20,39 @@ use crate::roster::Roster;
 use crate::session::{Corrupt, Sessions};
 use crate::shared_action::SharedAction;
 
-/// The largest generation: what every language's numbers hold exactly.
+/// The largest generation: the largest integer that is safe in every language, including JavaScript.
 pub const GENERATION_MAX: u64 = (1 << 53) - 1;
 
-/// One in so many batches whose result is known is reduced: see [`Store::apply_made`].
+/// One in this many batches is reduced even though its result is known: see [`Store::apply_made`].
 const REDUCED_AGAIN: u64 = 16;
 
-/// Whose code what a store is given may be made by.
+/// Specifies which code may have produced the batches and snapshots that a store accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Code {
-    /// By the container's own version and code. Whatever else came is refused, as it is while a cluster runs.
+    /// Accept only the container's own version and code, as a running cluster does.
     #[default]
     Same,
-    /// By any: somebody wants to go on with another one. The state is taken as it was saved, what comes behind it is
-    /// reduced by this code, and where that comes out otherwise than it did, that is what was wanted. Only for a history
-    /// that is begun anew with it: on two nodes it would part them.
+    /// Accept any code, in order to continue with a different container. The saved state is loaded and later actions
+    /// are reduced by the new code, even if the results differ from the original ones. Use this only to start a new
+    /// history: within a cluster, it would make nodes diverge.
     Changed,
 }
 
-/// The committed state, its place in the history, and the session table.
+/// The committed state, its index, and the session table.
 pub struct Store<C: Container> {
     pub(crate) container: Arc<C>,
     pub(crate) state: Arc<C::State>,
     pub(crate) index: Index,
-    /// The last batch that was applied: only a batch that names it as its predecessor is.
+    /// The last applied batch. Only a batch that names it as its predecessor can be applied next.
     pub(crate) head: BatchId,
     pub(crate) stamps: Stamps,
     pub(crate) sessions: Sessions<C>,
     pub(crate) roster: Roster,
-    /// Which of its lives this history is in: see [`Store::generation`].
+    /// See [`Store::generation`].
     pub(crate) generation: u64,
-    /// The digest by which this history knows the container's code: today's, or an [earlier one](Container::earlier_codes).
-    /// Nodes of the release that wrote it know no other, so batches and snapshots go on with it.
+    /// The digest that identifies the container's code in this history: the current one or an
+    /// [earlier one](Container::earlier_codes). Nodes of the release that wrote the history know no other, so new
+    /// batches and snapshots keep using it.
     pub(crate) code: Digest,
     /// See [`Store::is_reshaped`].
     pub(crate) reshaped: bool,
@@ -75,10 +76,10 @@ impl<C: Container> Clone for Store<C> {
     }
 }
 
-/// One committed action: all that is needed to reduce it again.
+/// A committed action, with everything needed to reduce it again.
 #[derive(Debug)]
 pub struct Committed<C: Container> {
-    /// Its place.
+    /// The action's index.
     pub index: Index,
     /// The action.
     pub action: SharedAction<C::Action>,
@@ -87,7 +88,7 @@ pub struct Committed<C: Container> {
     shared: Arc<Shared>,
 }
 
-/// What the actions of one session in a batch have in common.
+/// Data shared by one session's actions in a batch.
 #[derive(Debug)]
 struct Shared {
     session: SessionId,
@@ -108,7 +109,7 @@ impl<C: Container> Clone for Committed<C> {
 }
 
 impl<C: Container> Committed<C> {
-    /// Who asked for it.
+    /// Returns the session and number of the call.
     #[must_use]
     pub fn origin(&self) -> Origin {
         Origin { session: self.shared.session.clone(), number: self.number }
@@ -120,24 +121,24 @@ impl<C: Container> Committed<C> {
         &self.shared.session.node
     }
 
-    /// The clocks of its batch.
+    /// Returns the timestamps of the action's batch.
     #[must_use]
     pub fn stamps(&self) -> Stamps {
         self.shared.batch.stamps
     }
 
-    /// Takes a state through it, as the store did.
+    /// Applies the action to a state, as the store did.
     ///
     /// # Errors
-    /// When the reducer breaks, which it did not in the store: it is not deterministic.
+    /// Fails if the reducer fails. It succeeded in the store, so it is not deterministic.
     pub fn reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
         self.shared.with_context(|batch| container.reduce_batch(state, batch, &[self.reduction()]))
     }
 
-    /// Takes a state through it by other code than made it: see [`Container::try_reduce`].
+    /// Applies the action using different code than produced it: see [`Container::try_reduce`].
     ///
     /// # Errors
-    /// When that reducer fails, or reaches a limit.
+    /// Fails if that reducer fails or reaches a limit.
     pub fn try_reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
         self.shared.with_context(|batch| container.try_reduce(state, batch, &self.reduction()))
     }
@@ -148,95 +149,95 @@ impl<C: Container> Committed<C> {
     }
 }
 
-/// What applying a batch did.
+/// The result of applying a batch.
 #[derive(Debug)]
 pub enum Applied<C: Container> {
-    /// It was judged on another state than this one: skipped whole, the same on every node.
+    /// The batch was decided on a different state, so every node skips it entirely.
     Skipped,
-    /// It took effect.
+    /// The batch took effect.
     Changes(Changes<C>),
 }
 
-/// Why a node can go no further. Nothing of this kind is ever skipped.
+/// An error that forces a node to stop. These errors are never skipped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Halt {
-    /// A batch of another version of the container.
+    /// The batch comes from a different version of the container.
     #[error(
         "a batch of version {came} of the container came, this node has version {is}: \
          start it with the version that the cluster runs"
     )]
     Version {
-        /// The batch's.
+        /// The batch's version.
         came: u32,
-        /// This node's.
+        /// This node's version.
         is: u32,
     },
-    /// A batch made by other code.
+    /// The batch was produced by different code.
     #[error("a batch made by code {came} came, this node runs code {is}: start it with the same source")]
     Code {
-        /// The batch's.
+        /// The batch's code digest.
         came: Digest,
-        /// This node's.
+        /// This node's code digest.
         is: Digest,
     },
-    /// This state is another than it ought to be.
+    /// The state's digest differs from the expected one.
     #[error(
         "at index {index} the state here has digest {is}, and it ought to be {came}: \
          a reducer is not deterministic, or memory is damaged"
     )]
     Diverged {
-        /// The place.
+        /// The index of the state.
         index: Index,
-        /// What it ought to be: the majority's, or what a snapshot was taken with.
+        /// The expected digest: the majority's, or the one stored in a snapshot.
         came: Digest,
-        /// This node's.
+        /// This node's digest.
         is: Digest,
     },
-    /// No state is that of most voters.
+    /// The voters' states differ, and none has a majority.
     #[error(
         "at index {index} the state here has digest {is}, those of the other voters differ, and none is that of most: \
          a reducer is not deterministic, or there is a HashSet in the state. Start a new cluster from the correct state (recover)"
     )]
     Divided {
-        /// The place.
+        /// The index of the state.
         index: Index,
         /// This node's digest.
         is: Digest,
     },
-    /// The reducer broke on an action that passed on the leader.
+    /// The reducer failed on an action that succeeded on the leader.
     #[error(
         "the reducer failed after index {index} on actions that passed on the leader, so it is not deterministic: {failure}"
     )]
     Reducer {
-        /// The place before the batch.
+        /// The index before the batch.
         index: Index,
-        /// How it broke.
+        /// The reducer's failure.
         failure: Failure,
     },
     /// The batch contradicts the session table.
     #[error(transparent)]
     Corrupt(#[from] Corrupt),
-    /// A digest could not be taken.
+    /// The state's digest could not be computed.
     #[error("the state at index {index} cannot be written, so it has no digest: {error}")]
     Digest {
-        /// The place.
+        /// The index of the state.
         index: Index,
-        /// Why.
+        /// The serialization error.
         error: PayloadError,
     },
 }
 
 impl Halt {
-    /// Whether what came was made by another version or by other code: somebody changed the container.
+    /// Returns whether the error is a version or code mismatch, which means that the container was changed.
     #[must_use]
     pub fn is_other_code(&self) -> bool {
         matches!(self, Halt::Version { .. } | Halt::Code { .. })
     }
 
-    /// Refuses what another version or other code than a container's made.
+    /// Checks that a version and code digest match the container's.
     ///
     /// # Errors
-    /// Which of the two it is.
+    /// Returns `Halt::Version` or `Halt::Code` on a mismatch.
     pub fn check_code<C: Container>(container: &C, version: u32, code: Digest) -> Result<(), Halt> {
         let (is, came) = (container.version(), version);
         if is != came {
@@ -249,10 +250,11 @@ impl Halt {
         Err(Halt::Code { came, is })
     }
 
-    /// The container that made something: this one, which is `None`, or the [other version](Container::other_version) in the program.
+    /// Finds the container with this version and code. Returns `None` for `container` itself, or the program's
+    /// [other version](Container::other_version).
     ///
     /// # Errors
-    /// As [`check_code`](Self::check_code), when it was neither.
+    /// As [`check_code`](Self::check_code), if neither matches.
     pub fn maker<C: Container>(container: &C, version: u32, code: Digest) -> Result<Option<C>, Halt> {
         match container.for_history(version, code) {
             Some(other) => Ok(Some(other)),
@@ -261,20 +263,20 @@ impl Halt {
     }
 }
 
-/// The actions of a batch that took effect, held with its records: they are gone through by those who want to hear of
-/// them, which most often is nobody.
+/// The actions of an applied batch. They are extracted lazily from its records, because usually no subscriber needs
+/// them.
 #[derive(Debug)]
 pub struct Changes<C: Container> {
     records: Arc<Vec<Record<C>>>,
-    /// The place before the first.
+    /// The index before the first action.
     base: Index,
-    /// The place of the last.
+    /// The index of the last action.
     last: Index,
-    /// Of each session that one of them is of.
+    /// The shared data of each session that has an action in the batch.
     shared: BTreeMap<SessionKey, Arc<Shared>>,
 }
 
-/// An action where it lies.
+/// An action borrowed from its record.
 struct Change<'a, C: Container> {
     action: &'a SharedAction<C::Action>,
     index: Index,
@@ -300,36 +302,36 @@ impl<C: Container> Changes<C> {
         Changes { records, base, last, shared: BTreeMap::new() }
     }
 
-    /// Whether the history went on with another edition here. No action leads from the state before to the one after.
+    /// Returns whether the batch was an upgrade to another edition. No action leads from the old state to the new one.
     #[must_use]
     pub fn is_upgrade(&self) -> bool {
         self.shared.is_empty() && !self.is_empty()
     }
 
-    /// How many there are.
+    /// Returns the number of actions.
     #[must_use]
     pub fn len(&self) -> usize {
         (self.last.0 - self.base.0) as usize
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no actions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.last == self.base
     }
 
-    /// The place of the last one; that before the batch where there is none.
+    /// Returns the index of the last action, or the index before the batch if there are none.
     #[must_use]
     pub fn last(&self) -> Index {
         self.last
     }
 
-    /// They, in order.
+    /// Iterates over the actions in order.
     pub fn iter(&self) -> impl Iterator<Item = Committed<C>> {
         self.after(self.base)
     }
 
-    /// Those behind a place.
+    /// Iterates over the actions with an index greater than `last`.
     pub fn after(&self, last: Index) -> impl Iterator<Item = Committed<C>> {
         let skipped = last.0.saturating_sub(self.base.0) as usize;
         self.changes().skip(skipped).map(Change::committed)
@@ -337,7 +339,7 @@ impl<C: Container> Changes<C> {
 
     fn changes(&self) -> impl Iterator<Item = Change<'_, C>> {
         let (mut index, mut nth) = (self.base, 0);
-        // Of the last one: most are of the same session as the one before.
+        // Cache the lookup: consecutive actions usually belong to the same session.
         let mut of: Option<(SessionKey, &Arc<Shared>)> = None;
         self.records.iter().filter_map(move |record| {
             let Record::Call { session, number, verdict, .. } = record else { return None };
@@ -356,7 +358,7 @@ impl<C: Container> Changes<C> {
 }
 
 impl<C: Container> Store<C> {
-    /// The initial state, at index 0.
+    /// Creates a store with the initial state, at index 0.
     #[must_use]
     pub fn new(container: Arc<C>) -> Self {
         let state = Arc::new(container.initial());
@@ -383,13 +385,13 @@ impl<C: Container> Store<C> {
         &self.container
     }
 
-    /// The state. Whoever keeps the `Arc` makes the next batch copy it.
+    /// Returns the state. While a clone of the `Arc` is held, the next batch has to copy the state.
     #[must_use]
     pub fn state(&self) -> &Arc<C::State> {
         &self.state
     }
 
-    /// Its place.
+    /// Returns the index of the state.
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
@@ -401,7 +403,7 @@ impl<C: Container> Store<C> {
         self.head
     }
 
-    /// The clocks of that batch.
+    /// Returns the timestamps of the last applied batch.
     #[must_use]
     pub fn stamps(&self) -> Stamps {
         self.stamps
@@ -413,23 +415,25 @@ impl<C: Container> Store<C> {
         &self.sessions
     }
 
-    /// The name of the history since it was taken up again from a backup, or from what one node of a lost majority held; 0
-    /// for the one that was founded. Actions at the same place in two generations may differ: whoever remembers a place
-    /// remembers its generation too.
+    /// Returns the generation of the history. It is 0 for a newly founded cluster, and changes when the cluster is
+    /// restored from a backup or recovered from one node after losing its majority.
+    ///
+    /// Different generations may have different actions at the same index, so store the generation along with any
+    /// index.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Whether the state was read from a snapshot of another shape: that of a program before, whose state had a field less,
-    /// say. Then the actions behind that snapshot may have led to another state here than on a node whose snapshot is of
-    /// another place.
+    /// Returns whether the state was loaded from a snapshot of a different shape, such as one written before a field
+    /// was added. If so, the actions after that snapshot may have produced a different state than on a node whose
+    /// snapshot is at another index.
     #[must_use]
     pub fn is_reshaped(&self) -> bool {
         self.reshaped
     }
 
-    /// The same store as the beginning of another generation, whose name was drawn, and in which these are meant to vote.
+    /// Starts a new generation from this store, with a randomly chosen `generation` and the given intended voters.
     #[must_use]
     pub fn reborn(mut self, generation: u64, roster: Roster) -> Self {
         self.generation = generation.clamp(1, GENERATION_MAX);
@@ -451,7 +455,8 @@ impl<C: Container> Store<C> {
         &self.settled
     }
 
-    /// Prepares the store of a restored or recovered cluster. It has the highest level, and the files of its first leader are no deploy.
+    /// Prepares the store of a restored or recovered cluster. It gets the highest format level, and the files that its
+    /// first leader starts with do not count as a deploy.
     #[must_use]
     pub fn for_new_cluster(mut self) -> Self {
         self.raise(FORMAT_LEVEL);
@@ -464,15 +469,15 @@ impl<C: Container> Store<C> {
         self.sessions.chosen.is_bounded = self.level > FORMAT_LEVEL_MIN;
     }
 
-    /// The same store with a time that is at most so late, in milliseconds since 1970. For a history that begins anew: a clock may
-    /// have run ahead in the one before.
+    /// Caps the store's wall-clock time at `time_ms` (milliseconds since 1970). Used when starting a new history,
+    /// because a clock may have run ahead in the previous one.
     #[must_use]
     pub fn time_at_most(mut self, time_ms: u64) -> Self {
         self.stamps.time_ms = self.stamps.time_ms.min(time_ms);
         self
     }
 
-    /// Who is meant to vote.
+    /// Returns the intended voters.
     #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.roster
@@ -481,16 +486,16 @@ impl<C: Container> Store<C> {
     /// The digest of the state.
     ///
     /// # Errors
-    /// When the state refuses to be written.
+    /// Fails if the state cannot be serialized.
     pub fn digest(&self) -> Result<Digest, Halt> {
         self.state.digest().map_err(|error| Halt::Digest { index: self.index, error })
     }
 
-    /// Takes the store through a batch, if it was judged on exactly this state. `decided` hears what became of each
-    /// call in it, once all of it has taken effect.
+    /// Applies a batch if it was decided on exactly this state, and skips it otherwise. Once the whole batch has taken
+    /// effect, `decided` is called with the outcome of each call.
     ///
     /// # Errors
-    /// The store must not be used any more: the node stops.
+    /// After an error the store must not be used, and the node stops.
     pub fn apply(
         &mut self,
         batch: &Batch<C>,
@@ -499,10 +504,10 @@ impl<C: Container> Store<C> {
         self.apply_by(batch, Code::Same, decided)
     }
 
-    /// The same for who wants to hear of the calls of one session only: what became of them is added to `decided`.
+    /// Like `apply`, but appends only the outcomes of one session's calls to `decided`.
     ///
     /// # Errors
-    /// As [`apply`](Self::apply). Then nothing is added.
+    /// As [`apply`](Self::apply). On error, `decided` is unchanged.
     pub fn apply_for(
         &mut self,
         batch: &Batch<C>,
@@ -512,12 +517,14 @@ impl<C: Container> Store<C> {
         self.take_for(batch, None, session, decided)
     }
 
-    /// The same for a batch that was made here: `made` is the [state that it led to](crate::Fork::made), which becomes this
-    /// store's. One batch in 16 is reduced all the same: a reducer that remembers something beside the state comes to another
-    /// state from then on than on nodes that reduced once, and is found when states are compared.
+    /// Like `apply_for`, for a batch created on this node. The store adopts `made`, the
+    /// [state that the batch produced](crate::Fork::made).
+    ///
+    /// One batch in 16 is reduced anyway. A reducer that keeps data outside the state then diverges from nodes that
+    /// reduced the batch only once, and state comparison detects it.
     ///
     /// # Errors
-    /// As [`apply`](Self::apply). Then nothing is added.
+    /// As [`apply`](Self::apply). On error, `decided` is unchanged.
     pub fn apply_made(
         &mut self,
         batch: &Batch<C>,
@@ -547,11 +554,11 @@ impl<C: Container> Store<C> {
         taken
     }
 
-    /// The same for a batch that other code may have made. Its place in the chain, its sessions and its clocks are checked
-    /// as ever.
+    /// Like `apply`, for a batch that other code may have produced. Its predecessor, sessions and timestamps are still
+    /// checked.
     ///
     /// # Errors
-    /// As [`apply`](Self::apply); a reducer that fails does because it is another one than the one that the actions passed.
+    /// As [`apply`](Self::apply). The reducer may also fail because it differs from the one that accepted the actions.
     pub fn apply_by(
         &mut self,
         batch: &Batch<C>,
@@ -566,7 +573,7 @@ impl<C: Container> Store<C> {
         Ok(applied)
     }
 
-    /// Takes the store through a batch. `decided` hears of calls before it is known whether the reducer goes through all.
+    /// Applies a batch. `decided` is called before the reducer runs, so the batch may still fail afterwards.
     fn take(
         &mut self,
         batch: &Batch<C>,
@@ -587,7 +594,7 @@ impl<C: Container> Store<C> {
         }
         if let Some(upgrade) = batch.upgrade() {
             if code == Code::Changed {
-                // Whoever goes on by their own code took the state up already.
+                // With changed code, the caller has already converted the state.
                 return Ok(Applied::Changes(self.changes(batch, decided)?));
             }
             return self.go_on_by(batch, upgrade, made, false).map(Applied::Changes);
@@ -609,12 +616,12 @@ impl<C: Container> Store<C> {
         Ok(Applied::Changes(changes))
     }
 
-    /// The actions that a batch would take this store through, in order, without doing so; none if it would be skipped. By
-    /// [`Committed::reduce`] a state goes through them one by one: so one finds out which of them a batch breaks at, or
-    /// goes through a part of it.
+    /// Returns the actions that a batch would apply, in order, without applying them. The list is empty if the batch
+    /// would be skipped. Use [`Committed::reduce`] to apply them one by one, for example to find the one that fails or
+    /// to apply part of a batch.
     ///
     /// # Errors
-    /// When the batch contradicts the session table.
+    /// Fails if the batch contradicts the session table.
     pub fn actions_in(&self, batch: &Batch<C>) -> Result<Vec<Committed<C>>, Corrupt> {
         if batch.header.prev != self.head {
             return Ok(Vec::new());
@@ -625,13 +632,12 @@ impl<C: Container> Store<C> {
         Ok(self.clone().changes(batch, |_, _| {})?.iter().collect())
     }
 
-    /// Copies the state where somebody else holds it, as applying an action would have to. For who wants to know how long the
-    /// copy takes.
+    /// Copies the state if it is shared, as applying an action would. This lets callers time the copy separately.
     pub fn unshare(&mut self) {
         Arc::make_mut(&mut self.state);
     }
 
-    /// Takes everything but the state through a batch, and gives the actions that the state is to be taken through.
+    /// Applies a batch to everything but the state, and returns the actions to reduce.
     fn changes(
         &mut self,
         batch: &Batch<C>,
@@ -648,8 +654,8 @@ impl<C: Container> Store<C> {
         Ok(Changes { records: batch.records.clone(), base, last: self.index, shared })
     }
 
-    /// Takes everything but the state through a batch: the part that a store and a fork do alike. `decided` hears of each run of
-    /// calls: what became of them, whose they were, and how many made an action.
+    /// Applies a batch to everything but the state; stores and forks share this step. `decided` receives each run of
+    /// calls with its session and its number of actions.
     pub(crate) fn advance(
         &mut self,
         batch: &Batch<C>,
@@ -668,7 +674,7 @@ impl<C: Container> Store<C> {
             let (Record::Call { session, .. } | Record::Void { session, .. }) = record else {
                 if let Record::Roster(roster) = record {
                     match (roster.upgrade(), roster.addendum()) {
-                        // It has a place of its own: who knows the state before it, does not know the one after.
+                        // An upgrade has its own index, because it can change the state.
                         (Some(_), _) => self.index = self.index.next(),
                         (_, Some(addendum)) => {
                             self.raise(addendum.level);
@@ -693,7 +699,7 @@ impl<C: Container> Store<C> {
         Ok(())
     }
 
-    /// Forgets sessions that were not seen since then, on this node alone.
+    /// Expires sessions last seen before `before` on this node only, for a planted bug.
     #[cfg(feature = "bugs")]
     #[doc(hidden)]
     pub fn forget_sessions(&mut self, before: std::time::Duration) {
@@ -701,8 +707,8 @@ impl<C: Container> Store<C> {
         self.sessions.change(&sweep, before).expect("a sweep contradicts nothing");
     }
 
-    /// Shows an earlier state again, after a batch that could not be applied left a half-written one. For readers: such a
-    /// store goes no further.
+    /// Restores an earlier state after a failed batch left the state partially modified. The store may then be read,
+    /// but must not apply further batches.
     pub fn put_back(&mut self, index: Index, state: Arc<C::State>) {
         (self.index, self.state) = (index, state);
     }

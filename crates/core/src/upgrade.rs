@@ -1,7 +1,7 @@
-//! How a history goes on with another edition.
+//! Upgrades: switching a history to another edition of its code.
 //!
-//! The upgrade is a batch of its own and takes a place. The fork of the leader and every store go through it by the same function,
-//! so the code that runs at a place is a matter of the history, and of no node.
+//! An upgrade is a separate batch and consumes one index. The leader's fork and every store apply it with the same
+//! function, so the history alone determines which code runs at each index.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::roster::Roster;
 use crate::store::{Changes, Halt, Store};
 
 impl<C: Container> Batch<C> {
-    /// The upgrade that this batch is, if it is one.
+    /// Returns the upgrade in this batch, if it is an upgrade batch.
     #[must_use]
     pub fn upgrade(&self) -> Option<&Upgrade> {
         match &**self.records {
@@ -30,13 +30,13 @@ impl<C: Container> Batch<C> {
 }
 
 impl<C: Container> Store<C> {
-    /// The editions that this history ran, the present one last. At most 1,024; the first are forgotten first.
+    /// Returns the history's editions, with the current one last. Only the latest 1,024 are remembered.
     #[must_use]
     pub fn editions(&self) -> Vec<Edition> {
         if self.editions.ran.is_empty() { vec![self.first_edition()] } else { self.editions.ran.to_vec() }
     }
 
-    /// The present edition, where it is the one that the history began with.
+    /// Describes the current edition, assuming that there has been no upgrade.
     fn first_edition(&self) -> Edition {
         let (by, note) = (Arc::from(""), Arc::from(""));
         Edition {
@@ -50,41 +50,45 @@ impl<C: Container> Store<C> {
         }
     }
 
-    /// The code of the edition before the present one.
+    /// Returns the code of the previous edition.
     #[must_use]
     pub fn former_edition(&self) -> Option<&Arc<[u8]>> {
         self.editions.former.as_ref()
     }
 
-    /// The digest by which this history knows the code that it runs.
+    /// Returns the digest that identifies the running code in this history.
     #[must_use]
     pub fn code(&self) -> Digest {
         self.code
     }
 
-    /// The code that its snapshots carry. None where the program is the code, and where a release that knows no editions may read
-    /// what is written: it knows the same code by an [earlier digest](Container::earlier_codes), and stops at an upgrade.
+    /// Returns the code to include in snapshots.
+    ///
+    /// Returns `None` if the code is compiled into the program, or if the history identifies it by an
+    /// [earlier digest](Container::earlier_codes). In the latter case a release without support for editions may read
+    /// the snapshot; such a release halts at an upgrade.
     #[must_use]
     pub fn carried(&self) -> Option<Arc<[u8]>> {
         (self.code == self.container.code()).then(|| self.container.edition()).flatten()
     }
 
-    /// The beginning of a history that is known by a version and a digest.
+    /// Creates the initial store of a history with the given version and code digest.
     ///
     /// # Errors
-    /// When the program of `container` has no such code.
+    /// Fails if neither `container` nor its other version matches.
     pub fn beginning(container: Arc<C>, version: u32, code: Digest) -> Result<Store<C>, Halt> {
         let container = Halt::maker(&*container, version, code)?.map_or(container, Arc::new);
         Ok(Store { code, ..Store::new(container) })
     }
 
-    /// Whether an edition is the present one or an older one. It would get the state without its `migrate`.
+    /// Returns whether `next` is the current edition or an older one, which would receive the state without running
+    /// `migrate`.
     #[must_use]
     pub fn goes_back_to(&self, next: &C) -> bool {
         self.returns_to(next).is_some()
     }
 
-    /// The upgrades since an edition ran last, if it is the present one or an older one.
+    /// Returns the upgrades since `next` last ran, if it is the current edition or an older one.
     fn returns_to(&self, next: &C) -> Option<Vec<Edition>> {
         let mut ran = self.editions();
         let is = |container: &C, edition: &Edition| Halt::check_code(container, edition.version, edition.code).is_ok();
@@ -94,11 +98,12 @@ impl<C: Container> Store<C> {
         is_older.then(|| ran.split_off(last + 1))
     }
 
-    /// The state with which another edition would go on. An older edition gets the state as it is: its `migrate` is for the states
-    /// before it. For `is_trial`, see [`Container::take_over`].
+    /// Returns the state with which the edition `next` would continue. An older edition receives the state unchanged,
+    /// because its `migrate` expects even older states. For `is_trial`, see [`Container::take_over`].
     ///
     /// # Errors
-    /// When its `migrate` fails, or when it is an older edition or version and the state was converted since.
+    /// Fails if `migrate` fails. A trial also fails if `next` is an older edition or version and the state has been
+    /// converted since.
     pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
         let Some(since) = self.returns_to(next) else {
             let (is, comes) = (self.container.version(), next.version());
@@ -124,7 +129,7 @@ impl<C: Container> Store<C> {
         Err(Failure { message, at: None })
     }
 
-    /// Goes on with another edition. `made` is the state that it led to, where that is known.
+    /// Applies an upgrade batch. `made` is the resulting state, if already known.
     pub(crate) fn go_on_by(
         &mut self,
         batch: &Batch<C>,
@@ -147,7 +152,7 @@ impl<C: Container> Store<C> {
         if self.editions.ran.is_empty() {
             self.editions.add(self.first_edition(), None);
         }
-        // Even if `migrate` changed nothing: a list that it converts may have been empty.
+        // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
         let has_new_shape = container.migrates() && container.version() != self.container.version();
         let edition = Edition {
             code: container.code(),
@@ -161,12 +166,12 @@ impl<C: Container> Store<C> {
         self.editions.add(edition, self.container.edition());
         self.code = container.code();
         (self.container, self.state) = (container, state);
-        // The same call may be written otherwise from now on.
+        // The new edition may encode the same call differently.
         self.sessions.chosen.trust_ids();
         Ok(Changes::of_upgrade(batch.records.clone(), base, self.index))
     }
 
-    /// What a snapshot has of editions.
+    /// Appends the editions section of a snapshot.
     pub(crate) fn write_editions(&self, code: &[u8], table: &mut Vec<u8>) {
         table.put_bytes(code);
         self.editions.encode(table);
@@ -178,10 +183,10 @@ impl<C: Container> Store<C> {
 }
 
 impl<C: Container> Fork<C> {
-    /// Makes the batch that puts another edition in charge, and goes on with it. Nothing has changed where it is refused.
+    /// Creates an upgrade batch and switches the fork to the new edition. On error, the provisional store is unchanged.
     ///
     /// # Errors
-    /// Why the code does not load, or does not take up the state.
+    /// Fails if the code cannot be loaded or cannot convert the state.
     pub fn upgrade(&mut self, counter: u64, stamps: Stamps, seed: u64, upgrade: Upgrade) -> Result<Batch<C>, Failure> {
         let header = self.header(counter, stamps, seed, false);
         let batch = self.complete(header, vec![Record::Roster(Roster::of_upgrade(upgrade))]);
@@ -195,10 +200,11 @@ impl<C: Container> Fork<C> {
         Ok(batch)
     }
 
-    /// The same, if no method goes, the state loses nothing, and the edition before can return.
+    /// Like `upgrade`, but only if no method is removed, the state loses nothing, a rollback stays possible and the
+    /// invariant holds.
     ///
     /// # Errors
-    /// As [`upgrade`](Self::upgrade), or what would be lost.
+    /// As [`upgrade`](Self::upgrade), or if one of these conditions is violated.
     pub fn upgrade_safely(
         &mut self,
         counter: u64,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// Times of the wall clock count from this value of `at`, which no elapsed time reaches.
+/// Wall-clock times are stored in `at` as offsets from this value, which no elapsed time reaches.
 const WALL_CLOCK: Duration = Duration::from_secs(1 << 62);
 
-/// A call that the leader performs by itself once it is due.
+/// A call that the leader performs automatically once it is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wake<M> {
     /// When it is due, by the [elapsed time](crate::Context::elapsed) of the cluster. For the wall clock, see [`Wake::at_time`].
