@@ -1,8 +1,8 @@
-//! What every [`Disk`] must keep, as checks to run from its tests.
+//! Conformance checks that the tests of every [`Disk`] implementation should run.
 //!
-//! Each check takes a factory that gives a disk with nothing on it, and panics with what went wrong. [`all`] runs every
-//! one. They must run inside a tokio runtime. A disk that is opened again holds what it held; what is left of a crash is
-//! tested where the disk can crash.
+//! Each check takes an empty disk and panics with a description of any violation. [`all`] takes a factory of empty
+//! disks and runs every check. The checks must run inside a Tokio runtime. They verify that a reopened disk has the
+//! same contents. Crash behaviour is tested separately, on disks that can crash.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::{Change, Contents, Disk, DiskError, EntryId, Journal, LogEntry, Snaps
 
 const NODE: &str = "a";
 
-/// Run every check, each on a fresh disk.
+/// Runs every check, each on a fresh disk.
 pub fn all(fresh: impl Fn() -> Arc<dyn Disk>) {
     keeps_each_kind(&*fresh());
     replaces_the_end_of_the_log(&*fresh());
@@ -35,7 +35,7 @@ pub fn all(fresh: impl Fn() -> Arc<dyn Disk>) {
     }
 }
 
-/// A disk's contents as plain values, to be compared.
+/// A disk's contents as plain, comparable values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plain {
     /// See [`Contents`].
@@ -48,22 +48,22 @@ pub struct Plain {
     pub purged: Option<EntryId>,
     /// See [`Contents`].
     pub entries: Vec<LogEntry>,
-    /// The snapshot's head, and all its bytes.
+    /// The snapshot's metadata and content.
     pub snapshot: Option<(SnapshotHead, Bytes)>,
 }
 
 impl Plain {
-    /// Reads contents to the last byte.
+    /// Converts `contents`, reading the whole snapshot.
     ///
     /// # Errors
-    /// When the snapshot cannot be read.
+    /// Fails if the snapshot cannot be read.
     pub fn of(contents: Contents) -> Result<Plain, DiskError> {
         let Contents { identity, moved: _, vote, committed, purged, entries, snapshot } = contents;
         let snapshot = snapshot.map(|kept| kept.bytes.read_all().map(|bytes| (kept.head, bytes))).transpose()?;
         Ok(Plain { identity, vote, committed, purged, entries, snapshot })
     }
 
-    /// What they are after a change: the plainest form of what a disk does.
+    /// Applies a change. This is the reference model of a disk's behaviour.
     pub fn take(&mut self, change: &Change) {
         match change {
             Change::Append(entries) => {
@@ -83,7 +83,7 @@ impl Plain {
         }
     }
 
-    /// The index of the next entry.
+    /// Returns the index of the next entry.
     #[must_use]
     pub fn next(&self) -> u64 {
         let purged = self.purged.map_or(0, |purged| purged.index + 1);
@@ -121,7 +121,7 @@ fn head_of(last: EntryId) -> SnapshotHead {
     SnapshotHead { last: Some(last), meta: Bytes::from(format!("meta of {last}")) }
 }
 
-/// Keeps a snapshot, and notes it in the model if the disk did.
+/// Stores a snapshot, and updates the model if the disk accepted it.
 pub(crate) fn keep(journal: &dyn Journal, model: &mut Plain, last: EntryId, content: &[u8]) -> bool {
     let mut draft = journal.draft(head_of(last)).expect("nothing is wrong with the disk");
     for piece in content.chunks(100_000) {
@@ -134,7 +134,7 @@ pub(crate) fn keep(journal: &dyn Journal, model: &mut Plain, last: EntryId, cont
     kept
 }
 
-/// Each kind of change is found again.
+/// Checks that identity, vote, entries and commit position survive reopening.
 pub fn keeps_each_kind(disk: &dyn Disk) {
     let (mut model, journal) = open(disk);
     assert_eq!(model, Plain::default(), "a fresh disk has something on it");
@@ -150,7 +150,7 @@ pub fn keeps_each_kind(disk: &dyn Disk) {
     reopened(disk, journal, &model);
 }
 
-/// Entries replace those at their indexes and all behind them.
+/// Checks that appended entries replace those at the same and all later indexes.
 pub fn replaces_the_end_of_the_log(disk: &dyn Disk) {
     let (mut model, mut journal) = open(disk);
     for change in [
@@ -168,7 +168,7 @@ pub fn replaces_the_end_of_the_log(disk: &dyn Disk) {
     }
 }
 
-/// A purge takes the beginning of the log, or all of it and more.
+/// Checks that a purge can remove a prefix of the log or extend past its end, and that the log continues after it.
 pub fn goes_on_behind_a_snapshot(disk: &dyn Disk) {
     let (mut model, mut journal) = open(disk);
     write(&*journal, &mut model, entries(1, 0..10));
@@ -182,7 +182,7 @@ pub fn goes_on_behind_a_snapshot(disk: &dyn Disk) {
     }
 }
 
-/// Changes are reported once, in order, and before the disk is closed.
+/// Checks that each change is reported once, in order, before `close` returns.
 pub fn reports_in_order(disk: &dyn Disk) {
     let (mut model, journal) = open(disk);
     let reported = Arc::new(Mutex::new(Vec::new()));
@@ -203,7 +203,7 @@ pub fn reports_in_order(disk: &dyn Disk) {
     assert_eq!(open(disk).0, model);
 }
 
-/// A disk that is open cannot be opened; one that is closed takes nothing more.
+/// Checks that an open disk cannot be opened again, and that a closed journal rejects changes.
 pub fn lets_one_node_in(disk: &dyn Disk) {
     let (model, journal) = open(disk);
     let second = disk.open(NODE).err();
@@ -216,12 +216,13 @@ pub fn lets_one_node_in(disk: &dyn Disk) {
     drop(journal);
     let second = disk.open(NODE).err();
     assert!(matches!(second, Some(DiskError::InUse { .. })), "the one before has let it go: {second:?}");
-    // Dropping it closes it, too.
+    // Dropping a journal also closes it.
     drop(next);
     assert_eq!(open(disk).0, model);
 }
 
-/// What is not kept leaves nothing; an older one never takes the place of a newer; one that is read stays readable.
+/// Checks that a discarded draft leaves nothing behind, that an older snapshot never replaces a newer one, and that a
+/// replaced snapshot stays readable while it is held.
 pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
     let (mut model, journal) = open(disk);
     let content: Vec<u8> = (0..300_000u32).map(|n| (n / 7) as u8).collect();
@@ -261,7 +262,7 @@ pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
     reopened(disk, journal, &model);
 }
 
-/// Random changes, and now and then another opening.
+/// Checks the disk against the reference model, with random changes and occasional reopening.
 pub fn does_what_a_list_does(disk: &dyn Disk, seed: u64) {
     let mut random = Random::new(seed);
     let (mut model, mut journal) = open(disk);
@@ -286,7 +287,7 @@ pub fn does_what_a_list_does(disk: &dyn Disk, seed: u64) {
     reopened(disk, journal, &model);
 }
 
-/// A change that an engine could make, where a disk holds `model`. No purge: that needs a snapshot.
+/// Returns a random change that is valid for a disk holding `model`. Never returns a purge, which needs a snapshot.
 pub fn random_change(random: &mut Random, model: &Plain) -> Change {
     let first = model.purged.map_or(0, |purged| purged.index + 1);
     let next = model.next();

@@ -1,4 +1,4 @@
-//! The directory of a disk. A file in it is written under a temporary name, and has its own once it is whole.
+//! A disk's directory. Each file is written under a temporary name and renamed once it is complete.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ impl Directory {
         self.files.remove(&file).map_err(DiskError::io("remove", &file))
     }
 
-    /// The content of a file, if it has no more than `max` bytes.
+    /// Reads a whole file. Fails if it is longer than `max` bytes.
     pub(super) fn read(&self, name: &str, max: u64) -> Result<Vec<u8>, DiskError> {
         let file = self.file(name);
         let failed = DiskError::io("read", &file);
@@ -48,8 +48,8 @@ impl Directory {
         Ok(bytes)
     }
 
-    /// Writes a file under its temporary name, and syncs it. After an error it is removed: what a failed sync has lost, a second one
-    /// would not find.
+    /// Writes and syncs a file under its temporary name. On error the file is removed, because a second sync would not
+    /// write the data that a failed sync lost.
     pub(super) fn write(&self, name: &str, pieces: &[impl AsRef<[u8]>]) -> Result<Arc<dyn FileHandle>, DiskError> {
         let file = self.temporary(name);
         let handle = self.files.open(&file, Open::Create).map_err(DiskError::io("create", &file))?;
@@ -64,21 +64,21 @@ impl Directory {
             Ok(()) => Ok(handle),
             Err(error) => {
                 drop(handle);
-                // What cannot be removed now is removed at the next opening.
+                // If this fails, the next open removes the file.
                 let _ = self.files.remove(&file);
                 Err(error)
             }
         }
     }
 
-    /// Gives a file that was written its name. After an error nobody knows whether it has that.
+    /// Renames the temporary file to its final name. On error, the rename may or may not have happened.
     pub(super) fn put_in_place(&self, name: &str) -> Result<(), DiskError> {
         let temporary = self.temporary(name);
         self.files.rename(&temporary, &self.file(name)).map_err(DiskError::io("rename", &temporary))?;
         self.sync()
     }
 
-    /// Makes the names in it durable.
+    /// Makes the directory's entries durable.
     pub(super) fn sync(&self) -> Result<(), DiskError> {
         self.files.sync_directory(&self.path).map_err(DiskError::io("sync", &self.path))
     }

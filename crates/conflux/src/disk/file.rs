@@ -1,4 +1,4 @@
-//! A disk in a directory.
+//! A disk stored in a directory.
 //!
 //! ```text
 //! disk                     whose directory this is, in which format, where it was made
@@ -31,29 +31,30 @@ use super::{
 
 const LOCK: &str = "lock";
 
-/// A disk in a directory of its own: what was answered survives the end of the process, and of the machine's power.
+/// A disk in a dedicated directory. Acknowledged writes survive a process crash and a power failure.
 ///
-/// The directory is made where it is missing. It must be on a file system that keeps what `fdatasync` said it keeps. One
-/// process at a time can have it open.
+/// The directory is created if it does not exist. Its file system must honour `fdatasync`. Only one process at a time
+/// can have it open.
 #[derive(Clone)]
 pub struct FileDisk {
     files: Arc<dyn Files>,
     path: PathBuf,
     moved: bool,
-    /// What the machine is called, where its id does not last.
+    /// The machine's name, for machines whose id is not stable.
     machine: Option<String>,
     segment_bytes: u64,
     pace: Pace,
 }
 
 impl FileDisk {
-    /// A disk in this directory.
+    /// Creates a disk that uses the directory at `path`.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         FileDisk::on(Arc::new(RealFiles), path.into(), Pace::Thread)
     }
 
-    /// A disk on simulated files. No thread is involved: a group is synced `latency` after its first change was taken, and
-    /// written before that, so that the power can go in between.
+    /// Creates a disk on simulated files, without a writer thread. Each group of changes is synced `latency` after its
+    /// first change was queued. It is written earlier, so that a power failure can occur between the write and the
+    /// sync.
     pub fn simulated(files: SimulatedFiles, path: impl Into<PathBuf>, latency: Duration) -> Self {
         let pace = Pace::Task(Arc::new(AtomicU64::new(latency.as_micros() as u64)));
         FileDisk::on(Arc::new(files), path.into(), pace)
@@ -63,39 +64,38 @@ impl FileDisk {
         FileDisk { files, path, moved: false, machine: None, segment_bytes: SEGMENT_BYTES, pace }
     }
 
-    /// Lets a disk on simulated files, and all its clones, take longer or shorter from now on. Real ones take the time they
-    /// take.
+    /// Changes the latency of a simulated disk and all its clones. Has no effect on a real disk.
     pub fn set_latency(&self, latency: Duration) {
         if let Pace::Task(present) = &self.pace {
             present.store(latency.as_micros() as u64, Ordering::Relaxed);
         }
     }
 
-    /// Opens the directory although it was made elsewhere: it was moved here, or is a copy of one that is gone. The node
-    /// keeps its data and joins as a new one, for it could have voted there meanwhile. Of a cluster, move a minority at a
-    /// time. Changes nothing for a directory that is where it was made.
+    /// Allows opening a directory that was created elsewhere: it was moved here, or it is a copy of one that no longer
+    /// exists. The node keeps its data but joins as a new node, because the original may have voted in the meantime.
+    /// Move only a minority of a cluster at a time. Has no effect on a directory in its original location.
     #[must_use]
     pub fn moved(mut self, moved: bool) -> Self {
         self.moved = moved;
         self
     }
 
-    /// Names the machine. Without a name, the directory belongs to the machine with the id in `/etc/machine-id`, which in a
-    /// container may be another one with each image. A directory that was made without a name takes this one.
+    /// Sets the machine's name. Without a name, the directory is tied to the id in `/etc/machine-id`, which in a
+    /// container may change with each image. A directory that was created without a name adopts this one.
     #[must_use]
     pub fn machine(mut self, name: impl Into<String>) -> Self {
         self.machine = Some(name.into());
         self
     }
 
-    /// When a file of the log is ended and another begun: at about so many bytes. 8 MiB unless given.
+    /// Sets the approximate size at which a new log file is started. The default is 8 MiB.
     #[must_use]
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
         self.segment_bytes = bytes;
         self
     }
 
-    /// The directory.
+    /// Returns the directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -108,7 +108,7 @@ impl FileDisk {
             let holder = directory.read(LOCK, 64).ok().and_then(|bytes| String::from_utf8(bytes).ok());
             let by = match holder.unwrap_or_default().trim() {
                 "" => String::new(),
-                // Each container numbers its processes from 1 on.
+                // Process ids start at 1 in each container, so they are not unique.
                 id if id == std::process::id().to_string() => {
                     format!(" by process {id}, which is this one or one in another container")
                 }
@@ -137,7 +137,7 @@ impl Disk for FileDisk {
             }
             _ => DiskError::io("create", path)(error),
         })?;
-        // Before anything is written or removed there.
+        // Reject a foreign directory before writing or removing anything in it.
         let names = directory.list()?;
         if let (false, Some(foreign)) =
             (names.iter().any(|name| name == place::NAME), names.iter().find(|name| !is_ours(name)))
@@ -155,7 +155,7 @@ impl Disk for FileDisk {
         let mut snapshots: Vec<_> = names.iter().filter_map(|name| snapshot::last_of(name)).collect();
         let is_new = !names.iter().any(|name| name == place::NAME);
         if is_new && !numbers.is_empty() {
-            // The first file of the log is made before the file `disk`.
+            // The first log file is created before the file `disk`, so a blank one may exist without it.
             if numbers != [1] || !snapshots.is_empty() || !Segments::is_blank(&directory) {
                 let file = directory.file(place::NAME);
                 return Err(DiskError::damaged(&file, 0, None, "it is missing, although files of a log are there"));
@@ -175,7 +175,7 @@ impl Disk for FileDisk {
         }
         let mut here = Place::of(&directory, node, place.disk, self.machine.as_deref())?;
         let moved = place.differs(&here);
-        // A machine that is not named for once keeps its name.
+        // Keep the stored machine name if none is given this time.
         here.named = here.named.or(place.named);
         if let (Some(what), false) = (moved, self.moved) {
             return Err(DiskError::Moved { disk: self.path.clone(), what });
@@ -186,14 +186,14 @@ impl Disk for FileDisk {
         if let Some(newest) = snapshots.pop() {
             contents.snapshot = Some(snapshot::open(&directory, newest, place.disk)?);
         }
-        // Before anything is written: the disk may be full.
+        // Remove older snapshots before writing anything, because the disk may be full.
         for older in snapshots {
             directory.remove(&snapshot::name_of(Some(older)))?;
         }
 
         let segments = if is_new {
             let segments = Segments::create(directory.clone(), place.disk, self.segment_bytes)?;
-            // Before the file `disk`: with it, the directory counts as one that is there.
+            // Sync before writing the file `disk`, which marks the directory as initialized.
             sync_names(files, path, &made)?;
             place.write(&directory)?;
             segments
@@ -214,7 +214,7 @@ impl Disk for FileDisk {
         }
         if !is_new && moved.is_none() {
             match here.write(&directory) {
-                // The one of the last opening is as good, but for a copy that was made since.
+                // The previous file stays valid. It only cannot detect a copy made since it was written.
                 Err(error) if error.is_full() => {}
                 written => written?,
             }
@@ -246,7 +246,7 @@ impl Disk for FileDisk {
     }
 }
 
-/// Those of a directory and the ones above it that are not there, from the bottom up.
+/// Returns `directory` and its ancestors as far as they do not exist, deepest first.
 fn missing<'a>(files: &dyn Files, directory: &'a Path) -> Vec<&'a Path> {
     let is_missing = |directory: &&Path| {
         !directory.as_os_str().is_empty()
@@ -255,14 +255,14 @@ fn missing<'a>(files: &dyn Files, directory: &'a Path) -> Vec<&'a Path> {
     directory.ancestors().take_while(is_missing).collect()
 }
 
-/// Makes the name of a new data directory durable, and those of all above it: this opening `made` some of them, and an
-/// earlier one that was cut off may have made others.
+/// Makes the directory entries of a new data directory and all its ancestors durable. `made` lists those created by
+/// this call to `open`; an earlier, interrupted call may have created others.
 fn sync_names(files: &dyn Files, directory: &Path, made: &[&Path]) -> Result<(), DiskError> {
     for above in directory.ancestors() {
         let Some(parent) = above.parent() else { break };
         let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
         match files.sync_directory(parent) {
-            // Of those that were there before, the last may be another's, and out of reach.
+            // Ignore errors for ancestors that already existed: their parent may be inaccessible to this user.
             Err(error) if above == directory || made.contains(&above) => {
                 return Err(DiskError::io("sync", parent)(error));
             }
@@ -272,9 +272,9 @@ fn sync_names(files: &dyn Files, directory: &Path, made: &[&Path]) -> Result<(),
     Ok(())
 }
 
-/// Whether a name is one that stands in a data directory, or in one that is empty.
+/// Returns whether `name` may appear in a data directory or in a directory that counts as empty.
 fn is_ours(name: &str) -> bool {
-    // The second is at the root of a file system, which is often given to a node as a whole.
+    // `lost+found` exists at the root of a file system, and a node often gets a whole file system.
     [LOCK, "lost+found"].contains(&name) || is_temporary(name) || is_data(name)
 }
 
@@ -293,7 +293,7 @@ struct FileJournal {
     writer: Arc<Writer>,
     thread: Mutex<Option<JoinHandle<()>>>,
     exclusive: Mutex<Option<Exclusive>>,
-    /// Where the directory is now, to be noted once the node has noted who it is now.
+    /// The new location of a moved directory. It is recorded only after the node has stored its new identity.
     arrival: Mutex<Option<Place>>,
 }
 
@@ -347,17 +347,17 @@ impl Journal for FileJournal {
         self.writer.queue().closing = true;
         self.writer.ring.notify_one();
         match self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            // It catches what panics in it.
+            // The thread catches its own panics.
             Some(thread) => drop(thread.join()),
             None => self.writer.drain(),
         }
-        // A snapshot that is just being kept is waited for: the next one who opens the directory must find it whole.
+        // Wait for a running `keep`, so that the next node to open the directory finds a complete snapshot.
         let _snapshot = self.writer.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(exclusive) = self.exclusive.lock().unwrap_or_else(PoisonError::into_inner).take() else {
             return;
         };
         if self.writer.queue().failure.is_none() {
-            // An error is logged, and nobody waits for what it concerns.
+            // `touch` logs any error, and no caller is waiting for these changes.
             let _ = self.writer.touch(Segments::sync);
         }
         drop(exclusive);

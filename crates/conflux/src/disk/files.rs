@@ -1,4 +1,4 @@
-//! The file system as a disk needs it, so that the same code runs over real files and over simulated ones.
+//! A file system abstraction that lets the same disk code run on real and simulated files.
 
 use std::any::Any;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -9,83 +9,83 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
-    /// To be read. It must exist.
+    /// Opens an existing file for reading.
     Read,
-    /// To be read and written, with nothing in it; an existing one is emptied.
+    /// Creates an empty file for reading and writing. An existing file is truncated.
     Create,
 }
 
-/// Holds a lock for as long as it lives.
+/// A guard that holds a file lock until it is dropped.
 pub type Exclusive = Box<dyn Any + Send + Sync>;
 
-/// A file system. Every operation may fail as the operating system's do.
+/// A file system. Every operation can fail in the same ways as the operating system's.
 ///
-/// As on a real one, nothing is durable until it is synced: content by the file's own sync; names, of files that were
-/// created, renamed or removed, by the sync of their directory.
+/// As on a real file system, nothing is durable until it is synced. Syncing a file makes its content durable. Syncing a
+/// directory makes the creation, renaming and removal of its files durable.
 pub trait Files: Send + Sync + 'static {
-    /// The same files for one opening of a disk. A simulation lets it end in a crash; else there is nothing to do.
+    /// Returns a view of the same files for one opening of a disk. In a simulation, a crash invalidates the view.
     fn for_process(&self) -> Arc<dyn Files>;
 
-    /// Makes a directory, and those above it, where they are missing.
+    /// Creates a directory and its ancestors if they do not exist.
     fn create_directory(&self, directory: &Path) -> io::Result<()>;
 
-    /// The names in a directory, in any order.
+    /// Returns the names in a directory, in any order.
     fn list(&self, directory: &Path) -> io::Result<Vec<String>>;
 
     /// Opens a file.
     fn open(&self, file: &Path, how: Open) -> io::Result<Arc<dyn FileHandle>>;
 
-    /// Gives a file another name in the same directory, replacing what has it, in one step.
+    /// Atomically renames a file within its directory, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file. Whoever has it open can read it still.
+    /// Removes a file. Open handles can still read it.
     fn remove(&self, file: &Path) -> io::Result<()>;
 
     /// Makes the names in a directory durable.
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
 
-    /// Locks a file for as long as the value lives, creating it where it is missing; `None` when it is locked already.
+    /// Locks a file until the guard is dropped, creating the file if necessary. Returns `None` if it is already locked.
     fn lock(&self, file: &Path) -> io::Result<Option<Exclusive>>;
 
-    /// A number that a directory keeps when it is renamed and that a copy of it does not have; `None` where there is
-    /// none.
+    /// Returns a number that identifies a directory: it survives a rename, and a copy has a different one. Returns
+    /// `None` if the file system has no such number.
     fn inode(&self, directory: &Path) -> io::Result<Option<u64>>;
 
-    /// When a file or directory was created, in nanoseconds: kept when it is renamed or written to, and another one for a copy.
-    /// `None` where the file system does not say.
+    /// Returns the creation time of a file or directory in nanoseconds, or `None` if the file system does not report
+    /// it. Renames and writes preserve the time; a copy has a different one.
     fn born(&self, path: &Path) -> io::Result<Option<u64>> {
         let _ = path;
         Ok(None)
     }
 
-    /// How many bytes a file in a directory could still take; `None` where that is not known.
+    /// Returns the number of bytes available to files in a directory, or `None` if unknown.
     fn room(&self, directory: &Path) -> io::Result<Option<u64>> {
         let _ = directory;
         Ok(None)
     }
 
-    /// The machine's id; `None` where it has none.
+    /// Returns the machine id, if there is one.
     fn machine(&self) -> Option<String>;
 
-    /// 64 random bits.
+    /// Returns 64 random bits.
     fn draw(&self) -> u64;
 }
 
 /// An open file.
 pub trait FileHandle: Send + Sync {
-    /// How long it is, in bytes.
+    /// Returns the file's length in bytes.
     fn length(&self) -> io::Result<u64>;
 
-    /// Reads bytes at an offset: as many as there are, up to the length of `into`.
+    /// Reads at `offset` until `into` is full or the file ends. Returns the number of bytes read.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize>;
 
     /// Writes bytes at an offset. After an error, any part of them may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes the content durable, and the length.
+    /// Makes the content and the length durable.
     fn sync(&self) -> io::Result<()>;
 
-    /// Cuts the file down to so many bytes, which gives room back. Need not do anything.
+    /// Truncates the file to `length` bytes to free space. An implementation may do nothing.
     fn cut(&self, length: u64) -> io::Result<()> {
         let _ = length;
         Ok(())
@@ -103,7 +103,7 @@ impl Files for RealFiles {
 
     fn create_directory(&self, directory: &Path) -> io::Result<()> {
         let mut builder = std::fs::DirBuilder::new();
-        // The state may be nobody else's business.
+        // The state may be confidential.
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder.recursive(true).create(directory)
@@ -111,7 +111,7 @@ impl Files for RealFiles {
 
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
         let entries = std::fs::read_dir(directory)?;
-        // A name that is no text is none of ours.
+        // Skip names that are not UTF-8; a node never creates them.
         entries.filter_map(|entry| entry.map(|entry| entry.file_name().into_string().ok()).transpose()).collect()
     }
 
@@ -135,7 +135,7 @@ impl Files for RealFiles {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        // Elsewhere a directory cannot be opened, and renaming is durable by itself.
+        // Other platforms cannot open a directory, and their renames are durable without a sync.
         if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
     }
 
@@ -143,7 +143,7 @@ impl Files for RealFiles {
         let mut locked = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(file)?;
         match locked.try_lock() {
             Ok(()) => {
-                // For people, and for the message that the next one gets. A full disk has no room for it, and is opened all the same.
+                // The process id is only for operators and the `InUse` error. A full disk must open without it.
                 match locked.set_len(0).and_then(|()| writeln!(locked, "{}", std::process::id())) {
                     Err(error) if !is_full(error.kind()) => Err(error),
                     _ => Ok(Some(Box::new(locked))),
@@ -164,10 +164,10 @@ impl Files for RealFiles {
 
     fn born(&self, path: &Path) -> io::Result<Option<u64>> {
         let metadata = std::fs::metadata(path)?;
-        // Windows gives a new file the time of one that had its name a moment ago.
+        // Windows gives a new file the creation time of a file that recently had the same name.
         let created = if cfg!(unix) { metadata.created().ok() } else { None };
         let since = created.and_then(|created| created.duration_since(std::time::UNIX_EPOCH).ok());
-        // Some file systems say 0 for "not known".
+        // Some file systems report 0 for "unknown".
         Ok(since.and_then(|since| u64::try_from(since.as_nanos()).ok()).filter(|nanos| *nanos > 0))
     }
 
@@ -193,7 +193,7 @@ impl Files for RealFiles {
     }
 }
 
-/// Whether an operation failed for want of room, on the disk or below a limit of the system's for one file.
+/// Returns whether the error means a lack of space: a full disk, an exceeded quota or the file size limit.
 pub(super) fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
@@ -226,7 +226,8 @@ impl FileHandle for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // `fdatasync`, which writes the length, too; `F_FULLFSYNC` on macOS, where less does not reach the disk.
+        // Uses `fdatasync`, which also writes the length. On macOS it uses `F_FULLFSYNC`, as weaker calls do not reach
+        // the disk.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).sync_data()
     }
 

@@ -1,4 +1,4 @@
-//! Incidents that a node leaves beside its data when it stops.
+//! Incident files, which a node writes next to its data when it stops itself.
 //!
 //! ```text
 //! incident-0001764040000000    what `conflux replay FILE APP.js` reads; the number is when it was taken, in milliseconds
@@ -20,24 +20,24 @@ fn name_of(taken_ms: u64) -> String {
     format!("{PREFIX}{taken_ms:016}")
 }
 
-/// When the incident of that name was taken, if it is one.
+/// Parses the capture time from an incident file name. Returns `None` for other names.
 pub(super) fn taken_of(name: &str) -> Option<u64> {
     let taken_ms = name.strip_prefix(PREFIX)?.parse().ok()?;
     (name_of(taken_ms) == name).then_some(taken_ms)
 }
 
-/// Writes one, and removes the oldest of those that are too many.
+/// Writes an incident, and removes the oldest ones so that at most `KEPT_MAX` remain.
 pub(super) fn keep(directory: &Directory, taken_ms: u64, pieces: &[Bytes]) -> Result<PathBuf, DiskError> {
     let (name, list) = (name_of(taken_ms), directory.list()?);
     let mut others: Vec<u64> = list.iter().filter_map(|name| taken_of(name)).filter(|of| *of != taken_ms).collect();
     others.sort_unstable();
-    // Before it is written: a disk that is almost full may have room for one only.
+    // Remove first, because an almost full disk may have no space for an extra file.
     for older in others.iter().take((others.len() + 1).saturating_sub(KEPT_MAX)) {
         directory.remove(&name_of(*older))?;
     }
     directory.write(&name, pieces)?;
     directory.put_in_place(&name).inspect_err(|_| {
-        // What cannot be removed now is removed at the next opening.
+        // If this fails, the next open removes the file.
         let _ = directory.files.remove(&directory.temporary(&name));
     })?;
     Ok(directory.file(&name))
@@ -71,10 +71,10 @@ mod tests {
             assert_eq!(files.content(&path).as_deref(), Some(&b"an incident"[..]));
         }
         assert_eq!(kept(), [2, 4, 5, 30].map(name_of));
-        // Again at the same instant: it takes the place of the other.
+        // An incident with the same timestamp replaces the earlier one.
         incidents.keep(30, &[Bytes::from_static(b"another")]).expect("nothing fails");
         assert_eq!(kept(), [2, 4, 5, 30].map(name_of));
-        // Whatever fails: nothing is left of it but those that were there, and they are whole.
+        // Whichever operation fails, no partial incident remains.
         for nth in 1..=6 {
             files.fail(nth, ErrorKind::StorageFull);
             let failed = incidents.keep(40 + nth, &[Bytes::from_static(b"lost")]);

@@ -1,4 +1,4 @@
-//! A disk made of memory.
+//! An in-memory disk.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,10 +12,10 @@ use super::{
     SnapshotHead,
 };
 
-/// A disk made of memory: it outlives the node that writes on it, and not the process.
+/// An in-memory disk. It outlives the node that writes to it, but not the process.
 ///
-/// Open a node with the same value again and it goes on where it was; with a fresh one, it has lost its memory and
-/// joins as new.
+/// A node reopened with the same disk resumes where it stopped. A node opened with a new disk has lost its data and
+/// joins as a new node.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     shelf: Arc<Mutex<Shelf>>,
@@ -25,12 +25,12 @@ pub struct MemoryDisk {
 struct Shelf {
     written: Replayed,
     snapshot: Option<KeptSnapshot>,
-    /// A node has it open: two on one disk would write over each other.
+    /// Whether a node has the disk open. Two nodes would overwrite each other's data.
     open: bool,
 }
 
 impl MemoryDisk {
-    /// A disk with nothing on it.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new() -> Self {
         MemoryDisk::default()
@@ -64,7 +64,7 @@ impl Disk for MemoryDisk {
 
 struct OpenMemory {
     shelf: Arc<Mutex<Shelf>>,
-    /// Taken before `shelf`. A task of a closed node must not write on what another has open by now.
+    /// Locked before `shelf`. Prevents a closed node's tasks from writing to a disk that another node has since opened.
     closed: Mutex<bool>,
 }
 
@@ -167,7 +167,7 @@ impl Finished for MemoryFinished {
     }
 }
 
-/// The content of a snapshot that is in memory.
+/// Snapshot content held in memory.
 pub(crate) struct InMemory(pub(crate) Bytes);
 
 impl std::fmt::Debug for InMemory {

@@ -1,9 +1,9 @@
-//! What a node must not forget: its log, its vote, its identity and its newest snapshot.
+//! Durable storage for a node's log, vote, identity and newest snapshot.
 //!
-//! The log is short (it is cut down to a snapshot again and again) and the state is in memory anyway, so a node reads its
-//! disk only when it opens. From then on a disk is a [`Journal`]: changes go in, in order, and each is reported once it is
-//! durable. [`MemoryDisk`] keeps them for as long as the process lives, [`FileDisk`] in a directory. [`contract`] has what
-//! every disk must keep, as checks to run.
+//! The log is short, because it is compacted regularly, and the state is held in memory. A node therefore reads its
+//! disk only when it opens. After that the disk is a [`Journal`]: it accepts changes in order and reports each one once
+//! it is durable. [`MemoryDisk`] stores them for the life of the process, and [`FileDisk`] stores them in a directory.
+//! [`contract`] provides conformance checks that every disk must pass.
 
 pub mod contract;
 mod directory;
@@ -37,23 +37,23 @@ pub use self::memory::MemoryDisk;
 pub(crate) use self::replay::proven;
 pub use self::simulated::{Keep, Losses, SimulatedFiles};
 
-/// What a disk measures.
+/// Metrics of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskMetrics {
-    /// How long each sync of the log took, in microseconds: [`TIME_BOUNDS_US`](crate::node::metrics::TIME_BOUNDS_US).
+    /// Duration of each log sync, in microseconds. Buckets: [`TIME_BOUNDS_US`](crate::node::metrics::TIME_BOUNDS_US).
     pub sync_us: Distribution,
-    /// How many changes went out with each write: [`COUNT_BOUNDS`](crate::node::metrics::COUNT_BOUNDS).
+    /// Number of changes in each write. Buckets: [`COUNT_BOUNDS`](crate::node::metrics::COUNT_BOUNDS).
     pub group_changes: Distribution,
-    /// Changes that wait to be written.
+    /// Number of changes waiting to be written.
     pub changes_waiting: usize,
 }
 
-/// Where in the log an entry is. Entries are compared by term, then by index.
+/// The position of a log entry. Ordered by term, then by index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
-    /// The term of the leader that wrote it.
+    /// The term of the leader that wrote the entry.
     pub term: u64,
-    /// Its index; the first of a log is 0.
+    /// The log index, starting at 0.
     pub index: u64,
 }
 
@@ -63,14 +63,14 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// An entry of the log. What is in it is the engine's business.
+/// A log entry. Its content is opaque to the disk; only the Raft engine interprets it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Where it is.
+    /// The entry's position in the log.
     pub id: EntryId,
-    /// What kind of entry the engine takes it for.
+    /// The entry type, as defined by the engine.
     pub kind: u8,
-    /// Its content.
+    /// The encoded content.
     pub bytes: Bytes,
 }
 
@@ -80,69 +80,69 @@ impl fmt::Debug for LogEntry {
     }
 }
 
-/// One thing to remember.
+/// A change to persist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Entries that follow each other and the log. Where the log has entries at those indexes, they and all behind them
-    /// are replaced.
+    /// Appends consecutive entries, which must not leave a gap in the log. Existing entries at those indexes, and all
+    /// later entries, are replaced.
     Append(Vec<LogEntry>),
-    /// Entries from this index on are gone.
+    /// Removes the entries from this index on.
     Truncate(u64),
-    /// Entries up to this one are gone; a snapshot that was kept holds what they did. When the log does not reach so far,
-    /// it goes on behind this one.
+    /// Removes the entries up to and including this one, which a stored snapshot covers. If the log ends earlier, it
+    /// continues after this entry.
     Purge(EntryId),
-    /// The vote, in place of the last one.
+    /// Replaces the vote.
     Vote(Bytes),
-    /// How far the log is known to be committed. This one may be forgotten when power is lost; the others never.
+    /// Records the last entry known to be committed. This is the only change that may be lost on power failure.
     Committed(EntryId),
-    /// The node's identity, in place of the last one.
+    /// Replaces the node's identity.
     Identity(Bytes),
 }
 
-/// What is told of a change: that it is durable, or why it is not.
+/// A completion callback. It receives `Ok` once the change is durable, or the error that prevented this.
 pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
-/// Everything that a node finds when it opens its disk.
+/// The data that a node loads when it opens its disk.
 #[derive(Default)]
 pub struct Contents {
-    /// The identity; `None` on a disk that is new.
+    /// The node's identity, or `None` on a new disk.
     pub identity: Option<Bytes>,
-    /// The data were moved here, and are to be used as those of another node: see [`FileDisk::moved`].
+    /// Whether the data was moved here, so that the node must join as a new node. See [`FileDisk::moved`].
     pub moved: bool,
-    /// The vote.
+    /// The stored vote.
     pub vote: Option<Bytes>,
-    /// How far the log is known to be committed.
+    /// The last entry known to be committed.
     pub committed: Option<EntryId>,
     /// The last entry that was purged.
     pub purged: Option<EntryId>,
-    /// The log behind it, without a hole.
+    /// The entries after `purged`, without gaps.
     pub entries: Vec<LogEntry>,
-    /// The newest snapshot. Its content is checked whenever it is read.
+    /// The newest snapshot. Its content is verified on every read.
     pub snapshot: Option<KeptSnapshot>,
 }
 
-/// What a snapshot says of itself.
+/// The metadata of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotHead {
-    /// The last entry whose effect it holds.
+    /// The last log entry that the snapshot includes.
     pub last: Option<EntryId>,
-    /// What else the engine wants to know of it.
+    /// Further metadata, defined by the engine.
     pub meta: Bytes,
 }
 
-/// The content of a snapshot, wherever it lies. It can be read for as long as this is held, even if a newer snapshot has
-/// taken its place.
+/// Read access to a snapshot's content. The content stays readable while this value is held, even after a newer
+/// snapshot has replaced it.
 pub trait SnapshotBytes: Send + Sync + fmt::Debug {
-    /// How many bytes there are.
+    /// Returns the length in bytes.
     fn length(&self) -> u64;
 
-    /// Some bytes from `offset` on: at least one and at most `max`, or none at the end.
+    /// Reads at least one and at most `max` bytes at `offset`. Returns no bytes at the end of the content.
     ///
     /// # Errors
-    /// When they cannot be read, or are not what was written.
+    /// Fails if the bytes cannot be read or are corrupt.
     fn read(&self, offset: u64, max: usize) -> Result<Bytes, DiskError>;
 
-    /// All of them.
+    /// Reads the whole content.
     ///
     /// # Errors
     /// As for [`read`](Self::read).
@@ -158,144 +158,147 @@ pub trait SnapshotBytes: Send + Sync + fmt::Debug {
     }
 }
 
-/// A snapshot that a disk has kept.
+/// A snapshot stored on a disk.
 #[derive(Clone, Debug)]
 pub struct KeptSnapshot {
-    /// What it says of itself.
+    /// The snapshot's metadata.
     pub head: SnapshotHead,
-    /// Its content.
+    /// The snapshot's content.
     pub bytes: Arc<dyn SnapshotBytes>,
 }
 
-/// A snapshot that is being written. Dropped, it leaves nothing behind.
+/// A snapshot that is being written. Dropping it discards the data written so far.
 pub trait Draft: Send {
-    /// Adds bytes.
+    /// Appends bytes.
     ///
     /// # Errors
-    /// When they cannot be written.
+    /// Fails if the bytes cannot be written.
     fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError>;
 
-    /// Ends writing. The content can be read; it is not kept until [`Finished::keep`].
+    /// Finishes writing. The content becomes readable, but is not the disk's snapshot until [`Finished::keep`] is
+    /// called.
     ///
     /// # Errors
-    /// When something cannot be written.
+    /// Fails if the remaining data cannot be written.
     fn finish(self: Box<Self>) -> Result<Arc<dyn Finished>, DiskError>;
 }
 
-/// A snapshot that is written and not kept yet.
+/// A completely written snapshot that is not yet the disk's current snapshot.
 pub trait Finished: Send + Sync + fmt::Debug {
-    /// Its content.
+    /// Returns the snapshot's content.
     fn bytes(&self) -> Arc<dyn SnapshotBytes>;
 
-    /// Makes it the disk's snapshot, durably, unless the disk has one that is newer; `false` then. Everything that was
-    /// handed to the journal before is durable first. Blocks.
+    /// Durably makes this the disk's current snapshot. Returns `false`, and changes nothing, if the disk has a newer
+    /// one. All changes submitted to the journal earlier become durable first. Blocks.
     ///
     /// # Errors
-    /// When it cannot be made durable.
+    /// Fails if the snapshot cannot be made durable.
     fn keep(&self) -> Result<bool, DiskError>;
 }
 
 /// An open disk.
 pub trait Journal: Send + Sync {
-    /// Takes a change, after those it has taken already. Never blocks. `done` may be called before this returns, and from
-    /// any thread; in the order of the changes.
+    /// Queues a change after all earlier ones. Never blocks. `done` may be called from any thread, even before this
+    /// method returns. Callbacks run in the order of the changes.
     ///
-    /// After the first error nothing is written any more, and every change is refused with that error.
+    /// After the first error, nothing more is written and every change fails with that error.
     fn write(&self, change: Change, done: Done);
 
-    /// The same, and blocks until it is durable: for what is rare and must be remembered before the next step.
+    /// Like `write`, but blocks until the change is durable. Use it for rare changes that must be durable before the
+    /// next step.
     ///
     /// # Errors
-    /// When it is not durable.
+    /// Fails if the change cannot be made durable.
     fn write_now(&self, change: Change) -> Result<(), DiskError>;
 
-    /// Begins to write a snapshot.
+    /// Starts writing a snapshot.
     ///
     /// # Errors
-    /// When it cannot be begun.
+    /// Fails if the snapshot cannot be created.
     fn draft(&self, head: SnapshotHead) -> Result<Box<dyn Draft>, DiskError>;
 
-    /// The newest snapshot that was kept.
+    /// Returns the newest stored snapshot.
     fn snapshot(&self) -> Option<KeptSnapshot>;
 
-    /// Why the journal takes no more changes.
+    /// Returns the reason why the journal no longer accepts changes, if any.
     fn failure(&self) -> Option<DiskError>;
 
-    /// Whether what is said to block does so for long enough to keep it off a task.
+    /// Returns whether the blocking methods take so long that they must not run on an async task.
     fn blocks(&self) -> bool;
 
-    /// Whether to keep what goes through a whole state off a task: however fast the disk is, that takes as long as the state
-    /// is large.
+    /// Returns whether operations on the whole state must run outside async tasks. Their duration grows with the size
+    /// of the state, however fast the disk is.
     fn takes_states_off_tasks(&self) -> bool {
         self.blocks()
     }
 
-    /// Where the incident of a node that stops can be left; `None` where there is no place for files.
+    /// Returns the store for the incident that a stopping node writes, or `None` if this disk cannot hold files.
     fn incidents(&self) -> Option<&dyn Incidents> {
         None
     }
 
-    /// What it measures, if it does.
+    /// Returns the disk's metrics, if it collects any.
     fn metrics(&self) -> Option<DiskMetrics> {
         None
     }
 
-    /// Writes what is left and lets another node open the disk. Blocks. Later changes are refused.
+    /// Writes the queued changes and releases the disk for another node. Blocks. Later changes are rejected.
     fn close(&self);
 }
 
-/// Where incidents are left for people, beside a node's data.
+/// Stores incident files next to a node's data, for operators to inspect.
 pub trait Incidents {
-    /// Writes one, as a whole or not at all, and gives the file. A few of them are kept: the oldest goes first. `taken_ms` is
-    /// when it was taken, in milliseconds since 1970. Blocks. Works after the journal has failed, too.
+    /// Writes an incident atomically and returns its path. Only a few incidents are retained; the oldest is removed
+    /// first. `taken_ms` is the capture time in milliseconds since the Unix epoch. Blocks. Works even after the journal
+    /// has failed.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the file cannot be written.
     fn keep(&self, taken_ms: u64, pieces: &[Bytes]) -> Result<PathBuf, DiskError>;
 }
 
-/// What is on a disk, and the way to write on it.
+/// The contents of an opened disk, and the journal that writes to it.
 pub type Opened = (Contents, Arc<dyn Journal>);
 
-/// Where a node keeps what it must not forget.
+/// A node's durable storage.
 pub trait Disk: Send + Sync + 'static {
-    /// Opens it for a node, and gives what is on it. Blocks.
+    /// Opens the disk for `node` and returns its contents and journal. Blocks.
     ///
     /// # Errors
-    /// When it is open already, cannot be read, or holds what cannot be relied on.
+    /// Fails if the disk is already open, cannot be read, or holds data that cannot be trusted.
     fn open(&self, node: &str) -> Result<Opened, DiskError>;
 
-    /// Whether opening it takes long enough to keep it off a task.
+    /// Returns whether `open` takes so long that it must not run on an async task.
     fn blocks(&self) -> bool;
 }
 
-/// What differs where the machine does.
+/// The `what` of `DiskError::Moved` when the machine differs.
 const ON_ANOTHER_MACHINE: &str = "on another machine";
 
-/// Why a disk cannot be used, or not any more.
+/// An error from opening or using a disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
-    /// It is open in another node.
+    /// Another node has the disk open.
     #[error("the disk {} is in use{by}: close that node first, or give this one a disk of its own", disk.display())]
     InUse {
-        /// The disk.
+        /// The disk's path.
         disk: PathBuf,
-        /// By whom, as far as is known.
+        /// The current holder, if known, as a suffix for the message.
         by: String,
     },
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("cannot {doing} {}: {reason}{}", file.display(), advice(*kind))]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// On which file or directory.
+        /// The affected file or directory.
         file: PathBuf,
-        /// What kind of error it was.
+        /// The kind of I/O error.
         kind: io::ErrorKind,
-        /// What the operating system said.
+        /// The operating system's error message.
         reason: String,
     },
-    /// What was durable once is not what it was.
+    /// Data that was durable is corrupt or missing.
     #[error(
         "{} is damaged at byte {offset}{}: {what}. What follows cannot be relied on. Move the directory away and open the node on \
          an empty one: it joins as a new node, while the others serve. A backup of the directory may take its place as well, \
@@ -304,44 +307,44 @@ pub enum DiskError {
         index.map_or_else(String::new, |index| format!(", in or behind the entry with index {index}"))
     )]
     Damaged {
-        /// The file.
+        /// The damaged file.
         file: PathBuf,
-        /// Where in it.
+        /// The byte offset of the damage.
         offset: u64,
-        /// The index of the log at that place, if one is known.
+        /// The log index at that offset, if known.
         index: Option<u64>,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
-    /// Another version of this program wrote it.
+    /// The file has an unsupported format version.
     #[error("{} has format {came}, this version reads format {allowed}: use the version that wrote it", file.display())]
     Version {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// The format that came.
+        /// The format version of the file.
         came: u32,
-        /// The format that is known.
+        /// The supported format version.
         allowed: u32,
     },
-    /// It is another node's.
+    /// The disk belongs to another node.
     #[error("the disk {} belongs to node {was:?}, not to {asked:?}: give each node a disk of its own", disk.display())]
     OtherNode {
-        /// The disk.
+        /// The disk's path.
         disk: PathBuf,
-        /// The node it belongs to.
+        /// The node that owns the disk.
         was: String,
-        /// The node that was to be opened.
+        /// The node that tried to open it.
         asked: String,
     },
-    /// It is not a node's, nor is it empty.
+    /// The path is neither a data directory nor an empty directory.
     #[error("{} is no data directory: {what}; name one that is empty, or not there yet", disk.display())]
     Foreign {
-        /// The disk.
+        /// The disk's path.
         disk: PathBuf,
-        /// What is there.
+        /// A description of what was found there.
         what: String,
     },
-    /// It is a copy, or was moved.
+    /// The directory was copied or moved.
     #[error(
         "the disk {} was made {what}: if it is a copy, the node may run twice, and must not. If the original is gone for \
          good, open it with `moved`: it joins as a new node, which keeps the data but not the vote{}",
@@ -349,24 +352,24 @@ pub enum DiskError {
         advice_on_place(what)
     )]
     Moved {
-        /// The disk.
+        /// The disk's path.
         disk: PathBuf,
-        /// What differs.
+        /// How the original location differs from the current one.
         what: &'static str,
     },
-    /// Whoever was to hear of a change broke, so nobody knows what came of it.
+    /// A completion callback or the writer thread panicked, so the outcome of a change is unknown.
     #[error(
         "what became of a change on the disk {} was not heard: {reason}. Nothing more is written there; nothing that was \
          answered is lost: open the node again, and report this",
         disk.display()
     )]
     Unheard {
-        /// The disk.
+        /// The disk's path.
         disk: PathBuf,
-        /// How it broke.
+        /// The panic message.
         reason: String,
     },
-    /// It was closed.
+    /// The disk was closed.
     #[error("the disk is closed")]
     Closed,
 }
@@ -394,7 +397,7 @@ impl DiskError {
         matches!(self, DiskError::Io { kind, .. } if files::is_full(*kind))
     }
 
-    /// What the operating system says of a file, for `map_err`.
+    /// Returns a closure for `map_err` that adds the operation and the path to an I/O error.
     fn io(doing: &'static str, file: &Path) -> impl Fn(io::Error) -> DiskError {
         move |error| DiskError::Io { doing, file: file.to_owned(), kind: error.kind(), reason: error.to_string() }
     }

@@ -1,10 +1,10 @@
-//! The file `disk`: whose directory this is, in which format, and where it was made.
+//! The file `disk`, which records the directory's owner, format version and original location.
 //!
-//! A line of JSON, and a line with its checksum.
+//! It has one line of JSON and one line with the checksum.
 //!
-//! The file is written anew at each opening, and says when it was created itself. An older copy of the directory that is put back in its
-//! place, by whatever way, says another time than the file system does: the copy is a younger file, or its content was written
-//! into a younger one.
+//! The file is rewritten on every open and contains its own creation time. This detects an older copy of the directory
+//! that was restored by any method. The recorded time then differs from the file system's, because the copy is a newer
+//! file or its content was written into a newer file.
 
 use std::path::Path;
 
@@ -21,22 +21,22 @@ const BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Place {
-    /// Drawn when the directory was made; every other file in it has it, too.
+    /// A random id, generated when the directory was created. The log and snapshot files contain it too.
     pub(super) disk: u128,
     pub(super) node: String,
-    /// A digest of the machine's id: the id itself is not to be told.
+    /// A digest of the machine id. The id itself is confidential.
     pub(super) machine: Option<u128>,
-    /// The same of the name that an option gave to the machine. It counts in place of the id.
+    /// A digest of the configured machine name. It takes precedence over the machine id.
     pub(super) named: Option<u128>,
     pub(super) inode: Option<u64>,
-    /// When the directory was created, in nanoseconds since 1970.
+    /// The directory's creation time, in nanoseconds since the Unix epoch.
     pub(super) born: Option<u64>,
-    /// When the file itself was.
+    /// The creation time of the file `disk` itself.
     pub(super) written: Option<u64>,
 }
 
 impl Place {
-    /// That of a directory, here and now. `named` is what an option calls the machine.
+    /// Returns the directory's current location. `named` is the configured machine name.
     pub(super) fn of(directory: &Directory, node: &str, disk: u128, named: Option<&str>) -> Result<Place, DiskError> {
         let Directory { files, path } = directory;
         let looked = DiskError::io("look at", path);
@@ -56,7 +56,7 @@ impl Place {
         })
     }
 
-    /// Where the one is not the other's place; what is not known on either side is not held against it.
+    /// Describes how `here` differs from this location, if it does. Values unknown on either side are ignored.
     pub(super) fn differs(&self, here: &Place) -> Option<&'static str> {
         fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
             a.zip(b).is_some_and(|(a, b)| a != b)
@@ -88,7 +88,7 @@ impl Place {
             "born": self.born,
             "written": self.written,
         });
-        // The first versions wrote these two also where they are not known.
+        // The first versions wrote `machine` and `inode` even when unknown.
         let fields = line.as_object_mut().expect("it is one");
         fields.retain(|name, value| !value.is_null() || ["machine", "inode"].contains(&name.as_str()));
         let line = line.to_string();
@@ -133,16 +133,16 @@ impl Place {
 
     pub(super) fn write(&self, directory: &Directory) -> Result<(), DiskError> {
         let written = self.put(directory, true).inspect_err(|_| {
-            // What cannot be removed now is removed at the next opening.
+            // If this fails, the next open removes the file.
             let _ = directory.files.remove(&directory.temporary(NAME));
         })?;
         let file = directory.file(NAME);
         let born = directory.files.born(&file).map_err(DiskError::io("look at", &file))?;
-        // Some file systems give it the time of the file whose name it took.
+        // Some file systems give a renamed file the creation time of the file it replaced. Omit the time in that case.
         if written == born { Ok(()) } else { self.put(directory, false).map(drop) }
     }
 
-    /// Writes it; if `dated`, with the time when it is created, which is given back.
+    /// Writes the file. If `dated`, includes the file's creation time and returns it.
     fn put(&self, directory: &Directory, dated: bool) -> Result<Option<u64>, DiskError> {
         let temporary = directory.temporary(NAME);
         let handle = directory.files.open(&temporary, Open::Create).map_err(DiskError::io("create", &temporary))?;

@@ -1,4 +1,4 @@
-//! The bytes of a log file.
+//! The binary format of a log file.
 //!
 //! ```text
 //! file     header, then groups, then zeros that were written ahead
@@ -7,9 +7,9 @@
 //! record   checksum u32  length u32  kind u8  index u64  term u64  bytes
 //! ```
 //!
-//! Integers are little-endian. A record's checksum is a CRC-32 over the file's salt and everything in the record behind
-//! the checksum; the salt is a CRC-32 over the disk's id and the file's number, so that no record passes for one of
-//! another file. What `index` and `term` hold depends on the kind.
+//! Integers are little-endian. A record's checksum is a CRC-32 of the file's salt and the rest of the record. The salt
+//! is a CRC-32 of the disk id and the file number, so a record from another file fails the check. The meaning of
+//! `index` and `term` depends on the record's kind.
 
 use bytes::Bytes;
 use conflux_core::codec::{Reader, Writer};
@@ -23,20 +23,20 @@ pub(super) const RECORD_HEADER_BYTES: usize = 4 + 4 + 1 + 8 + 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// The id of the disk it belongs to.
+    /// The id of the disk that owns the file.
     pub(super) disk: u128,
-    /// The number in its name: one more than that of the file before it.
+    /// The number in the file name, one more than that of the previous file.
     pub(super) number: u64,
-    /// It begins with everything there is, so the files before it are of no use any more.
+    /// The file starts with a full copy of the log, so earlier files are obsolete.
     pub(super) base: bool,
-    /// How many bytes of the file before it count. They were durable when this file was made; those behind them were
-    /// not, or are repeated here.
+    /// The valid length of the previous file. These bytes were durable when this file was created. Any later bytes were
+    /// not durable, or are repeated in this file.
     pub(super) previous_end: u64,
-    /// The sequence number of its first group.
+    /// The sequence number of the file's first group.
     pub(super) sequence: u64,
 }
 
-/// Why bytes are no header.
+/// The reason why a header could not be decoded.
 pub(super) enum BadHeader {
     Version(u32),
     Damaged(&'static str),
@@ -79,7 +79,7 @@ impl Header {
             previous_end: reader.u64("an end").map_err(wrong)?,
             sequence: reader.u64("a sequence number").map_err(wrong)?,
         };
-        // Both are counted up from 1: nothing happened 2^63 times.
+        // Both counters start at 1 and cannot realistically reach 2^63.
         let counted = |count: u64| count > 0 && count >> 63 == 0;
         if counted(header.number) && counted(header.sequence) {
             Ok(header)
@@ -96,28 +96,28 @@ impl Header {
     }
 }
 
-/// What goes into every checksum of a file.
+/// A per-file value that is included in every record checksum.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Salt(u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum RecordKind {
-    /// Ends a group. `index`: its sequence number; `term`: the last one that was known to be durable.
+    /// Ends a group. `index` is its sequence number; `term` is that of the last group known to be durable.
     Commit = 1,
-    /// An entry. The first byte of `bytes` is the engine's kind.
+    /// A log entry. The first byte of `bytes` is the engine's entry type.
     Entry = 2,
-    /// Entries from `index` on are gone.
+    /// Removes the entries from `index` on.
     Truncate = 3,
-    /// Entries up to `index`, which was of `term`, are gone.
+    /// Removes the entries up to and including the one with `index` and `term`.
     Purge = 4,
     /// The vote is `bytes`.
     Vote = 5,
-    /// The log is committed up to `index`, which is of `term`.
+    /// The log is committed up to the entry with `index` and `term`.
     Committed = 6,
     /// The identity is `bytes`.
     Identity = 7,
-    /// The log's next entry has this index. At the head of a file, where the entries are in files before it.
+    /// The next log entry has this index. Written at the start of a file, since earlier entries are in earlier files.
     Next = 8,
 }
 
@@ -134,14 +134,14 @@ pub(super) struct Record<'a> {
     pub(super) index: u64,
     pub(super) term: u64,
     pub(super) bytes: &'a [u8],
-    /// All of it, as it stands in the file.
+    /// The record's total length in the file, including its header.
     pub(super) length: usize,
 }
 
-/// What is at a place where a record could be.
+/// The result of reading one record.
 pub(super) enum Read<'a> {
     Record(Record<'a>),
-    /// Its checksum is right, and its kind is not known here.
+    /// A record with a valid checksum but an unknown kind.
     Unknown(u8),
     Nothing,
 }
@@ -188,10 +188,10 @@ pub(super) fn read(bytes: &[u8], salt: Salt) -> Read<'_> {
     }
 }
 
-/// The commits anywhere in `bytes`, whatever is between them: their sequence number, and what they know to be durable.
+/// Scans `bytes` for commit records at any offset. Yields each one's sequence number and last durable group.
 pub(super) fn commits(bytes: &[u8], salt: Salt) -> impl Iterator<Item = (u64, u64)> + '_ {
     bytes.windows(RECORD_HEADER_BYTES).filter_map(move |at| {
-        // Cheap to refuse: nearly every place is none.
+        // A cheap test that rejects almost every offset.
         if at[8] != RecordKind::Commit as u8 || at[4..8] != [0; 4] {
             return None;
         }
@@ -218,7 +218,7 @@ pub(super) fn put_change(into: &mut Vec<u8>, salt: Salt, change: &Change) {
 }
 
 impl Record<'_> {
-    /// The entry of an [`Entry`](RecordKind::Entry) record; `None` without the byte that says its kind.
+    /// Decodes an [`Entry`](RecordKind::Entry) record. Returns `None` if the entry type byte is missing.
     pub(super) fn entry(&self) -> Option<LogEntry> {
         let (kind, bytes) = self.bytes.split_first()?;
         let id = EntryId { term: self.term, index: self.index };

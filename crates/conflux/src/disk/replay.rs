@@ -1,18 +1,19 @@
-//! Reading log files back: what counts, what is a torn tail, and what is damage.
+//! Log replay: reads log files back and distinguishes valid data, a torn tail and damage.
 //!
-//! A group goes out with one write, and the next one only after that was synced, or when no sync was asked for. Power may
-//! fail meanwhile: then any part of what was not synced is missing, and what is there may be in any order. So the end of
-//! the last file may be anything. What can be told:
+//! Each group is one write. The next group is written only after the previous one was synced, or if that needed no
+//! sync. After a power failure, any part of the unsynced data may be missing, regardless of the write order. The end of
+//! the last file can therefore hold anything. Replay applies these rules:
 //!
-//! - Every commit names the last group that was durable before it. A group that is broken although a commit behind it
-//!   calls it durable is **damage**. So is anything broken in a file that is not the last one, below the end that the next
-//!   file's header names; so is a missing file between two others, or before the first entry that is not purged.
-//! - A broken group that no commit behind it calls durable is a **torn tail**: it is cut, with all behind it. Nothing of it
-//!   was answered, unless it was the very last group that was synced, nothing was written after it, and it was damaged
-//!   since; that cannot be told from a tear. Nor can a last file that lost its end, or the loss of the last file.
-//! - A group behind the last one that is called durable may have been synced or not. It counts, but not on the word of
-//!   the machine's memory, which after a failed sync holds what the disk does not: whoever opens the log writes it again
-//!   into a file of its own, syncs that, and names the end of what was durable in its header.
+//! - Every commit record names the last group that was durable before it. A broken group is **damage** if a later
+//!   commit record declares it durable. So is broken data in any file but the last, before the end that the next file's
+//!   header records. So is a missing file between two others, or before the first unpurged entry.
+//! - A broken group that no later commit record declares durable is a **torn tail**. It is discarded, with everything
+//!   after it. None of it was acknowledged, with one exception: the last synced group may have been damaged later, with
+//!   nothing written after it. Replay cannot distinguish this from a torn write. The same holds for a last file that
+//!   was truncated or lost.
+//! - An intact group after the last one declared durable may or may not have been synced. It is valid, but after a
+//!   failed sync the page cache can hold data that the disk does not. Opening the log therefore rewrites such groups to
+//!   a new file, syncs it, and records the end of the durable data in its header.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +24,7 @@ use conflux_core::bugs::{self, Bug};
 use super::record::{self, HEADER_BYTES, Header, Read, Record, RecordKind, Salt};
 use super::{Change, Contents, DiskError, EntryId, LogEntry};
 
-/// What a log comes to, but for its entries: a file begins with this, so that those before it can go.
+/// The state of a log without its entries. Each file starts with a summary, so that earlier files can be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     pub(super) identity: Option<Bytes>,
@@ -69,7 +70,7 @@ impl Summary {
     }
 }
 
-/// What a row of changes comes to.
+/// The result of applying a sequence of changes.
 #[derive(Clone, Default)]
 pub(super) struct Replayed {
     pub(super) summary: Summary,
@@ -98,7 +99,7 @@ impl Replayed {
         }
     }
 
-    /// As a node finds it, without a snapshot.
+    /// Converts to `Contents`, without a snapshot.
     pub(super) fn into_contents(self) -> Contents {
         let Summary { identity, vote, committed, purged, next: _ } = self.summary;
         let entries = self.entries.into_values().collect();
@@ -113,8 +114,8 @@ impl Replayed {
         let change = match record.kind {
             RecordKind::Commit => return Ok(()),
             RecordKind::Next => {
-                // Entries between are in files that are gone, which is right only if they were purged: that is seen at
-                // the end.
+                // Any skipped entries were in removed files. That is valid only if they were purged, which `hole`
+                // checks at the end.
                 self.summary.next = record.index;
                 return Ok(());
             }
@@ -135,7 +136,7 @@ impl Replayed {
         Ok(())
     }
 
-    /// The first index that should be there and is not.
+    /// Returns the first missing index, if any.
     pub(super) fn hole(&self) -> Option<u64> {
         let mut expected = self.summary.purged.map_or(0, |purged| purged.index + 1);
         for index in self.entries.keys() {
@@ -153,17 +154,17 @@ pub(super) struct Group<'a> {
     /// The last group that was known to be durable when this was written.
     pub(super) durable: u64,
     pub(super) records: Vec<Record<'a>>,
-    /// Where it ends in its file.
+    /// The file offset at which the group ends.
     pub(super) end: usize,
 }
 
 pub(super) struct Groups<'a> {
     pub(super) groups: Vec<Group<'a>>,
-    /// Where the torn tail begins that was cut.
+    /// The file offset of the discarded torn tail, if any.
     pub(super) torn: Option<usize>,
 }
 
-/// How many bytes of a log file a later group says were durable; see [`crate::archive::observe::proven`].
+/// Returns how many bytes of a log file a later group declares durable. See [`crate::archive::observe::proven`].
 pub(crate) fn proven(bytes: &[u8]) -> usize {
     let Ok(header) = Header::decode(bytes) else { return 0 };
     let read = groups(Path::new("log"), bytes, header.salt(), HEADER_BYTES, header.sequence, None);
@@ -172,7 +173,7 @@ pub(crate) fn proven(bytes: &[u8]) -> usize {
     groups.iter().rev().find(|group| Some(group.sequence) <= durable).map_or(0, |group| group.end)
 }
 
-/// Reads the groups of a file, from `start` on. `end` is where it ends, if the file behind it says so.
+/// Reads a file's groups from offset `start`. `end` is the valid length from the next file's header, if there is one.
 pub(super) fn groups<'a>(
     file: &Path,
     bytes: &'a [u8],
@@ -224,7 +225,7 @@ pub(super) fn groups<'a>(
                         "a record is not what was written there, and what was written later says that it was durable";
                     return damaged(at, last, what.into());
                 }
-                // Zeros were written ahead: that is where a log ends that was not torn.
+                // Only preallocated zeros follow the end of a log that is not torn.
                 read.torn = rest.iter().any(|byte| *byte != 0).then_some(begin);
                 break;
             }

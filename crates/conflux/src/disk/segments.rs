@@ -1,9 +1,9 @@
-//! The log as a row of files. One writer; nothing is read but at opening.
+//! The log as a sequence of segment files. There is one writer, and the files are read only when the disk is opened.
 //!
-//! A file begins with a summary of everything before it but the entries, so that the files before it can be removed once
-//! their entries are purged. A file is made under a temporary name, with its first group, synced, and renamed: one that
-//! has its name is whole up to there. Zeros are written ahead of the groups, so that a sync need not change the file's
-//! length.
+//! Each file starts with a summary of all earlier changes except the entries, so earlier files can be removed once
+//! their entries are purged. A new file is written with its first group under a temporary name, synced and renamed. A
+//! file with its final name therefore has a complete first group. Space after the groups is preallocated with zeros, so
+//! that a sync need not change the file's length.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -18,19 +18,19 @@ use super::replay::{self, Replayed, Summary};
 use super::{Change, DiskError, EntryId};
 use crate::base::histogram::Histogram;
 
-/// How many zeros are written ahead, at most: a sixteenth of a file.
+/// The maximum number of zeros to preallocate: a sixteenth of a file.
 const AHEAD_BYTES: usize = 512 * 1024;
 
-/// An eighth of them is left when more are written. On a full disk they are given back, and the log can be opened again.
+/// More zeros are written when an eighth remains. On a full disk the rest is freed, so that the log can be reopened.
 const AHEAD_PER_MARGIN: usize = 8;
 
-/// More than this in a file cannot be ours.
+/// A larger file cannot be a valid log file.
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
-/// With more files than this at opening, what is left of them goes into one.
+/// If there are more files than this on open, their remaining content is merged into one.
 const FILES_MAX: usize = 16;
 
-/// When a file is ended and another begun, unless told otherwise.
+/// The default size at which a new file is started.
 pub(super) const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 
 const PREFIX: &str = "log-";
@@ -41,10 +41,10 @@ pub(super) struct Segments {
     disk: u128,
     segment_bytes: u64,
     summary: Summary,
-    /// The files before the present one.
+    /// The files before the current one.
     older: VecDeque<Older>,
     present: Present,
-    /// The last group that was written, and the last that is known to be durable.
+    /// The sequence numbers of the last group written and of the last group known to be durable.
     sequence: u64,
     durable: u64,
     buffer: Vec<u8>,
@@ -62,11 +62,11 @@ struct Present {
     path: PathBuf,
     handle: Arc<dyn FileHandle>,
     salt: Salt,
-    /// Where the next group goes.
+    /// The offset of the next group.
     end: u64,
-    /// Where the zeros end.
+    /// The end of the preallocated zeros.
     ahead: u64,
-    /// The highest index of an entry in it.
+    /// The highest entry index in this file.
     highest: Option<u64>,
 }
 
@@ -79,12 +79,12 @@ fn name_of(number: u64) -> String {
     format!("{PREFIX}{number:016x}")
 }
 
-/// What a group that was written needs still.
+/// The work that remains after a group has been written.
 #[must_use]
 pub(super) struct Owed {
-    /// Something in it must not be forgotten.
+    /// The group contains a change that must be synced.
     lasting: bool,
-    /// Files may be of no use any more.
+    /// The group contains a purge, so older files may be obsolete.
     purges: bool,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct OpenLog {
 }
 
 impl Segments {
-    /// Makes the first file of a log.
+    /// Creates the first file of a log.
     pub(super) fn create(directory: Directory, disk: u128, segment_bytes: u64) -> Result<Segments, DiskError> {
         let header = Header { disk, number: 1, base: true, previous_end: 0, sequence: 1 };
         let summary = Summary::default();
@@ -116,7 +116,7 @@ impl Segments {
         })
     }
 
-    /// Reads the log back, and begins a file of its own. `numbers` are those of the files that are there.
+    /// Replays the log and starts a new file. `numbers` lists the existing files.
     pub(super) fn open(
         directory: Directory,
         disk: u128,
@@ -128,7 +128,7 @@ impl Segments {
         for number in &numbers {
             read.push(Source::read(&directory, disk, *number)?);
         }
-        // What is before a base is of no use, and removed below.
+        // Files before the last base file are obsolete.
         let base = read.iter().rposition(|source| source.header.base).unwrap_or(0);
         for useless in read.drain(..base) {
             directory.remove(&name_of(useless.header.number))?;
@@ -142,7 +142,7 @@ impl Segments {
         }
         let mut replayed = Replayed::default();
         let mut older = VecDeque::new();
-        // What the last file has behind what is known to be durable.
+        // The last file's records that are not known to be durable. They are rewritten to the new file.
         let mut again = Vec::new();
         let mut durable_summary = Summary::default();
         let (mut sequence, mut previous_end) = (0, 0);
@@ -153,7 +153,7 @@ impl Segments {
             let groups =
                 replay::groups(&source.path, &source.bytes, header.salt(), HEADER_BYTES, header.sequence, end)?;
             let last = end.is_none();
-            // The first group was synced before the file had its name.
+            // The first group was synced before the file got its final name.
             let durable = groups.groups.iter().map(|group| group.durable).max().unwrap_or(0).max(header.sequence);
             let mut highest = None;
             durable_summary.clone_from(&replayed.summary);
@@ -198,7 +198,7 @@ impl Segments {
             return Err(DiskError::damaged(&file, 0, Some(index), what));
         }
 
-        // Before anything is written: the disk may be full.
+        // Remove purged files before writing anything, because the disk may be full.
         remove_purged(&directory, &mut older, durable_summary.purged, 1)?;
 
         let number = older.back().map_or(0, |last| last.number) + 1;
@@ -228,7 +228,7 @@ impl Segments {
         };
         let mut base = older.len() > FILES_MAX;
         let present = match start(base) {
-            // All of it does not fit beside what is there: the next opening tries again.
+            // There is no space for a merged copy. The next open tries again.
             Err(error) if base && error.is_full() => {
                 base = false;
                 start(base)?
@@ -257,7 +257,7 @@ impl Segments {
         Ok(OpenLog { segments, replayed })
     }
 
-    /// Whether all there is is a first file on which nothing was written yet.
+    /// Returns whether the first log file contains only its initial group.
     pub(super) fn is_blank(directory: &Directory) -> bool {
         let Ok(bytes) = directory.read(&name_of(1), FILE_BYTES_MAX) else { return false };
         let Ok(header) = Header::decode(&bytes) else { return false };
@@ -265,9 +265,9 @@ impl Segments {
         groups.is_ok_and(|read| read.groups.len() == 1 && read.torn.is_none())
     }
 
-    /// Writes changes as one group, which is as good as written once it is [settled](Self::settle).
+    /// Writes changes as one group. The write is complete only once the group is [settled](Self::settle).
     ///
-    /// After an error nothing may be written any more.
+    /// Nothing may be written after an error.
     pub(super) fn write(&mut self, changes: &[Change]) -> Result<Owed, DiskError> {
         if self.present.end >= self.segment_bytes {
             self.roll()?;
@@ -287,7 +287,7 @@ impl Segments {
         let has_entries = |change: &Change| matches!(change, Change::Append(entries) if !entries.is_empty());
         self.put(&mut buffer, changes.iter().any(has_entries))?;
         self.buffer = buffer;
-        // What one large group needed is not held for ever.
+        // Release the memory that an unusually large group needed.
         self.buffer.shrink_to(4 * AHEAD_BYTES);
         Ok(Owed {
             lasting: changes.iter().any(|change| !matches!(change, Change::Committed(_))),
@@ -295,13 +295,13 @@ impl Segments {
         })
     }
 
-    /// Writes a group, and zeros behind it where few are left. On a disk that is almost full these are fewer, and none for what is
-    /// not an entry: a node that ended for want of room must be able to write down that it starts again.
+    /// Writes a group, and preallocates more zeros if few remain. On an almost full disk it writes fewer zeros, or none
+    /// for a group without entries: a node that stopped for lack of space must be able to record its restart.
     fn put(&mut self, group: &mut Vec<u8>, has_entries: bool) -> Result<(), DiskError> {
         let Present { handle, path, end, ahead: zeros_end, .. } = &mut self.present;
         let length = group.len();
         let behind = *end + length as u64;
-        // Too little to be of use is none.
+        // A margin too small to be useful rounds down to zero.
         let most = ahead(self.segment_bytes);
         let margin = most / AHEAD_PER_MARGIN / 256 * 256;
         if behind + margin as u64 <= *zeros_end {
@@ -320,7 +320,7 @@ impl Segments {
                     return Ok(());
                 }
                 Err(error) if error.is_full() => {
-                    // What was written of it, and the zeros that were left. What cannot be cut off is taken for torn.
+                    // Free the partial write and the remaining zeros. If this fails, they count as a torn tail.
                     let _ = handle.cut(*end);
                     *zeros_end = *end;
                 }
@@ -330,9 +330,9 @@ impl Segments {
         result
     }
 
-    /// Makes the last group durable, unless all of it may be forgotten.
+    /// Syncs the last group unless all its changes may be lost, and removes purged files.
     ///
-    /// After an error nothing may be written any more.
+    /// Nothing may be written after an error.
     pub(super) fn settle(&mut self, Owed { lasting, purges }: Owed) -> Result<(), DiskError> {
         if lasting {
             self.sync()?;
@@ -354,9 +354,9 @@ impl Segments {
         Ok(())
     }
 
-    /// Ends the present file and begins another. While there is no room for another, the present one grows.
+    /// Starts a new file. If there is no space for one, the current file keeps growing.
     fn roll(&mut self) -> Result<(), DiskError> {
-        // Its end is named in the next file as one that is durable.
+        // The next file's header declares this file durable up to its end.
         self.sync()?;
         let sequence = self.sequence + 1;
         let header = Header {
@@ -369,7 +369,8 @@ impl Segments {
         let mut first = Vec::new();
         self.summary.put(&mut first, header.salt());
         let next = match Present::write(&self.directory, header, &mut first, None, self.segment_bytes) {
-            // Only here. Once the next file may have its name, an opening cuts the present one off at the end that is named there.
+            // Giving up is safe only before the rename. Once the next file may exist, the next open ignores everything
+            // in the current file after `previous_end`.
             Err(error) if error.is_full() => return Ok(()),
             next => next?,
         };
@@ -385,7 +386,7 @@ impl Segments {
     }
 }
 
-/// Removes the oldest files for as long as all their entries are purged, but for the last `kept`.
+/// Removes the oldest files whose entries are all purged, but retains at least the last `kept` files.
 fn remove_purged(
     directory: &Directory,
     older: &mut VecDeque<Older>,
@@ -406,8 +407,8 @@ fn ahead(segment_bytes: u64) -> usize {
 }
 
 impl Present {
-    /// Writes a file with its first group, whole and durable, under its temporary name: until it has its own, it may as well not be
-    /// there. After an error there is none.
+    /// Writes and syncs a file with its first group under a temporary name. The file is not part of the log until it is
+    /// renamed. On error, it is removed.
     fn write(
         directory: &Directory,
         header: Header,
@@ -423,7 +424,7 @@ impl Present {
         bytes.resize(end + ahead(segment_bytes), 0);
         let mut written = directory.write(&name, &[&bytes]);
         if written.as_ref().is_err_and(DiskError::is_full) {
-            // Zeros are written later, if room comes.
+            // The zeros are written later if space becomes available.
             bytes.truncate(end);
             written = directory.write(&name, &[&bytes]);
         }

@@ -1,5 +1,5 @@
-//! Files in memory that fail as real ones do: what was not synced is lost or torn, the Nth operation fails, the disk is
-//! full, a bit flips. What happens follows from a seed.
+//! An in-memory file system with realistic faults: lost or torn unsynced writes, failure of the Nth operation, a full
+//! disk and flipped bits. A seed determines all random choices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,21 +10,21 @@ use conflux_core::Random;
 
 use super::files::{Exclusive, FileHandle, Files, Open};
 
-/// What a disk writes in one step, and tears between.
+/// The unit in which a disk writes. A write can tear at sector boundaries.
 const SECTOR_BYTES: usize = 512;
 
-/// What is left, after a crash, of what was not synced.
+/// How much unsynced data survives a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// All of it: the process was killed, the machine goes on.
+    /// All of it. The process was killed, but the machine keeps running.
     Everything,
-    /// Nothing: power was lost, and all of it was in memory.
+    /// None of it. Power failed before any of it reached the disk.
     Nothing,
-    /// Some of it, in any order and down to parts of a sector: power was lost while it was being written.
+    /// Some of it, in any order and even partial sectors. Power failed while it was being written.
     Some,
 }
 
-/// A simulated file system. Clones are the same one.
+/// A simulated file system. Clones share the same files.
 ///
 /// ```
 /// use std::path::Path;
@@ -47,32 +47,32 @@ pub enum Keep {
 #[derive(Clone)]
 pub struct SimulatedFiles {
     world: Arc<Mutex<World>>,
-    /// Those of a process that ends with the first crash.
+    /// Set in a process's view of the files, which the next crash invalidates.
     epoch: Option<u64>,
 }
 
 struct World {
     random: Random,
-    /// How often it crashed: handles and locks of before are of no use.
+    /// The number of crashes so far. Handles and locks from earlier epochs are invalid.
     epoch: u64,
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
     directories: BTreeMap<PathBuf, u64>,
-    /// Those that were made since the one above was synced.
+    /// Directories created since their parent was last synced.
     fresh_directories: BTreeSet<PathBuf>,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    /// What happened to names since their directory was synced, in order.
+    /// Name changes since their directory was last synced, in order.
     renamed: Vec<Renamed>,
     locks: BTreeSet<PathBuf>,
-    /// How often each file is open in the present process.
+    /// The number of open handles per inode in the current process.
     handles: BTreeMap<u64, usize>,
     machine: Option<String>,
     operations: u64,
     failures: u64,
     losses: Losses,
     failing: Option<(u64, Fault)>,
-    /// The bytes that fit on the disk.
+    /// The disk's capacity in bytes.
     limit: Option<u64>,
     at_crash: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -83,12 +83,12 @@ enum Fault {
     Crash(Keep),
 }
 
-/// What crashes took away.
+/// Counts of writes lost in crashes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// So many writes that were not synced did not come to the disk, or not whole.
+    /// Number of unsynced writes that were lost, entirely or in part.
     pub writes: u64,
-    /// Of those, so many are there in part.
+    /// Number of those writes that partly reached the disk.
     pub torn: u64,
 }
 
@@ -96,11 +96,11 @@ pub struct Losses {
 struct Inode {
     durable: Vec<u8>,
     present: Vec<u8>,
-    /// What was written since the last sync, in order: where, and what. A later write may cover an earlier one.
+    /// The offset and data of each write since the last sync, in order. Writes may overlap.
     written: Vec<(usize, Vec<u8>)>,
 }
 
-/// A change of names, which happens as a whole or not at all.
+/// An atomic change to a directory's entries.
 #[derive(Clone)]
 struct Renamed {
     directory: PathBuf,
@@ -109,7 +109,7 @@ struct Renamed {
 }
 
 impl SimulatedFiles {
-    /// An empty file system.
+    /// Creates an empty file system.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         SimulatedFiles::of(World::new(Random::new(seed)))
@@ -123,81 +123,81 @@ impl SimulatedFiles {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The file system, unless the process is gone.
+    /// Locks the file system. Fails if this view's process has crashed.
     fn act(&self) -> io::Result<MutexGuard<'_, World>> {
         let world = self.lock_world();
         if self.epoch.is_some_and(|epoch| epoch != world.epoch) { Err(gone()) } else { Ok(world) }
     }
 
-    /// Ends every process that has files open, and with [`Keep::Nothing`] and [`Keep::Some`] the machine's power; what is
-    /// left then is durable. Faults that were asked for are over.
+    /// Simulates a crash of every process that has files open. With [`Keep::Nothing`] and [`Keep::Some`], power fails
+    /// too, and the surviving data is durable. Clears all injected faults.
     pub fn crash(&self, keep: Keep) {
         self.lock_world().crash(keep);
     }
 
-    /// Lets the `nth` operation from now on (1 is the next one) that changes anything fail: a write after a part of it, a
-    /// sync so that what was to be synced is never durable, others without any effect.
+    /// Makes the `nth` mutating operation from now fail (1 is the next one). A failed write may be partly applied. The
+    /// data of a failed sync never becomes durable. Other failed operations have no effect.
     pub fn fail(&self, nth: u64, kind: io::ErrorKind) {
         let mut world = self.lock_world();
         world.failing = Some((world.operations + nth, Fault::Error(kind)));
     }
 
-    /// Crashes in the middle of the `nth` operation from now on that changes anything.
+    /// Schedules a crash in the middle of the `nth` mutating operation from now.
     pub fn crash_at(&self, nth: u64, keep: Keep) {
         let mut world = self.lock_world();
         world.failing = Some((world.operations + nth, Fault::Crash(keep)));
     }
 
-    /// Has `act` called at the next crash, in the middle of the operation that crashes: whoever has files open is to end
-    /// there. It must not look at the files.
+    /// Registers `act` to be called at the next crash, inside the crashing operation, to stop the users of the files at
+    /// that point. `act` must not access the files.
     pub fn at_crash(&self, act: impl FnOnce() + Send + 'static) {
         self.lock_world().at_crash = Some(Box::new(act));
     }
 
-    /// Lets everything succeed again.
+    /// Clears any scheduled fault and the space limit.
     pub fn heal(&self) {
         let mut world = self.lock_world();
         world.failing = None;
         world.limit = None;
     }
 
-    /// How many operations there were that change anything.
+    /// Returns the number of mutating operations so far.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.lock_world().operations
     }
 
-    /// How many of them failed, because that was asked for or for want of room.
+    /// Returns the number of operations that failed because of an injected fault or a lack of space.
     #[must_use]
     pub fn failures(&self) -> u64 {
         self.lock_world().failures
     }
 
-    /// What crashes took away since this was asked last.
+    /// Returns the losses from crashes since the last call.
     #[must_use]
     pub fn take_losses(&self) -> Losses {
         std::mem::take(&mut self.lock_world().losses)
     }
 
-    /// How many more bytes fit on the disk: files cannot grow by more. A file that is removed gives its bytes back.
+    /// Sets the remaining free space, which limits how much files can grow. Removing a file frees its bytes.
     pub fn set_room(&self, bytes: u64) {
         let mut world = self.lock_world();
         world.limit = Some(world.used() + bytes);
     }
 
-    /// The machine's id from now on.
+    /// Sets the machine id.
     pub fn set_machine(&self, id: Option<&str>) {
         self.lock_world().machine = id.map(str::to_owned);
     }
 
-    /// The content of a file as it would be read now; `None` when there is no such file.
+    /// Returns the current content of a file, or `None` if it does not exist.
     #[must_use]
     pub fn content(&self, file: &Path) -> Option<Vec<u8>> {
         let world = self.lock_world();
         Some(world.inodes[world.names.get(file)?].present.clone())
     }
 
-    /// Puts a file's content in place of what it is, durably: for damage of any kind, and for files of earlier versions.
+    /// Durably replaces a file's content. Use it to inject corruption or to install files from earlier versions.
     pub fn set_content(&self, file: &Path, content: Vec<u8>) {
         let mut world = self.lock_world();
         let inode = world.names.get(file).copied().unwrap_or_else(|| world.create(file));
@@ -206,7 +206,7 @@ impl SimulatedFiles {
         world.inodes.insert(inode, Inode { durable, present: content, ..Inode::default() });
     }
 
-    /// All of it as it is at this moment, as in an image of a whole disk: nothing in it tells it from the original.
+    /// Returns a copy of the whole file system. Like a disk image, it is indistinguishable from the original.
     #[must_use]
     pub fn image(&self) -> SimulatedFiles {
         let world = self.lock_world();
@@ -262,7 +262,7 @@ impl World {
         }
     }
 
-    /// Counts an operation that changes something; an error when it is to fail.
+    /// Counts a mutating operation, and returns an error if a fault is scheduled for it.
     fn operate(&mut self) -> io::Result<()> {
         self.operations += 1;
         match self.failing {
@@ -291,7 +291,7 @@ impl World {
         inode
     }
 
-    /// `false` when it was there.
+    /// Returns `false` if the directory already existed.
     fn make_directory(&mut self, directory: &Path) -> bool {
         let made = !self.directories.contains_key(directory);
         if made {
@@ -315,13 +315,13 @@ impl World {
         Ok(())
     }
 
-    /// The bytes of the files that have a name or are open.
+    /// Returns the total size of the files that have a name or are open.
     fn used(&self) -> u64 {
         let used: BTreeSet<u64> = self.names.values().chain(self.handles.keys()).copied().collect();
         used.iter().map(|inode| self.inodes[inode].present.len() as u64).sum()
     }
 
-    /// How many more bytes fit, where there is a limit.
+    /// Returns the free space, if there is a limit.
     fn room(&self) -> Option<u64> {
         self.limit.map(|limit| limit.saturating_sub(self.used()))
     }
@@ -345,11 +345,11 @@ impl World {
             act();
         }
         if keep == Keep::Everything {
-            // The machine's memory has it still, be it what the disk has or not.
+            // The page cache survives, whether or not its content has reached the disk.
             return self.sweep();
         }
         let renamed = std::mem::take(&mut self.renamed);
-        // A file system keeps changes of names in order, so a first part of them is left.
+        // A file system persists name changes in order, so a prefix of them survives.
         let kept = match keep {
             Keep::Some => self.random.below(renamed.len() as u64 + 1) as usize,
             _ => 0,
@@ -357,7 +357,7 @@ impl World {
         renamed.into_iter().take(kept).for_each(|renamed| self.make_durable(renamed));
         for directory in std::mem::take(&mut self.fresh_directories) {
             if keep == Keep::Nothing || self.random.below(2) == 0 {
-                // And with it what is in it, synced or not.
+                // The directory is lost with all its content, synced or not.
                 self.directories.retain(|path, _| !path.starts_with(&directory));
                 self.durable_names.retain(|path, _| !path.starts_with(&directory));
             }
@@ -369,7 +369,7 @@ impl World {
         self.sweep();
     }
 
-    /// Forgets files that have no name any more, nor can have one again, and are not open.
+    /// Drops files that are not open, have no name, and cannot regain one in a crash.
     fn sweep(&mut self) {
         let World { inodes, names, durable_names, renamed, handles, .. } = self;
         let to_come = renamed.iter().filter_map(|one| one.come.as_ref().map(|(_, inode)| inode));
@@ -399,7 +399,7 @@ impl Inode {
                 let likely = random.below(5);
                 let (mut at, mut came) = (0, 0);
                 while at < content.len() {
-                    // Sectors are at fixed places of the file.
+                    // Sector boundaries are at fixed file offsets.
                     let sector_end = ((start + at) / SECTOR_BYTES + 1) * SECTOR_BYTES - start;
                     let end = sector_end.min(content.len());
                     if random.below(4) < likely {
@@ -468,7 +468,7 @@ impl Files for SimulatedFiles {
             if !file.parent().is_some_and(|directory| world.directories.contains_key(directory)) {
                 return Err(io::ErrorKind::NotFound.into());
             }
-            // An existing one counts as another, too: that an emptied file may keep its content is of no interest here.
+            // An existing file gets a new inode too. A truncation that is lost in a crash is not modelled.
             let inode = world.create(file);
             world.rename(None, Some((file, inode)))?;
         }
@@ -524,7 +524,7 @@ impl Files for SimulatedFiles {
         self.act()?.directories.get(directory).copied().map(Some).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Each file and directory has its own, which is no time.
+    /// Returns the inode number, which is unique but not a real time.
     fn born(&self, path: &Path) -> io::Result<Option<u64>> {
         let world = self.act()?;
         let inode = world.names.get(path).or_else(|| world.directories.get(path));
@@ -614,7 +614,7 @@ impl FileHandle for Handle {
             let length = world.inode(self.inode, self.epoch)?.present.len();
             let growth = (offset + bytes.len()).saturating_sub(length) as u64;
             if matches!(world.failing, Some((nth, Fault::Crash(_))) if nth == world.operations + 1) {
-                // It was on its way.
+                // The write is in flight when the crash happens.
                 world.inode(self.inode, self.epoch)?.write(offset, bytes);
             }
             let mut result = world.operate();
@@ -646,7 +646,7 @@ impl FileHandle for Handle {
                     put(&mut inode.durable, start, &content);
                 }
             }
-            // A sync that failed has lost it: the memory calls it clean, and the next sync has nothing to do.
+            // A failed sync loses the data: the page cache marks it clean, so the next sync skips it.
             result
         })
     }
@@ -656,7 +656,7 @@ impl FileHandle for Handle {
             world.operate()?;
             let length = usize::try_from(length).map_err(|_| io::ErrorKind::FileTooLarge)?;
             let inode = world.inode(self.inode, self.epoch)?;
-            // As with a file system that keeps changes of lengths in order with all others, and makes them durable with them.
+            // Models a file system that orders length changes with all other changes and persists them together.
             inode.present.truncate(length);
             inode.durable.truncate(length);
             for (start, content) in &mut inode.written {
@@ -671,7 +671,7 @@ impl FileHandle for Handle {
 mod tests {
     use super::*;
 
-    /// Files with a directory that is durable.
+    /// Returns a file system with one durable directory.
     fn fresh(seed: u64) -> (SimulatedFiles, &'static Path) {
         let (files, directory) = (SimulatedFiles::new(seed), Path::new("/d"));
         files.create_directory(directory).unwrap();

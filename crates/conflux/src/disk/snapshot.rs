@@ -6,8 +6,8 @@
 //! content  chunks of a checksum u32 and 64 KiB, the last one shorter
 //! ```
 //!
-//! A chunk's checksum is over its number, too. A snapshot is written under a temporary name, synced, and renamed; a
-//! temporary one that is found at opening is removed.
+//! A chunk's checksum also covers the chunk number. A snapshot is written under a temporary name, synced and renamed.
+//! Leftover temporary files are removed when the disk is opened.
 
 use std::fmt;
 use std::io;
@@ -27,13 +27,13 @@ use super::{Change, DiskError, Draft, EntryId, Finished, KeptSnapshot, SnapshotB
 const MAGIC: &[u8; 8] = b"CNFLXSNP";
 const VERSION: u32 = 1;
 const CHUNK_BYTES: usize = 64 * 1024;
-/// So many chunks are synced at a time, 1 MiB: a file system may have a sync of the log wait for all that was written to
+/// Number of chunks between syncs (1 MiB). On some file systems, a sync of the log waits for all pending writes to
 /// other files.
 const CHUNKS_SYNCED: u64 = 16;
-/// So many bytes are left to the log, which a node cannot do without.
+/// Free space reserved for the log, because a node cannot run without writing its log.
 const LEFT_BYTES: u64 = 256 * 1024;
 const PREFIX: &str = "snapshot-";
-/// A membership of hundreds of nodes is far smaller.
+/// Limit on the metadata size. A membership of hundreds of nodes is far smaller.
 const META_BYTES_MAX: usize = 16 * 1024 * 1024;
 const FIXED_BYTES: usize = 8 + 4 + 16 + 1 + 8 + 8 + 4;
 
@@ -42,7 +42,7 @@ pub(super) fn name_of(last: Option<EntryId>) -> String {
     format!("{PREFIX}{term:016x}-{index:016x}")
 }
 
-/// What a file's name says of its last entry, if it is the name of a snapshot.
+/// Parses the last entry's id from a snapshot file name. Returns `None` for other names.
 pub(super) fn last_of(name: &str) -> Option<EntryId> {
     let (term, index) = name.strip_prefix(PREFIX)?.split_once('-')?;
     let number = |text: &str| u64::from_str_radix(text, 16).ok();
@@ -74,7 +74,7 @@ fn checksum(number: u64, chunk: &[u8]) -> [u8; 4] {
     hasher.finalize().to_le_bytes()
 }
 
-/// A file with a temporary name. It goes with this, unless it was given another one.
+/// A temporary file that is removed on drop unless it has been renamed.
 struct Temporary {
     writer: Arc<Writer>,
     path: PathBuf,
@@ -84,7 +84,7 @@ struct Temporary {
 impl Drop for Temporary {
     fn drop(&mut self) {
         if !self.kept.load(Ordering::Relaxed) {
-            // What cannot be removed now is removed at the next opening.
+            // If this fails, the next open removes the file.
             let _ = self.writer.directory.files.remove(&self.path);
         }
     }
@@ -95,7 +95,7 @@ pub(super) struct Writing {
     handle: Arc<dyn FileHandle>,
     head: SnapshotHead,
     content: u64,
-    /// What does not fill a chunk yet.
+    /// Buffered bytes that do not yet fill a chunk.
     rest: Vec<u8>,
     chunks: u64,
 }
@@ -165,7 +165,7 @@ impl Draft for Writing {
     }
 }
 
-/// A snapshot file that is whole, under its temporary name.
+/// A complete snapshot file that still has its temporary name.
 struct Written {
     file: Temporary,
     head: SnapshotHead,
@@ -190,13 +190,13 @@ impl Finished for Written {
         if present.as_ref().is_some_and(|present| present.head.last > last) && !bugs::is(Bug::OlderSnapshotOverNewer) {
             return Ok(false);
         }
-        // A log that the snapshot contradicts was truncated before, and that must not be forgotten.
+        // Flush the log first: an earlier truncation of entries that conflict with the snapshot must be durable.
         writer.enqueue_and_wait(Change::Append(Vec::new()))?;
-        // If that fails, nothing has changed.
+        // If the rename fails, nothing has changed.
         let name = writer.directory.file(&name_of(last));
         writer.directory.files.rename(path, &name).map_err(DiskError::io("rename", path))?;
         kept.store(true, Ordering::Relaxed);
-        // If this fails, nobody knows which snapshot the disk has.
+        // If the sync fails, it is unknown which snapshot the disk has.
         writer.directory.sync().inspect_err(|failure| writer.fail(failure))?;
         let older = present.replace(KeptSnapshot { head: self.head.clone(), bytes: self.bytes.clone() });
         if let Some(older) = older.filter(|older| older.head.last != last)
@@ -208,7 +208,7 @@ impl Finished for Written {
     }
 }
 
-/// Opens a snapshot file. Its content is checked whenever it is read.
+/// Opens a snapshot file. Its content is verified on every read.
 pub(super) fn open(directory: &Directory, last: EntryId, disk: u128) -> Result<KeptSnapshot, DiskError> {
     let path = &*directory.file(&name_of(Some(last)));
     let failed = DiskError::io("read", path);
@@ -261,7 +261,7 @@ pub(super) fn open(directory: &Directory, last: EntryId, disk: u128) -> Result<K
 pub(super) struct Content {
     path: PathBuf,
     handle: Arc<dyn FileHandle>,
-    /// Where it begins in the file.
+    /// The file offset at which the content starts.
     content: u64,
     length: u64,
 }

@@ -1,6 +1,7 @@
-//! What writes to the directory of a disk: a thread, or a task.
+//! The log writer, which runs as a thread or as a task.
 //!
-//! It takes all changes that wait, writes them at once, syncs once, and reports them: under load many calls share a sync.
+//! It writes all queued changes as one group, syncs once, and then runs their callbacks. Under load, many calls share
+//! one sync.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -16,19 +17,19 @@ use super::{Change, DiskError, Done, KeptSnapshot};
 use crate::base::histogram::Histogram;
 use crate::base::process;
 
-/// About how many bytes go out with one write.
+/// The approximate maximum size of one write.
 const GROUP_BYTES: usize = 4 * 1024 * 1024;
 
-/// Who writes.
+/// How the writer runs.
 #[derive(Clone, Debug)]
 pub(super) enum Pace {
-    /// A thread, which sleeps in the operating system.
+    /// On a dedicated thread that blocks in system calls.
     Thread,
-    /// A task, so that a simulation owns time: a group is durable so many microseconds after its first change.
+    /// As a task, so that a simulation controls time. A group is durable this many microseconds after its first change.
     Task(Arc<AtomicU64>),
 }
 
-/// What the thread, the journal and the snapshots share.
+/// State shared by the writer thread, the journal and snapshot drafts.
 pub(super) struct Writer {
     pub(super) directory: Directory,
     pub(super) disk: u128,
@@ -36,17 +37,17 @@ pub(super) struct Writer {
     queue: Mutex<Queue>,
     pub(super) ring: Condvar,
     pub(super) syncs: Arc<Histogram>,
-    /// How many changes went out with each write.
+    /// Number of changes in each write.
     pub(super) groups: Histogram,
     store: Mutex<Segments>,
-    /// The group that was written and is not settled yet.
+    /// The group that has been written but not yet settled.
     begun: Mutex<Option<Begun>>,
-    /// Held while a snapshot is put in place of it, so that never an older one takes the place of a newer.
+    /// The current snapshot. Locked during replacement, so that an older snapshot never replaces a newer one.
     pub(super) snapshot: Mutex<Option<KeptSnapshot>>,
     pub(super) drafts: AtomicU64,
 }
 
-/// A group that was written.
+/// A group that has been written but not yet settled.
 struct Begun {
     owed: Result<Owed, DiskError>,
     dones: Vec<Done>,
@@ -55,11 +56,11 @@ struct Begun {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) waiting: VecDeque<(Change, Done)>,
-    /// A task will take what waits.
+    /// A task has been spawned to write the waiting changes.
     expected: bool,
-    /// No more changes are taken, and the thread ends once none waits.
+    /// New changes are rejected, and the thread exits once the queue is empty.
     pub(super) closing: bool,
-    /// Why nothing is written any more.
+    /// The error that stopped all writing.
     pub(super) failure: Option<DiskError>,
 }
 
@@ -93,7 +94,7 @@ impl Writer {
         snapshot: Option<KeptSnapshot>,
     ) -> Arc<Writer> {
         Arc::new(Writer {
-            // Names that no draft of an earlier opening has, which may still be about to go.
+            // A random start avoids the names of drafts from an earlier opening, whose removal may be pending.
             drafts: AtomicU64::new(directory.files.draw()),
             directory,
             disk,
@@ -112,7 +113,7 @@ impl Writer {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The thread. Whatever breaks in it, those who wait hear of it.
+    /// The thread's main loop. A panic fails the journal, so that waiting callers get an error.
     pub(super) fn serve_to_the_end(&self) {
         while let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| self.serve())) {
             let reason = Failure::of_panic("the disk's thread", &*panic).message;
@@ -137,7 +138,7 @@ impl Writer {
         }
     }
 
-    /// What the thread does, here and now.
+    /// Runs all queued writes on the calling thread.
     pub(super) fn drain(&self) {
         self.end_group();
         while self.begin_group() {
@@ -149,7 +150,7 @@ impl Writer {
         self.begun.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes what goes out with one write. `false` when nothing waits.
+    /// Writes one group. Returns `false` if the queue is empty.
     fn begin_group(&self) -> bool {
         let (changes, dones) = {
             let mut queue = self.queue();
@@ -171,13 +172,13 @@ impl Writer {
         true
     }
 
-    /// Makes it durable, and tells those who wait.
+    /// Settles the written group and runs its callbacks.
     fn end_group(&self) {
         let Some(Begun { owed, dones }) = self.begun().take() else { return };
         let result = owed.and_then(|owed| self.touch(|store| store.settle(owed)));
         for done in dones {
             let told = result.clone();
-            // Nobody knows what its panic left half done, but for the others nothing has changed.
+            // A panic leaves the callback's work in an unknown state, but does not affect the other callbacks.
             if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| done(told))) {
                 let reason = Failure::of_panic("what was told of it", &*panic).message;
                 self.fail(&DiskError::Unheard { disk: self.directory.path.clone(), reason });
@@ -185,7 +186,7 @@ impl Writer {
         }
     }
 
-    /// Puts a change behind those that wait.
+    /// Appends a change to the queue.
     pub(super) fn enqueue(self: &Arc<Self>, change: Change, done: Done) {
         let refusal = {
             let mut queue = self.queue();
@@ -195,7 +196,7 @@ impl Writer {
                 None => {
                     queue.waiting.push_back((change, done));
                     match &self.pace {
-                        // Whoever is woken takes the queue.
+                        // Unlock first, because the woken thread locks the queue.
                         Pace::Thread => {
                             drop(queue);
                             self.ring.notify_one();
@@ -215,11 +216,11 @@ impl Writer {
         done(Err(refusal));
     }
 
-    /// What a task does, with time before the write, and between it and the sync.
+    /// The writer task. It sleeps before the write, and again between the write and the sync.
     async fn write_and_sync(self: Arc<Self>, latency: Duration) {
         let before = Duration::from_millis(latency.as_millis() as u64 / 2);
         tokio::time::sleep(before).await;
-        // Where another group is on its way, this one goes out behind it.
+        // If another group is in flight, `drain` writes this one after it.
         if self.begun().is_none() {
             self.begin_group();
         }
@@ -228,7 +229,7 @@ impl Writer {
         self.drain();
     }
 
-    /// The same, and waits until it is durable.
+    /// Like `enqueue`, but blocks until the change is durable.
     pub(super) fn enqueue_and_wait(self: &Arc<Self>, change: Change) -> Result<(), DiskError> {
         let (sender, receiver) = mpsc::channel();
         let done: Done = Box::new(move |result| drop(sender.send(result)));
@@ -239,7 +240,7 @@ impl Writer {
         receiver.recv().unwrap_or(Err(DiskError::Closed))
     }
 
-    /// Does something to the log; after the first error, nothing more.
+    /// Runs `act` on the log. An error or a panic fails the journal.
     pub(super) fn touch<R>(&self, act: impl FnOnce(&mut Segments) -> Result<R, DiskError>) -> Result<R, DiskError> {
         let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
         let acted = std::panic::catch_unwind(AssertUnwindSafe(|| act(&mut store)));
@@ -250,7 +251,7 @@ impl Writer {
         result.inspect_err(|failure| self.fail(failure))
     }
 
-    /// From now on every change is refused.
+    /// Fails the journal, so that all later changes are rejected.
     pub(super) fn fail(&self, failure: &DiskError) {
         tracing::error!("nothing more is written to {}: {failure}", self.directory.path.display());
         self.queue().failure.get_or_insert_with(|| failure.clone());

@@ -1,4 +1,4 @@
-//! Every bit of every file, flipped; every file, cut at every byte. What was durable is never passed over in silence.
+//! Flips every bit of every file and truncates every file at every byte. Damage to durable data must be reported.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The bytes of each file, pinned. A change here needs a new version of the format, and a way to read this one.
+//! Golden tests of the file formats. A change here needs a new format version and a way to read the current one.
 
 use std::path::Path;
 use std::sync::Arc;

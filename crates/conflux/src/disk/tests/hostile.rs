@@ -1,4 +1,4 @@
-//! Bytes that only malice, or a mistake of ours, could have written: an error or a disk, never a panic.
+//! Opens disks with malicious or malformed content. Opening may fail or succeed, but must never panic.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The disks against their contract, and the one in files against everything that can happen to files.
+//! Runs the conformance checks on all disks, and tests `FileDisk` against file system faults.
 
 mod damage;
 mod golden;

@@ -1,4 +1,4 @@
-//! Whose directory it is: locks, copies, moves, other nodes, and what a message says.
+//! Tests of directory ownership: locks, copies, moves, other nodes and the resulting error messages.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Crashes, faults and full disks, from seeds: what was acknowledged is there, and nothing out of nowhere.
+//! Seeded crashes, I/O faults and full disks. Acknowledged data must survive, and unwritten data must never appear.
 
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
