@@ -1,4 +1,4 @@
-//! A disk is read without an engine, and made the beginning of a cluster of one.
+//! Reads a disk without running the engine, and turns it into the start of a single-node cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,25 +18,26 @@ use crate::message::Source;
 use crate::raft::effects::{Effects, Ignored};
 use crate::stop::Stop;
 
-/// Everything that one disk holds, taken as committed.
+/// The result of applying everything on a disk as if it were committed.
 pub(crate) struct DiskImage<C: Container> {
     pub(crate) store: Store<C>,
-    /// How far its node knew the history to be committed.
+    /// The last index that the node knew to be committed.
     pub(crate) committed: Index,
-    /// The names of the voters, by the newest membership in it.
+    /// The names of the voters in the newest membership.
     pub(crate) voters: BTreeSet<NodeName>,
-    /// What made it, where that is another version or other code than the container's.
+    /// The version and code that produced the data, if they differ from the container's.
     pub(crate) made_by: Option<Source>,
-    /// The place up to which the state is as it was saved.
+    /// The index of the saved state, before any log entry was applied.
     pub(crate) saved: Index,
-    /// The actions that other code made and that do nothing by this code.
+    /// Actions from other code that have no effect under this code.
     pub(crate) ignored: Ignored,
     last: Option<LogId>,
-    /// The term that its node was in.
+    /// The node's last term.
     term: u64,
 }
 
-/// The container that a log begins with, where all of it is there: `container`, or the other version in its program.
+/// Returns the container that produced the start of a complete log: `container`, or the other version in its program.
+/// Returns `container` if there is a snapshot or the log was purged.
 pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) -> Arc<C> {
     if contents.snapshot.is_some() || contents.purged.is_some() {
         return container;
@@ -51,14 +52,14 @@ pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) ->
     }
 }
 
-/// Data that cannot be taken up.
+/// The reason why data cannot be loaded.
 #[derive(Debug)]
 pub(crate) enum Unfit {
-    /// They cannot be used by anybody, or not by a node.
+    /// The data is unusable, at least for a node.
     Stop(Stop),
-    /// They are whole, and not what this code can read or reduce.
+    /// The data is intact, but this code cannot read or reduce it.
     Code {
-        /// The place behind which that is.
+        /// The index after which the failure occurred.
         index: Index,
         what: String,
     },
@@ -71,7 +72,7 @@ impl<E: Into<Stop>> From<E> for Unfit {
 }
 
 impl Unfit {
-    /// What went wrong at a place; by the code that made the data it could not.
+    /// Classifies an error at `index`. It is blamed on the code only if the code may have changed.
     fn at<E: std::fmt::Display + Into<Stop>>(code: Code, index: Index, error: E) -> Unfit {
         match code {
             Code::Same => Unfit::Stop(error.into()),
@@ -95,13 +96,13 @@ impl<C: Container> DiskImage<C> {
         }
     }
 
-    /// Nothing but a store, from a snapshot or a backup.
+    /// Creates an image from only a saved store, taken from a snapshot or a backup.
     pub(crate) fn restored(container: Arc<C>, bytes: &[u8], code: Code) -> Result<DiskImage<C>, Unfit> {
         let Origins { version, code: made_with, index } = Origins::of_snapshot(bytes)?;
-        // What brings its own code along is run by that.
+        // Data that carries its own code is run by that code.
         let is_other = code == Code::Changed && Halt::maker(&*container, version, made_with).is_err();
         let store = Store::restore_by(container, bytes, code).map_err(|error| match error {
-            // The words of a running node would read like damage here.
+            // A running node's message for this error would suggest corruption here.
             RestoreError::Payload(BatchError::Payload { what, error }) if is_other => {
                 Unfit::Code { index, what: format!("it cannot read or migrate {what}: {error}") }
             }
@@ -110,7 +111,7 @@ impl<C: Container> DiskImage<C> {
         Ok(DiskImage::of(store, is_other.then_some(Source { version, code: made_with })))
     }
 
-    /// Reads a disk: its snapshot, and every entry of its log behind that.
+    /// Loads a disk's snapshot and applies every later log entry.
     pub(crate) fn read(container: Arc<C>, contents: Contents, code: Code) -> Result<DiskImage<C>, Unfit> {
         let mut membership = StoredMembership::default();
         let mut image = match &contents.snapshot {
@@ -138,7 +139,7 @@ impl<C: Container> DiskImage<C> {
                     let checked = Halt::check_code(&**image.store.container(), header.version, header.code);
                     let is_other = checked.is_err();
                     if code == Code::Same {
-                        // Before it is decoded: that may fail by nothing but the difference.
+                        // Check before decoding, which may fail only because the code differs.
                         checked?;
                     }
                     let behind = image.store.index();
@@ -147,7 +148,7 @@ impl<C: Container> DiskImage<C> {
                         effects.look(&image.store, &batch);
                     }
                     let applied = image.store.apply_by(&batch, code, |_, _, _| {}).map_err(|halt| match halt {
-                        // The words for the same of a running node would be wrong here.
+                        // A running node's message for this error would be wrong here.
                         Halt::Reducer { index, failure } if code == Code::Changed => {
                             Unfit::Code { index, what: format!("the reducer fails: {failure}") }
                         }
@@ -176,7 +177,7 @@ impl<C: Container> DiskImage<C> {
         self.last.map_or(0, |last| last.leader_id.term)
     }
 
-    /// Which other version or code made what a disk holds. Only looks at what is said of it.
+    /// Reports whether another version or other code produced the disk's data. Inspects only the headers.
     pub(crate) fn other_code(container: &C, contents: Contents) -> Result<Option<Halt>, Stop> {
         let mut snapshot = contents.purged.map(log_id);
         if let Some(kept) = &contents.snapshot {
@@ -200,8 +201,8 @@ impl<C: Container> DiskImage<C> {
         Ok(None)
     }
 
-    /// The store as bytes, to be put on a disk. What another code made is read back first: it is this code's from now on,
-    /// and what cannot be taken up again would be lost.
+    /// Serializes the store for a disk. If the code may have changed, also checks that the result can be restored: the
+    /// data belongs to this code from now on, and would be lost if it could not be loaded.
     pub(crate) fn save(&self, code: Code) -> Result<Vec<u8>, Unfit> {
         let index = self.store.index();
         let bytes = self.store.save().map_err(|error| Unfit::at(code, index, error))?;
@@ -213,13 +214,13 @@ impl<C: Container> DiskImage<C> {
     }
 }
 
-/// Makes a disk the beginning of a cluster of one: `me`, which alone votes. What was on it before is gone afterwards, but
-/// for what is in `held`.
+/// Initializes a disk as a single-node cluster with `me` as the only voter. Only the data in `held` survives.
 ///
-/// The identity comes first. Cut off behind it, the node belongs to a cluster of which it knows nothing, as a member that
-/// no other cluster's log names: it acknowledges nothing, votes for nobody and founds nothing, until this is done again.
+/// The identity is written first. If the process is interrupted after that, the node belongs to a cluster that it knows
+/// nothing about, as a member that no other cluster's log names. It then acknowledges nothing, casts no vote and founds
+/// no cluster until this function runs again.
 ///
-/// `saved` is the store of it, as [`DiskImage::save`] gave it: what can fail there has to be over before this.
+/// `saved` is the result of [`DiskImage::save`] for `held`. Saving can fail, so it must happen before this call.
 pub(crate) fn begin<C: Container>(
     journal: &Arc<dyn Journal>,
     held: &DiskImage<C>,
@@ -228,7 +229,7 @@ pub(crate) fn begin<C: Container>(
     cluster: u64,
 ) -> Result<(), Stop> {
     journal.write_now(Change::Identity(Identity::founder(me.incarnation, cluster).encode()))?;
-    // An entry that never was, behind all that were: it stands for the change to this membership.
+    // A synthetic entry after all existing ones represents the change to this membership.
     let leader_id = CommittedLeaderId { term: held.term.max(1) };
     let last = LogId { leader_id, index: held.last.next_index() };
     let nodes = BTreeMap::from([(me.clone(), EmptyNode {})]);

@@ -1,7 +1,8 @@
-//! New commit indexes for followers, which the next entries may carry as well.
+//! Briefly delays commit index updates to followers, so that the next append can carry them.
 //!
-//! The engine sends each follower an append without entries as soon as something is committed. Mostly those who waited for that
-//! ask for more at once, and the entries that come of it say the same: for one caller that is half of all messages.
+//! openraft sends each follower an empty append as soon as an entry is committed. Callers waiting for that commit
+//! usually submit more at once, and the resulting append carries the same index. With a single caller, the empty
+//! appends would be half of all messages.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,7 +14,7 @@ use crate::member::Member;
 
 pub(super) type Held = (Member, AppendRequest);
 
-/// What is to be told to whom: one thing at most to each.
+/// Pending commit updates, at most one per member.
 #[derive(Default)]
 pub(super) struct CommitUpdates {
     held: Mutex<Vec<Held>>,
@@ -25,7 +26,7 @@ impl CommitUpdates {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps an append without entries for a moment.
+    /// Holds back an empty append, replacing any earlier one for the same member.
     pub(super) fn hold(&self, to: &Member, request: AppendRequest) {
         let mut held = self.lock();
         match held.iter_mut().find(|(member, _)| member == to) {
@@ -36,15 +37,15 @@ impl CommitUpdates {
         self.wake.notify_one();
     }
 
-    /// Waits until there is something to tell, and for a moment longer, in which it may go along with entries.
+    /// Waits for a pending update, yields once so that an append can carry it, and returns the remaining updates.
     pub(super) async fn next(&self) -> Vec<Held> {
         self.wake.notified().await;
-        // First those who wait for what is committed.
+        // Let the callers waiting for the commit run first.
         yield_now().await;
         std::mem::take(&mut *self.lock())
     }
 
-    /// Another append goes there, which may say as much. A heartbeat may be of before.
+    /// Drops the member's pending update if `request` covers it. A heartbeat may carry an older commit index.
     pub(super) fn piggyback(&self, to: &Member, request: &AppendRequest) {
         self.lock().retain(|(member, held)| member != to || held.leader_commit > request.leader_commit);
     }

@@ -1,4 +1,4 @@
-//! When the log is compacted, and what happens while no snapshot can be written.
+//! Log compaction limits, and retry state for snapshots that could not be written.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -8,23 +8,23 @@ use tokio::time::Instant;
 use crate::base::notice::Notice;
 use crate::stop::Stop;
 
-/// When the log is compacted.
+/// The limits above which the log is compacted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Compaction {
-    /// More batches than this in the log make a snapshot.
+    /// A log with more batches than this triggers a snapshot.
     pub(crate) batches_max: usize,
-    /// More bytes than this in the log make a snapshot.
+    /// A log with more bytes than this triggers a snapshot.
     pub(crate) bytes_max: usize,
 }
 
-/// The log may have the bytes of this part of a snapshot, where that is more than it may have anyway.
+/// The log may grow to the snapshot's size divided by this, if that exceeds the configured limit.
 const SNAPSHOT_PART: u64 = 4;
 
-/// How many times its limits the log may have for the sake of a large snapshot: memory holds it, and a start goes through it.
+/// The maximum factor by which a large snapshot raises the limits. The log is held in memory and replayed on start.
 const SCALE_MAX: u64 = 8;
 
 impl Compaction {
-    /// The limits where a snapshot has so many bytes. A large one is not written again for every few actions.
+    /// Scales the limits to the snapshot's size, so that a large snapshot is not rewritten every few actions.
     pub(super) fn beside(self, snapshot_bytes: u64) -> Compaction {
         let scale = (snapshot_bytes / SNAPSHOT_PART / self.bytes_max.max(1) as u64).clamp(1, SCALE_MAX) as usize;
         Compaction {
@@ -34,12 +34,12 @@ impl Compaction {
     }
 }
 
-/// How long a snapshot that could not be written is left alone at first; twice as long after each further try.
+/// The initial delay before retrying a failed snapshot. It doubles after each further failure.
 const RETRY_MIN: Duration = Duration::from_secs(10);
 
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
-/// Snapshots that could not be written. The log is kept meanwhile, and grows.
+/// Tracks failed snapshots. Until one succeeds, the log is retained and keeps growing.
 #[derive(Default)]
 pub(super) struct Postponed {
     failures: Mutex<Failures>,
@@ -48,9 +48,9 @@ pub(super) struct Postponed {
 
 #[derive(Default)]
 struct Failures {
-    /// So many since the node was opened.
+    /// Failures since the node was opened.
     count: u64,
-    /// So many since one was written.
+    /// Failures since the last success.
     in_a_row: u32,
     last: Option<(Stop, Instant)>,
 }
@@ -67,7 +67,7 @@ impl Postponed {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more could not be written.
+    /// Records a failed snapshot.
     pub(super) fn add(&self, stop: Stop) {
         let pause = {
             let mut failures = self.lock();
@@ -82,11 +82,11 @@ impl Postponed {
             pause.as_secs()
         );
         tracing::warn!("{notice}");
-        // Two failures in a row may have the same words, and `next` waits for each.
+        // Notify even if the message is unchanged, because `next` waits for every failure.
         self.notice.say_again(notice);
     }
 
-    /// One was written.
+    /// Records a successful snapshot.
     pub(super) fn over(&self) {
         let last = {
             let mut failures = self.lock();
@@ -99,12 +99,12 @@ impl Postponed {
         }
     }
 
-    /// When the next one is to be tried, if the last could not be written.
+    /// Returns the time of the next retry, if the last snapshot failed.
     pub(super) fn again_at(&self) -> Option<Instant> {
         self.lock().last.as_ref().map(|(_, again_at)| *again_at)
     }
 
-    /// Whether the next one is to be tried now. Whatever comes of it, another one is not due at once.
+    /// Returns whether a retry is due. If so, also schedules the next one, whatever the outcome of this one.
     pub(super) fn is_due(&self) -> bool {
         let mut failures = self.lock();
         let pause = failures.pause();
@@ -121,9 +121,9 @@ impl Postponed {
         self.lock().count
     }
 
-    /// Waits for the next failure after so many.
+    /// Waits until there have been more than `count` failures, and returns the latest error.
     pub(super) async fn next(&self, count: u64) -> Stop {
-        // The sender is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.notice.watch().find(|_| (self.count() > count).then_some(())).await;
         let last = self.lock().last.as_ref().map(|(stop, _)| stop.clone());
         last.unwrap_or_else(|| Stop::Engine("no snapshot was written".into()))

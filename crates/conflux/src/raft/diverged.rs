@@ -1,7 +1,7 @@
-//! A replica that diverged from the others: it waits for the state of one that did not, and goes on from there.
+//! Repair of a diverged replica, which stops applying until it receives the state of a healthy replica.
 //!
-//! The engine is not told. It would refuse a snapshot of what it holds already, and the log of this member is as good as
-//! ever: it goes on, and counts.
+//! The repair bypasses openraft, which would reject a snapshot of entries that it already has. The member's log is
+//! still valid, so it keeps replicating and counts towards the quorum.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -19,20 +19,20 @@ use crate::base::watch;
 use crate::disk::Draft;
 use crate::member::Member;
 
-/// How long a piece of a snapshot may take to be answered.
+/// The timeout for the response to one snapshot piece.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
-/// How long the log may take to come to what a snapshot holds already.
+/// How long to wait for the log to reach a snapshot's last entry.
 const LOG_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
-    /// Nothing more is applied until another member's state was put in place; if that is `still` so, which is asked while
-    /// nobody can put one in place.
+    /// Stops applying entries until another member's state is installed, provided that `still` returns `true`. `still`
+    /// runs under the position lock, so no state can be installed concurrently. Returns its result.
     pub(crate) fn diverge(&self, still: impl FnOnce() -> bool) -> bool {
         let _position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         let still = still();
         if still {
-            // Before the first batch is passed over: whoever waits for that to be applied must know.
+            // Set the flag before the first batch is skipped, so that tasks waiting for that batch see it.
             self.diverged.send(true);
         }
         still
@@ -46,7 +46,7 @@ impl Engine {
         *self.diverged.borrow()
     }
 
-    /// Sends the present state to a member that diverged. Harmless while it is being sent already.
+    /// Sends the current state to a diverged member. Does nothing if a transfer to it is already running.
     pub(crate) fn send_state<'a>(&'a self, to: &'a Member) -> BoxFuture<'a, Result<(), NotLeading>> {
         Box::pin(async move {
             if !self.sending.lock().unwrap_or_else(PoisonError::into_inner).insert(to.clone()) {
@@ -74,19 +74,19 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether the log holds what a snapshot ends with, now or in a moment. Otherwise this member is late, too, and the
-    /// engine takes the snapshot as from any leader.
+    /// Returns whether the log contains a snapshot's last entry, waiting up to `LOG_WAIT`. If not, this member is also
+    /// lagging, and the engine installs the snapshot in the normal way.
     pub(super) async fn is_in_log(&self, last: Option<LogId>) -> bool {
-        // An empty log waits for this very snapshot.
+        // An empty log cannot catch up without this snapshot.
         let Some(last) = last.filter(|_| self.log.extent().last.is_some()) else { return false };
         let mut metrics = self.raft.data_metrics();
         let seen = metrics.find(|metrics| (metrics.last_log >= Some(last)).then_some(()));
-        // Late or not, what the log holds now is what counts.
+        // Ignore a timeout: only the log's current content matters.
         let _ = tokio::time::timeout(LOG_WAIT, seen).await;
         self.log.holds(last)
     }
 
-    /// Puts a snapshot in the place of the state that diverged, and goes through what was passed over behind it.
+    /// Replaces the diverged state with a snapshot, then applies the skipped entries that follow it.
     pub(super) async fn replace(&self, meta: SnapshotMeta, draft: Box<dyn Draft>) -> Result<(), Refusal> {
         let _alone = self.compacting.lock().await;
         let (replica, log, position) = (self.replica.clone(), self.log.clone(), self.position.clone());
@@ -95,14 +95,14 @@ impl Engine {
             let finished = draft.finish()?;
             let install = restored(replica.clone(), &*finished.bytes())?;
             let mut there = position.lock().unwrap_or_else(PoisonError::into_inner);
-            // What was published is not taken back.
+            // A published state must never be rolled back.
             if there.applied > meta.last_log_id {
                 return Err(Refusal(format!("this state is older than the one here, at {:?}", there.applied)));
             }
             finished.keep()?;
             install();
             there.stand_at(&meta);
-            // A run at a time: others want to know the position meanwhile, and more is passed over.
+            // Unlock between runs, so that other tasks can read the position and the engine can skip more entries.
             while there.go_on(&*replica, &log)? {
                 drop(there);
                 there = position.lock().unwrap_or_else(PoisonError::into_inner);
@@ -114,7 +114,7 @@ impl Engine {
     }
 }
 
-/// A state is on its way to a member, until this goes.
+/// Marks a state transfer to a member as running until dropped.
 struct Sending<'a> {
     engine: &'a Engine,
     to: &'a Member,

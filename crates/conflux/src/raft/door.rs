@@ -1,6 +1,6 @@
-//! Keeps the engine of a node that started again apart from the others, until it has heard whether its data are complete.
+//! Isolates a restarted node's engine until its peers have confirmed that its data is complete.
 //!
-//! See record 0029 for the schedules behind this.
+//! Decision record 0029 in `docs/decisions` describes the failure scenarios.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -16,25 +16,25 @@ use crate::base::watch;
 use crate::disk::EntryId;
 use crate::wire::{Head, kind};
 
-/// Keeps the engine apart from the others for as long as its data may be an older copy.
+/// A gate that blocks Raft messages while this node's data may be an older copy.
 pub(super) struct Door {
     is_open: watch::Sender<bool>,
-    /// This node may ask to lead.
+    /// Whether this node may stand for election.
     stands: watch::Sender<bool>,
-    /// Leaders that were turned away, and since when.
+    /// Leaders whose messages were rejected, with the time of the first rejection.
     pub(super) callers: Mutex<LiteMap<NodeName, Instant>>,
-    /// Nodes of a release that does not know the question, as far as they sent something.
+    /// Senders whose release is too old to answer the restart check.
     pub(super) strangers: Mutex<BTreeSet<NodeName>>,
-    /// What this node votes by, whatever its own data say.
+    /// Limits on this node's votes, which apply regardless of its own data.
     known: Mutex<Known>,
 }
 
-/// What others know.
+/// Facts learned from peers.
 #[derive(Clone, Copy, Default)]
 struct Known {
-    /// This entry is committed: who does not hold it cannot lead.
+    /// An entry known to be committed. A candidate without it must not lead.
     committed: Option<EntryId>,
-    /// After the first of these terms and up to the second, this node may have voted, and not know it.
+    /// The terms in which this node may have cast a vote that it has since lost: after the first, up to the second.
     forgotten: (u64, u64),
 }
 
@@ -53,18 +53,18 @@ impl Door {
         *self.is_open.borrow()
     }
 
-    /// Takes note of what others know: an entry that is committed, and the terms in which this node may have voted.
+    /// Records a committed entry and the terms in which this node may have voted, as learned from peers.
     pub(super) fn know(&self, committed: Option<EntryId>, forgotten: (u64, u64)) {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Known { committed, forgotten };
     }
 
-    /// The engine takes part from now on.
+    /// Lets the engine participate.
     pub(super) fn open(&self) {
         self.is_open.send(true);
     }
 
     pub(super) async fn opened(&self) {
-        // The sender is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.is_open.subscribe().find(|is_open| is_open.then_some(())).await;
     }
 
@@ -77,7 +77,7 @@ impl Door {
     }
 
     pub(super) async fn may_stand(&self) {
-        // The sender is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.stands.subscribe().find(|stands| stands.then_some(())).await;
     }
 
@@ -91,8 +91,9 @@ impl Door {
         }
     }
 
-    /// Refuses a vote that this node may have given to another, and one for a candidate that lacks what is committed. What is asked
-    /// before the vote binds nobody: a candidate comes to a later term only if it is let that far.
+    /// Refuses a vote in a term in which this node may already have voted, or for a candidate that lacks a committed
+    /// entry. A pre-vote (`binds` is `false`) skips the term check: it is not binding, and a candidate needs it to
+    /// reach a later term.
     pub(super) fn may_vote(&self, request: &VoteRequest, binds: bool) -> Result<(), Refusal> {
         let Known { committed, forgotten } = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let term = request.vote.leader_id.term;

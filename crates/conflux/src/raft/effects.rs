@@ -1,8 +1,8 @@
-//! Whether actions that other code made still do anything by the code at hand.
+//! Detects actions, produced by other code, that have no effect under the current code.
 //!
-//! A reducer that does not know an action returns the state as it was. So a type that was renamed empties a state without an
-//! error, and so does another name of an operation in a field beside the type. An action may also rightly have no effect: a
-//! whole kind without any is a loss, some actions of a kind may be none.
+//! A reducer returns the state unchanged for an action that it does not know. Renaming an action type, or an operation
+//! named in another field, therefore silently loses state. An action may also legitimately have no effect. A whole kind
+//! of action without effect indicates a loss; a few such actions within a kind may not.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -10,28 +10,29 @@ use std::io::Write;
 use conflux_core::{Batch, Committed, Container, Digest, Payload, Record, Store, Verdict};
 use serde_json::{Map, Value};
 
-/// Every action is looked at until so many bytes of states were digested: a digest of the state is taken after each.
+/// Every action is checked until this many bytes of state have been digested. Each check digests the whole state.
 const LOOKED_AT_BYTES: u64 = 512 << 20;
 
-/// Then so many of a kind are looked at, one after the other, and fewer and fewer, until one has an effect.
+/// After that, this many actions of each kind are checked, then exponentially fewer, until one has an effect.
 const LOOKED_AT: u64 = 32;
 
-/// Beside running code, each type has its own budget of digested bytes: a frequent one must not hide a rare one.
+/// The budget of digested bytes per type in `look_beside`. It is per type so that a frequent type cannot hide a rare
+/// one.
 const TYPE_BYTES: u64 = 128 << 20;
 
-/// The same once the type is known to have an effect.
+/// The budget once the type is known to have an effect.
 const KNOWN_TYPE_BYTES: u64 = 16 << 20;
 
 /// The cost of comparing two states by identity, as a number of digested bytes.
 const COMPARISON_BYTES: u64 = 1 << 10;
 
-/// Actions of more types are not told apart.
+/// The maximum number of action types tracked.
 const TYPES_MAX: usize = 1024;
 
-/// A field with more texts does not say of which kind an action is.
+/// A field with more distinct strings than this does not identify a kind of action.
 const TEXTS_MAX: usize = 8;
 
-/// The longest text that says of which kind an action is, in bytes.
+/// The maximum length in bytes of a string that identifies a kind of action.
 const TEXT_BYTES_MAX: usize = 64;
 
 const FIELDS_MAX: usize = 16;
@@ -42,14 +43,14 @@ pub(crate) struct Effects {
     digested: u64,
 }
 
-/// What other code's actions come to by the code at hand.
+/// A report on the actions from other code that have no effect under the current code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ignored {
-    /// The kinds of which no action has an effect, and how many actions there are of each.
+    /// The kinds in which no action has an effect, with the number of actions of each.
     pub(crate) kinds: Vec<(String, u64)>,
-    /// Of other types: how many have no effect, as far as they were looked at, of how many.
+    /// Other types, with the number of checked actions that had no effect and the total number of actions.
     pub(crate) some: Vec<(String, u64, u64)>,
-    /// The types of which no action was tried, and how many actions there are of each.
+    /// The types of which no action was tried, with the number of actions of each.
     pub(crate) untried: Vec<(String, u64)>,
     /// How many actions were tried.
     pub(crate) tried: u64,
@@ -60,7 +61,7 @@ struct Type {
     all: Seen,
     digested: u64,
     skipped: u64,
-    /// By the name of a field, and by what it says. `None` for one that says too many things.
+    /// Counts by field name and string value. `None` for a field with too many or too long values.
     fields: BTreeMap<String, Option<BTreeMap<String, Seen>>>,
 }
 
@@ -72,7 +73,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Whether the next one is to be looked at, where not all are.
+    /// Returns whether to check the next action when only a sample is checked.
     fn is_open(&self) -> bool {
         self.with_effect == 0 && (self.actions < LOOKED_AT || self.actions.is_power_of_two())
     }
@@ -114,7 +115,7 @@ impl Type {
         }
     }
 
-    /// What was seen of the kinds that a field tells apart: one whose texts come again and again. Others are names and words.
+    /// Returns the counts for kinds distinguished by a field whose values repeat. Other fields hold names or free text.
     fn kinds(&self) -> impl Iterator<Item = (&str, &str, &Seen)> {
         let is_few = |seen: &BTreeMap<String, Seen>| {
             let actions: u64 = seen.values().map(|seen| seen.actions).sum();
@@ -129,7 +130,7 @@ impl Type {
 }
 
 impl Effects {
-    /// Looks at a batch that other code made, before a store is taken through it.
+    /// Checks a batch produced by other code. Call this before applying the batch to `store`.
     pub(crate) fn look<C: Container>(&mut self, store: &Store<C>, batch: &Batch<C>) {
         if batch.header.prev != store.head() {
             return;
@@ -143,12 +144,12 @@ impl Effects {
         let is_open = |name: &String, texts: &[(String, String)]| {
             looks_at_all || self.types.get(name).is_none_or(|seen| seen.is_open(texts))
         };
-        // To go through its actions one by one takes a copy of the state.
+        // Checking actions one by one requires a copy of the state.
         let mut open = described
             .iter()
             .any(|(name, texts)| is_open(name, texts))
             .then(|| (store.actions_in(batch).unwrap_or_default(), (**store.state()).clone()));
-        // The digest of the state as it is, where it was taken.
+        // The digest of the current state, if already computed.
         let mut known = None;
         for (nth, (name, texts)) in described.into_iter().enumerate() {
             if self.types.len() == TYPES_MAX && !self.types.contains_key(&name) {
@@ -161,7 +162,7 @@ impl Effects {
             {
                 let is_open = looks_at_all || seen.is_open(&texts);
                 let before = is_open.then(|| known.take().unwrap_or_else(|| digest(state, &mut self.digested)));
-                // Where it fails, the store says so.
+                // The store reports a failing reducer later.
                 let reduced = action.reduce(store.container(), state);
                 known = before.is_some().then(|| digest(state, &mut self.digested));
                 has_effect = before.map(|before| reduced.is_err() || Some(before) != known);
@@ -170,8 +171,9 @@ impl Effects {
         }
     }
 
-    /// Takes the state of the code that runs, and that of another one, through an action. It is looked at if the first one has an
-    /// effect of it. A reducer that fails has no effect. Returns whether only the first one had an effect.
+    /// Applies an action to the states of both the running and the other code. The result is recorded unless the action
+    /// is known to have no effect under the running code. A failing reducer counts as no effect. Returns whether the
+    /// action had an effect only under the running code.
     pub(crate) fn look_beside<C: Container>(
         &mut self,
         action: &Committed<C>,
@@ -237,7 +239,7 @@ impl Effects {
     }
 }
 
-/// The digest of a state, whose bytes are counted. `None` for one that cannot be written.
+/// Digests a state and adds its size to `digested`. Returns `None` if the state cannot be serialized.
 fn digest(state: &impl Payload, digested: &mut u64) -> Option<Digest> {
     struct Counter<'a>(&'a mut u64);
     impl Write for Counter<'_> {
@@ -253,7 +255,7 @@ fn digest(state: &impl Payload, digested: &mut u64) -> Option<Digest> {
     state.write(&mut Counter(digested)).ok()
 }
 
-/// What an action is called (by its `type`, as in Redux, or by its variant, as serde writes it), and the texts in its fields.
+/// Returns an action's name (its Redux `type` or its serde variant) and its string fields.
 fn described(action: &impl Payload) -> (String, Vec<(String, String)>) {
     let json = action.to_json().unwrap_or_default();
     match &json {
@@ -274,7 +276,7 @@ fn described(action: &impl Payload) -> (String, Vec<(String, String)>) {
     }
 }
 
-/// The texts in the fields of an action, and in those of the objects in them, such as `payload`: as JSON.
+/// Returns the string fields of an action and of its direct child objects, such as `payload`. Values are JSON-encoded.
 fn texts(fields: &Map<String, Value>) -> Vec<(String, String)> {
     let mut texts = Vec::new();
     for (name, value) in fields.iter().filter(|(name, _)| *name != "type") {

@@ -1,12 +1,13 @@
-//! When this node asks to lead, and whom it lets go first.
+//! The election timer: decides when this node campaigns and when it defers to another candidate.
 //!
-//! The engine has a timer for that. It draws its lots within the lease of a leader, and gives a vote no more time than the
-//! shortest lot: right on one machine, and never enough where a vote takes longer on its way. So its timer is off, and this one
-//! tells it when to begin.
+//! openraft's own timer picks its random delay within the leader's lease, and allows a vote no more time than the
+//! shortest delay. That works on one machine, but never succeeds when a vote's round trip takes longer. That timer is
+//! therefore disabled, and this one triggers elections. The random delay is called a `lot` here.
 //!
-//! Where messages take long, two nodes that miss a leader ask for votes before they hear of each other, and take the votes from
-//! each other. Lots long enough to prevent that would make each takeover slow. Instead, a node that would vote for a candidate
-//! gives it time, and of two that ask at once one lets the other go first. All this is courtesy: Raft's votes are the engine's.
+//! With high latency, two nodes that lose their leader both request votes before they hear from each other, and split
+//! the vote. Delays long enough to prevent this would slow every failover. Instead, a node that grants a pre-vote gives
+//! the candidate time, and of two simultaneous candidates one defers to the other. This affects only timing; the engine
+//! still decides Raft's votes.
 
 use std::time::Duration;
 
@@ -18,32 +19,32 @@ use super::runtime::NodeRuntime;
 use crate::base::options::Timing;
 use crate::member::Member;
 
-/// An election may take as long as a lease; each one after it that fails, too, twice as long as the one before, so many times.
+/// The election timeout starts at one lease and doubles after each failed election, at most this many times.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// See the module. Told the time; it has none of its own.
+/// The state of the election timer. It reads no clock; callers pass the current time.
 #[derive(Debug)]
 pub(super) struct Elections {
     lease: Duration,
     lots: Duration,
     lot: Duration,
-    /// Until when no other leader is wanted: the engine knows as much of whole appends only.
+    /// The end of the leader's lease. openraft tracks this too, but only for completely received appends.
     leased_until: Option<Instant>,
-    /// When the leader was told last that a part of something large had come.
+    /// When this node last acknowledged a part of a large message to the leader.
     part_told: Option<Instant>,
-    /// When this node asks, unless something is heard before.
+    /// When this node starts an election, unless a message postpones it.
     due: Instant,
-    /// How often it has asked since it heard a leader.
+    /// The number of elections triggered since this node last heard from a leader.
     asked: u32,
-    /// Until when its question is open: whether others would vote for it.
+    /// The deadline of this node's pending pre-vote.
     asks_until: Option<Instant>,
-    /// The last term it stood for, and until when votes may come.
+    /// The last term in which this node requested votes, and the deadline for those votes.
     stands: Option<(u64, Instant)>,
-    /// Up to this term, this node may have voted and not know it.
+    /// The highest term in which this node may have cast a vote that it has since lost.
     forgotten: u64,
-    /// Elections since a leader was heard.
+    /// The number of elections that this node stood or voted in since it last heard from a leader.
     failed: u32,
-    /// Whom it lets go first, and until when.
+    /// The candidate that this node defers to, and until when.
     promised: Option<(Member, Instant)>,
 }
 
@@ -64,18 +65,18 @@ impl Elections {
             promised: None,
         };
         elections.draw();
-        // A leader that there is says so with its next heartbeat.
+        // An existing leader announces itself with its next heartbeat.
         elections.due = now + timing.heartbeat + elections.lot;
         elections
     }
 
-    /// Never nothing: followers do not hear the same heartbeat in the same instant.
+    /// Picks a new random delay. It is never zero, because followers receive a heartbeat at slightly different times.
     fn draw(&mut self) {
         let (least, most) = (self.lots / 20, self.lots.max(Duration::from_millis(1)));
         self.lot = NodeRuntime::thread_rng().random_range(least..=most);
     }
 
-    /// How long an election may take by now.
+    /// Returns the current election timeout.
     fn patience(&self) -> Duration {
         self.lease * (1 << self.failed.min(DOUBLINGS_MAX))
     }
@@ -91,7 +92,7 @@ impl Elections {
         self.due = now + self.lease + self.lot;
     }
 
-    /// A part of something large came from the leader. Returns whether it is time to tell the leader.
+    /// Records that part of a large message arrived from the leader. Returns whether an acknowledgement is due.
     pub(super) fn hear_part(&mut self, now: Instant) -> bool {
         self.heard_leader(now);
         let is_due = self.part_told.is_none_or(|told| now - told >= self.lease / 4);
@@ -101,12 +102,13 @@ impl Elections {
         is_due
     }
 
-    /// This node does not lead any more.
+    /// Records that this node is no longer the leader.
     pub(super) fn led(&mut self, now: Instant) {
         self.due = self.due.max(now + self.lease + self.lot);
     }
 
-    /// Whether it is time to ask. Where the engine still knows of a leader, it does not, and is told again after another lot.
+    /// Returns whether an election is due. If the engine still knows a leader, it ignores the trigger, which repeats
+    /// after another random delay.
     pub(super) fn begin(&mut self, now: Instant) -> bool {
         if now < self.due {
             return false;
@@ -117,18 +119,18 @@ impl Elections {
         true
     }
 
-    /// The engine asks whether others would vote for this node.
+    /// Records that the engine started a pre-vote.
     pub(super) fn ask(&mut self, now: Instant) {
         self.asks_until = Some(now + self.lease);
         self.due = now + self.lease + self.lot;
     }
 
-    /// This node started again, and others know of terms up to this one: it may have voted in them.
+    /// Records that this restarted node may have voted in any term up to `term`, the highest that its peers know.
     pub(super) fn forget(&mut self, term: u64) {
         self.forgotten = term;
     }
 
-    /// The engine asks for votes in a term. Returns whether it may: this node's own is one of them.
+    /// Records that the engine is requesting votes in `term`. Returns whether it may, since it also votes for itself.
     pub(super) fn stand(&mut self, term: u64, now: Instant) -> bool {
         if term <= self.forgotten {
             return false;
@@ -141,7 +143,7 @@ impl Elections {
         true
     }
 
-    /// A node does not vote for this one. Returns whether this node asks again earlier than before.
+    /// Records that a peer did not grant its vote. Returns whether this moved the next election earlier.
     pub(super) fn refused(&mut self, now: Instant) -> bool {
         self.asks_until = None;
         self.stands = self.stands.map(|(term, until)| (term, until.min(now)));
@@ -150,21 +152,22 @@ impl Elections {
         self.due < before
     }
 
-    /// This node voted for another one.
+    /// Records that this node voted for another candidate.
     pub(super) fn vote(&mut self, now: Instant) {
         (self.asks_until, self.stands, self.promised) = (None, None, None);
         self.due = now + self.patience() + self.lot;
         self.failed += 1;
     }
 
-    /// Whether to tell a candidate that this node would vote for it, as it may. One with a longer log goes before all others.
+    /// Decides whether to grant a pre-vote that Raft permits. A candidate with a longer log has priority over all
+    /// others.
     pub(super) fn promise(&mut self, me: &Member, candidate: &Member, has_longer_log: bool, now: Instant) -> bool {
         let is_open = |until: Option<Instant>| until.is_some_and(|until| now < until);
         if is_open(self.leased_until) {
             return false;
         }
         if !has_longer_log {
-            // Its name decides who goes first; every other time it lets anybody: whoever comes first by name may never win.
+            // The greater name has priority, but only on every other attempt, because that node may be unable to win.
             let insists = self.asked % 2 == 1 && candidate < me;
             let promised = self.promised.as_ref().filter(|(other, _)| other != candidate).map(|(_, until)| *until);
             if is_open(self.stands.map(|(_, until)| until))
@@ -174,7 +177,7 @@ impl Elections {
                 return false;
             }
         }
-        // Once: one that never stands must not keep this node from it.
+        // Defer only once per candidate, so that one that never requests votes cannot block this node.
         if self.promised.as_ref().is_none_or(|(other, _)| other != candidate) {
             self.promised = Some((candidate.clone(), now + self.lease));
             self.due = self.due.max(now + self.lease + self.lot);

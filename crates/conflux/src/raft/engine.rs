@@ -1,4 +1,4 @@
-//! The engine of one node: what the rest of the node asks of it.
+//! The interface of the Raft engine to the rest of the node.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -36,10 +36,10 @@ pub(crate) struct Recorded {
     pub(crate) snapshot: Option<KeptSnapshot>,
 }
 
-/// The engine of one node.
+/// The Raft engine of one node.
 ///
-/// Who waits for it has a container, and is compiled for each. So the futures that go into the engine are boxed: of one that says what
-/// it is made of, all of the engine would be compiled there, too.
+/// Callers are generic over the container and are compiled once per container type. Futures that call into openraft are
+/// boxed, because a concrete future type would compile all of openraft into each caller.
 pub(crate) struct Engine {
     pub(super) raft: Raft<Types, Machine>,
     pub(super) me: Member,
@@ -49,13 +49,13 @@ pub(crate) struct Engine {
     pub(super) receiving: Mutex<Option<Receiving>>,
     pub(super) replica: Arc<dyn Replica>,
     pub(super) peers: Peers,
-    /// The replica diverged from the others: see [`Engine::diverge`].
+    /// Whether the replica has diverged from the others. See [`Engine::diverge`].
     pub(super) diverged: watch::Sender<bool>,
-    /// Who is being sent a state.
+    /// The members to which a state transfer is running.
     pub(super) sending: Mutex<BTreeSet<Member>>,
-    /// Held while a snapshot is made or put in place.
+    /// Held while a snapshot is built or a diverged state is replaced.
     pub(super) compacting: tokio::sync::Mutex<()>,
-    /// A leader replicated to this member since that was asked last.
+    /// Whether a leader has replicated to this member since the flag was last read.
     pub(super) heard_leader: AtomicBool,
     pub(super) compaction: Compaction,
     pub(super) door: Door,
@@ -63,17 +63,17 @@ pub(crate) struct Engine {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proposed {
-    /// It is committed and took effect.
+    /// The batch was committed and applied.
     Applied,
-    /// It is committed and the chain refused it.
+    /// The batch was committed, but the chain check skipped it.
     Skipped,
-    /// It never reached the log.
+    /// The batch never reached the log.
     Refused,
-    /// It may or may not come to be committed.
+    /// The batch may or may not be committed eventually.
     Unknown,
 }
 
-/// This node does not lead that term (any more), or could not make sure that it does.
+/// This node is not the leader of the term, or could not confirm that it is.
 #[derive(Clone, Debug)]
 pub(crate) struct NotLeading(pub(crate) String);
 
@@ -84,8 +84,8 @@ impl<E: std::error::Error> From<E> for NotLeading {
 }
 
 impl Engine {
-    /// Starts the engine on a disk. Returns once everything up to the saved commit is applied again. One that `resumes` takes part
-    /// once it is [let](Self::take_part), unless it is alone.
+    /// Starts the engine on a disk. Returns once all entries up to the saved commit index are applied again. If
+    /// `resumes` is set and there are other voters, the engine participates only after [`take_part`](Self::take_part).
     pub(crate) fn open(
         (me, resumes): (Member, bool),
         timing: &Timing,
@@ -101,7 +101,7 @@ impl Engine {
             let diverged = watch::channel(false).0;
             let machine = Machine::open(replica.clone(), log.clone(), diverged.clone())?;
             let position = machine.position.clone();
-            // Who is alone has nobody to ask. The engine does not tell its members before it has begun.
+            // A sole voter has no peer to ask. Read the membership here, as openraft reports it only after starting.
             let resumes = resumes && {
                 let position = position.lock().unwrap_or_else(PoisonError::into_inner);
                 let members = log.membership().unwrap_or_else(|| position.membership.membership().clone());
@@ -112,12 +112,12 @@ impl Engine {
                 election_timeout_min: vote_limit,
                 election_timeout_max: lease,
                 heartbeat_interval: beat_limit,
-                // Who is heard and who asks for votes when is ours: see `pace`.
+                // Heartbeats and elections are timed by `pace`, not by openraft.
                 enable_tick: false,
                 enable_heartbeat: false,
                 enable_elect: false,
                 install_snapshot_timeout: 10_000,
-                // Ours, by count and by bytes: see `compact`.
+                // `compact` triggers snapshots, by entry count and by bytes.
                 snapshot_policy: SnapshotPolicy::Never,
                 max_in_snapshot_log_to_keep: u64::MAX,
                 replication_lag_threshold: u64::MAX,
@@ -159,7 +159,7 @@ impl Engine {
         Watcher(self.raft.server_metrics())
     }
 
-    /// The task that tells followers what is committed.
+    /// Returns the task that sends commit index updates to followers.
     pub(crate) fn send_commit_updates(&self) -> BoxFuture<'_, Infallible> {
         Box::pin(self.peers.send_commit_updates())
     }
@@ -172,27 +172,27 @@ impl Engine {
         self.raft.metrics().borrow().running_state.as_ref().err().map(ToString::to_string)
     }
 
-    /// Makes this node the first of a cluster of `members`. Harmless when it is part of one already.
+    /// Founds a cluster of `members` on this node. Does nothing if the node already belongs to one.
     pub(crate) fn found<'a>(&'a self, members: &'a BTreeSet<Member>) -> BoxFuture<'a, Result<(), Stop>> {
         Box::pin(async move {
             let members = members.iter().map(|member| (member.clone(), EmptyNode {}));
             match self.raft.initialize(members.collect::<std::collections::BTreeMap<_, _>>()).await {
-                // Another start of the same founding was first.
+                // Another attempt to found the same cluster came first.
                 Ok(()) | Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => Ok(()),
                 Err(error) => Err(Stop::Engine(error.to_string())),
             }
         })
     }
 
-    /// Waits until the replica holds everything up to the first entry of `term`, which this node must lead: there the
-    /// fork is made. A read index is at least the leader's first entry (Raft, section 8; Ongaro's thesis, 6.4).
+    /// Waits until the replica has applied the first entry of `term`, where the leader creates its fork. This node must
+    /// lead `term`. A read index is never before the leader's first entry (Raft, section 8; Ongaro's thesis, 6.4).
     pub(crate) fn fork_point(&self, term: u64) -> BoxFuture<'_, Result<(), NotLeading>> {
         Box::pin(async move {
             let leads = |what: &str, is: u64| {
                 if is == term { Ok(()) } else { Err(NotLeading(format!("{what} is of term {is}, not {term}"))) }
             };
             leads("the leadership", self.leading().ok_or_else(|| NotLeading("this node follows".into()))?)?;
-            // Waits for a majority, too, where none was heard lately: without one nothing would be taken.
+            // Also waits for a majority if none responded recently. Without one, no batch would be accepted.
             let read = self.raft.get_read_linearizer(LinearizerOption::new(None, true)).await?;
             let read = read.await_ready(&self.raft).await?;
             leads("the read index", read.read_log_id().committed_leader_id().term)?;
@@ -200,10 +200,10 @@ impl Engine {
         })
     }
 
-    /// The term this node leads, as far as it knows.
+    /// Returns the term that this node believes it leads.
     pub(crate) fn leading(&self) -> Option<u64> {
-        // Asked of the same watch that `Watcher` waits on: the engine publishes its several metrics one after another,
-        // and whoever was woken by one and looked at another would miss the news for good.
+        // Read the same watch that `Watcher` waits on. openraft publishes its metrics channels one after another, so a
+        // task woken by one and reading another could miss an update permanently.
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow();
         let leads = metrics.state == ServerState::Leader
@@ -212,14 +212,14 @@ impl Engine {
         leads.then_some(metrics.vote.leader_id.term)
     }
 
-    /// Whether this node leads and its replica holds everything up to its term's first entry: only then does it know what
-    /// was committed before.
+    /// Returns whether this node leads and has applied its term's first entry. Only then does it know everything that
+    /// was committed in earlier terms.
     pub(crate) fn leads_with_all(&self) -> bool {
         self.leading().is_some_and(|term| self.applied_id().is_some_and(|id| id.leader_id.term == term))
     }
 
-    /// Whether a leader has replicated to this member since this was asked last. What the engine tells of the leader
-    /// comes from the vote on its disk, which may be of long ago.
+    /// Returns whether a leader has replicated to this member since the last call. The leader that openraft reports
+    /// comes from the stored vote, which may be stale.
     pub(crate) fn heard_leader(&self) -> bool {
         self.heard_leader.swap(false, Ordering::Relaxed)
     }
@@ -228,10 +228,10 @@ impl Engine {
         *self.applied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Hands a batch to the log, fenced with `term`. The first future ends when the engine has it in its queue, which keeps the
-    /// order, or says that it has not; if it has, the second tells what became of it.
+    /// Submits a batch to the log, fenced by `term`. The first future returns whether the batch entered the engine's
+    /// queue, which preserves order. If it did, the second future returns the outcome.
     pub(crate) fn propose(&self, term: u64, proposal: Proposal) -> (BoxFuture<'_, bool>, BoxFuture<'static, Proposed>) {
-        // As an engine may: rarely does it.
+        // The injected bug occasionally refuses a batch, which an engine may do but rarely does.
         let refused = bugs::is(Bug::NoChainCheck) && crc32fast::hash(&proposal.bytes).is_multiple_of(16);
         let (responder, answer) = ProgressResponder::complete_only();
         let write = self.raft.write(proposal).with_leader(CommittedLeaderId { term }).responder(responder);
@@ -251,24 +251,24 @@ impl Engine {
 
     /// Waits until the replica has published everything up to a log index.
     pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), Stop> {
-        // Mostly it is there, and nobody has to be told when it comes.
+        // Fast path: the entry is usually applied already, so no subscription is needed.
         if self.applied_id().index() >= Some(index) && !*self.diverged.borrow() {
             return Ok(());
         }
         let mut metrics = self.raft.data_metrics();
         let reached = metrics.find(|metrics| (metrics.last_applied.index() >= Some(index)).then_some(())).await;
         reached.map_err(|watch::Gone| Stop::Engine(self.stopped().unwrap_or_else(|| "it was closed".into())))?;
-        // What the engine takes for applied is passed over by a replica that diverged. The sender is in `self`.
+        // A diverged replica skips entries that openraft counts as applied. This cannot fail: `self` owns the sender.
         let _ = self.diverged.subscribe().find(|diverged| (!diverged).then_some(())).await;
         Ok(())
     }
 
-    /// The batches in this node's log that are not applied, in order.
+    /// Returns the batches in this node's log that are not yet applied, in order.
     pub(crate) fn uncommitted(&self) -> Vec<Proposal> {
         self.log.proposals_after(self.applied_id())
     }
 
-    /// Lets a node in without a vote; ends when the change is committed.
+    /// Adds a non-voting member. Completes when the change is committed.
     pub(crate) fn add_learner<'a>(&'a self, member: &'a Member) -> BoxFuture<'a, Result<(), NotLeading>> {
         Box::pin(async move {
             self.raft.add_learner(member.clone(), EmptyNode {}, false).await?;
@@ -276,8 +276,8 @@ impl Engine {
         })
     }
 
-    /// Gives the votes to exactly these, who must be members; those who lose theirs stay as learners, or leave. Guarded
-    /// against any change that came between `view` and this.
+    /// Sets the voters, which must already be members. Former voters become learners if `losers_stay`, and are removed
+    /// otherwise. Fails if the membership has changed since `view`.
     pub(crate) fn set_voters<'a>(
         &'a self,
         view: &'a View,
@@ -291,8 +291,8 @@ impl Engine {
         })
     }
 
-    /// Asks a voter to take over at once. This leader takes no more batches from here on; whether the other one is elected
-    /// is seen by whoever watches. If it is not, the next election comes by silence.
+    /// Transfers leadership to a voter immediately. This leader stops accepting batches. Watch the view to see whether
+    /// the target is elected. If it is not, the next election starts after the usual timeout.
     pub(crate) fn hand_over<'a>(&'a self, to: &'a Member) -> BoxFuture<'a, Result<(), NotLeading>> {
         Box::pin(async move { Ok(self.raft.trigger().transfer_leader(to.clone()).await?) })
     }
@@ -304,8 +304,7 @@ impl Engine {
         })
     }
 
-    /// How far a member's log matches this leader's, and for how long it has been silent; `None` when it is not
-    /// replicated to, or was never heard.
+    /// Returns a member's replication progress, or `None` if this node does not replicate to it.
     pub(crate) fn progress(&self, member: &Member) -> Option<Progress> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow();
@@ -316,21 +315,21 @@ impl Engine {
         Some(Progress { caught_up: matched.is_some() && matched >= committed, silent })
     }
 
-    /// Waits until somebody answered this leader, or until then.
+    /// Waits until this leader's replication metrics change, as they do when a member responds, or until `until`.
     ///
     /// # Errors
-    /// When the engine has stopped: nobody answers any more.
+    /// Fails if the engine has stopped.
     pub(crate) async fn progressed(&self, until: tokio::time::Instant) -> Result<(), watch::Gone> {
         let mut metrics = self.raft.data_metrics();
-        // What there is was looked at already.
+        // The caller has already seen the current value.
         metrics.borrow_and_update();
         tokio::time::timeout_at(until, metrics.changed()).await.unwrap_or(Ok(()))
     }
 
-    /// What is in the log and on the disk, and what `look` sees while nothing is applied.
+    /// Captures the log and the snapshot, and runs `look`, while no entry can be applied.
     pub(crate) fn record<R>(&self, look: impl FnOnce() -> R) -> (Recorded, R) {
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
-        // First the log: nothing is purged that the snapshot which is asked for after it does not hold.
+        // Read the log first, so that the snapshot read afterwards covers every purged entry.
         let (entries, committed, purged) = self.log.contents();
         let snapshot = self.log.journal.snapshot();
         let applied = position.applied.map(log::entry_id);
@@ -345,20 +344,20 @@ impl Engine {
         &self.log.snapshot_meters
     }
 
-    /// Stops the engine; everything it has is on its disk.
+    /// Stops the engine. All its data is on its disk.
     pub(crate) fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // An error says that the engine's task panicked; there is nothing left to stop then.
+            // An error means that the engine's task panicked, so there is nothing left to stop.
             let _ = self.raft.shutdown().await;
         })
     }
 }
 
-/// How a follower or learner does, seen from the leader.
+/// The leader's view of a follower's or learner's replication progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
-    /// It holds everything that is committed.
+    /// Whether the member has all committed entries.
     pub(crate) caught_up: bool,
-    /// How long ago it last answered a heartbeat.
+    /// The time since the member last responded to a heartbeat, or `None` if it never has.
     pub(crate) silent: Option<Duration>,
 }

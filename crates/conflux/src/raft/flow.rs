@@ -1,7 +1,7 @@
-//! How much is on its way to a follower, and how long it may take.
+//! Flow control for replication: limits the bytes in flight to a follower and adapts timeouts to message size.
 //!
-//! An append that is given up is sent again, behind the copy that is still on its way. So what takes long is given time by its
-//! size, and more after each failure: it gets through any link that moves at all.
+//! An append that times out is resent behind the copy that is still in flight. The timeout therefore grows with the
+//! message size and after each failure, so that a message gets through any link that makes progress.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,18 +13,19 @@ use crate::member::Member;
 
 const MIB: usize = 1 << 20;
 
-/// So many bytes of entries are on their way to a follower at most, or one append. Heartbeats wait behind them.
+/// The maximum bytes of entries in flight to a follower, except for a single larger append. Heartbeats queue behind
+/// them.
 const UNDER_WAY_MAX: usize = MIB;
 
-/// An append below this is not counted: there are few at a time, and most are.
+/// Smaller appends are not counted. Most appends are small, and only a few are in flight at a time.
 const SMALL: usize = 4096;
 
-/// How long a mebibyte takes at first, and at least and at most.
+/// The initial, minimum and maximum estimate of the transfer time per mebibyte.
 const PACE: Duration = Duration::from_secs(1);
 const PACE_MIN: Duration = Duration::from_millis(100);
 const PACE_MAX: Duration = Duration::from_secs(600);
 
-/// How long a mebibyte takes to each member, as far as is known.
+/// The estimated transfer time per mebibyte for each member.
 #[derive(Default)]
 pub(super) struct Flow(Mutex<LiteMap<Member, Duration>>);
 
@@ -35,7 +36,7 @@ impl Flow {
         paces.insert(member.clone(), change(pace).clamp(PACE_MIN, PACE_MAX));
     }
 
-    /// How long so many bytes may take to a member, beside the time that nothing takes: twice what is known.
+    /// Returns the time to add to the base timeout for a message of `bytes` bytes: twice the estimated transfer time.
     pub(super) fn allowance(&self, member: &Member, bytes: usize) -> Duration {
         if bytes < SMALL {
             return Duration::ZERO;
@@ -44,15 +45,15 @@ impl Flow {
         scaled(pace * 2, bytes, MIB)
     }
 
-    /// So many bytes were answered after so long.
+    /// Records that a message of `bytes` bytes got a response after `time`.
     pub(super) fn took(&self, member: &Member, bytes: usize, time: Duration) {
-        // Of little, the time is that of the way.
+        // For small messages, latency dominates the time.
         if bytes >= 16 * SMALL {
             self.change(member, |pace| (pace / 2).max(scaled(time, MIB, bytes)));
         }
     }
 
-    /// So many bytes were not answered in time.
+    /// Records that a message of `bytes` bytes timed out.
     pub(super) fn failed(&self, member: &Member, bytes: usize) {
         if bytes >= SMALL {
             self.change(member, |pace| pace * 2);
@@ -64,13 +65,13 @@ fn scaled(time: Duration, by: usize, of: usize) -> Duration {
     time.mul_f64(by as f64 / of as f64)
 }
 
-/// What is on its way to one follower.
+/// Limits the bytes in flight to one follower.
 #[derive(Clone)]
 pub(super) struct Window(Arc<Semaphore>);
 
-/// A place in it.
+/// A reservation in a `Window`, released on drop.
 pub(super) struct Place {
-    /// With what was on its way before.
+    /// The bytes in flight, including earlier appends.
     pub(super) bytes: usize,
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -80,7 +81,7 @@ impl Window {
         Window(Arc::new(Semaphore::new(UNDER_WAY_MAX)))
     }
 
-    /// Waits until there is room for so many bytes.
+    /// Waits until the window has room for `bytes` bytes.
     pub(super) async fn enter(self, bytes: usize) -> Place {
         let permit = match bytes {
             ..SMALL => None,
@@ -108,7 +109,7 @@ mod tests {
             flow.failed(&member, MIB);
             assert_eq!(seconds(&flow), expected);
         }
-        // It is remembered how long it took: the next one need not fail first.
+        // The measured time is retained, so the next message need not fail first.
         flow.took(&member, MIB / 2, Duration::from_secs(5));
         assert_eq!(seconds(&flow), 20);
         for _ in 0..20 {

@@ -1,6 +1,7 @@
-//! The engine's clock: a leader sends heartbeats while a majority answers, and a follower asks to lead when nobody does.
+//! Drives the engine's timers. A leader sends heartbeats while a majority responds, and a follower starts an election
+//! when there is no leader.
 //!
-//! The engine's own ticks are off. See [`pace`](super::pace).
+//! openraft's own ticks are disabled. See [`pace`](super::pace).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -21,7 +22,7 @@ use crate::member::Member;
 impl Engine {
     pub(crate) async fn keep_pace(&self) -> Infallible {
         let mut metrics = self.raft.server_metrics();
-        // The term it leads, and since when.
+        // The term that this node leads, and when it became leader.
         let mut leads: Option<(u64, Instant)> = None;
         loop {
             let (is_voter, is_only_voter, groups) = {
@@ -56,7 +57,7 @@ impl Engine {
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if let Err(watch::Gone) = changed {
-                    // Others say why the engine has stopped.
+                    // Other tasks report why the engine has stopped.
                     pending::<Infallible>().await;
                 },
                 never = never => match never {},
@@ -68,7 +69,7 @@ impl Engine {
         &self.peers.pace
     }
 
-    /// Sends heartbeats while a majority answers; asks who is there while none does.
+    /// Sends heartbeats while a majority responds, and only probes the other voters otherwise.
     async fn lead(&self, groups: &[BTreeSet<Member>], since: Instant) -> Infallible {
         let mut beats = interval(self.pace().timing.heartbeat);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -94,13 +95,13 @@ impl Engine {
             if is_alone {
                 asked.extend(others.iter().map(|member| self.peers.link(member).ask_whether_there()));
             } else {
-                // Once the engine has stopped, others say so.
+                // If the engine has stopped, other tasks report it.
                 let _ = self.raft.trigger().heartbeat().await;
             }
         }
     }
 
-    /// Asks to lead whenever nobody has led for long enough.
+    /// Triggers an election whenever the election timer expires.
     async fn follow(&self, is_only_voter: bool) -> Infallible {
         self.door.may_stand().await;
         loop {
@@ -114,7 +115,7 @@ impl Engine {
                 let _ = self.raft.trigger().elect(true).await;
             }
             if is_only_voter {
-                // Its vote has to reach the disk; then it leads, which ends this.
+                // Wait for the vote to become durable. The node then leads, which cancels this future.
                 sleep(lengthened(self.pace().timing.lease())).await;
             }
         }

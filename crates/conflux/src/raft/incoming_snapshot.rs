@@ -1,4 +1,4 @@
-//! A snapshot on its way in, piece by piece.
+//! The state of a snapshot transfer on the receiving node.
 
 use tokio::task::JoinHandle;
 
@@ -10,7 +10,8 @@ use crate::member::Member;
 
 pub(super) struct Receiving {
     pub(super) from: Member,
-    /// The outcome is an answer to this vote. The refusal of an earlier one names the later vote, as a success for that does.
+    /// The outcome is valid only for this vote. Refusing an earlier vote returns the later one, which would look like a
+    /// success to the later vote's sender.
     pub(super) vote: EngineVote,
     pub(super) meta: SnapshotMeta,
     pub(super) total: u64,
@@ -23,9 +24,9 @@ pub(super) type Outcome = watch::Receiver<Option<Result<SnapshotResponse, String
 pub(super) enum Stage {
     /// A piece is being written, to the disk or to memory.
     Writing,
-    /// The next piece is waited for.
+    /// Waiting for the next piece.
     Collecting(Box<dyn Draft>),
-    /// All are there, and it is taken up.
+    /// All pieces have arrived, and the snapshot is being installed.
     Installing(JoinHandle<()>, Outcome),
 }
 
@@ -35,11 +36,11 @@ impl Receiving {
     }
 }
 
-/// What comes next of a piece.
+/// How to handle a received piece.
 pub(super) enum Next {
-    /// It is written: behind what is there, or, with none, in the place of what was there before.
+    /// Append the piece to the draft. Without a draft, start a new one and discard the previous transfer.
     Write(Option<Box<dyn Draft>>, Option<Box<Receiving>>),
-    /// All were written, and the outcome is waited for.
+    /// All pieces are written; wait for the outcome.
     Wait(Outcome),
 }
 

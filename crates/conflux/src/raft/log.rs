@@ -1,4 +1,4 @@
-//! The log as the engine reads it: in memory, all of it, and written to a disk.
+//! The Raft log storage. The whole log is held in memory, and every change is also written to the disk.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -22,25 +22,25 @@ use crate::disk::{Change, Contents, DiskError, Done, EntryId, Journal, LogEntry,
 use crate::message::Extent;
 use crate::stop::Stop;
 
-/// About how many bytes of the log go in one message.
+/// The approximate maximum number of log bytes in one message.
 const APPEND_BYTES: usize = 1024 * 1024;
 
-/// How far the log is. Its indexes are the engine's; those of actions are other ones.
+/// The positions and size of the log. These are Raft log indexes, which differ from action indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogMetrics {
-    /// The last entry.
+    /// The index of the last entry.
     pub last: Option<u64>,
-    /// The last that is known to be committed.
+    /// The index of the last entry known to be committed.
     pub committed: Option<u64>,
-    /// The last that is applied.
+    /// The index of the last applied entry.
     pub applied: Option<u64>,
-    /// The last that the snapshot holds.
+    /// The index of the last entry included in the snapshot.
     pub snapshot: Option<u64>,
-    /// The last that was purged.
+    /// The index of the last purged entry.
     pub purged: Option<u64>,
-    /// How many there are.
+    /// The number of entries in the log.
     pub entries: usize,
-    /// The bytes of their batches.
+    /// The total size of their batches in bytes.
     pub bytes: usize,
 }
 
@@ -60,12 +60,12 @@ pub(super) struct Log {
     shelf: Arc<Mutex<Shelf>>,
     pub(super) journal: Arc<dyn Journal>,
     pub(super) snapshot_meters: Arc<SnapshotMeters>,
-    /// The snapshot that could not be written, and is to be tried again.
+    /// Retry state for a snapshot that could not be written.
     pub(super) postponed: Arc<Postponed>,
 }
 
-/// What the disk holds, or will in a moment. `purged <= snapshot <= applied <= committed <= last`, as far as each is known
-/// here.
+/// The in-memory log, including changes that are not yet durable. Invariant, for the values known here:
+/// `purged <= snapshot <= applied <= committed <= last`.
 #[derive(Default)]
 struct Shelf {
     vote: Option<EngineVote>,
@@ -82,7 +82,7 @@ impl Shelf {
         self.entries.values().next_back().map(|entry| entry.log_id).or(self.purged)
     }
 
-    /// The entries after one.
+    /// Returns the entries after `id`.
     fn after(&self, id: Option<LogId>) -> impl Iterator<Item = &Entry> {
         self.entries.range(id.next_index()..).map(|(_, entry)| entry)
     }
@@ -92,7 +92,7 @@ impl Shelf {
     }
 
     fn truncate(&mut self, from: u64) {
-        // Mostly there is nothing, and to look for it takes longer than to see that.
+        // There is usually nothing to remove, and this check is cheaper than `split_off`.
         if self.last().is_some_and(|last| last.index >= from) {
             let gone = self.entries.split_off(&from);
             self.bytes -= gone.values().map(bytes_of).sum::<usize>();
@@ -108,7 +108,7 @@ pub(super) fn log_id(id: EntryId) -> LogId {
     LogId { leader_id: CommittedLeaderId { term: id.term }, index: id.index }
 }
 
-/// Whether an entry of a disk carries a batch.
+/// Returns whether a stored log entry contains a batch.
 pub fn is_batch(entry: &LogEntry) -> bool {
     entry.kind == BATCH
 }
@@ -135,7 +135,7 @@ pub(super) fn from_disk(entry: LogEntry) -> Result<Entry, Stop> {
     Ok(Entry { log_id: log_id(entry.id), payload })
 }
 
-/// What is said of a snapshot on the disk.
+/// Converts snapshot metadata to its stored form.
 pub(super) fn head_of(meta: &SnapshotMeta) -> SnapshotHead {
     SnapshotHead { last: meta.last_log_id.map(entry_id), meta: meta.encode() }
 }
@@ -147,8 +147,8 @@ pub(super) fn meta_of(head: &SnapshotHead) -> Result<SnapshotMeta, Stop> {
 impl Log {
     pub(super) fn open(contents: Contents, journal: Arc<dyn Journal>) -> Result<Log, Stop> {
         let Contents { vote, committed, mut purged, mut entries, snapshot, .. } = contents;
-        // A snapshot was kept, and what comes of it for the log was not written any more: what it holds goes, and what
-        // contradicts it with all behind it (Raft, section 7).
+        // A snapshot was stored, but the matching log changes were not. Remove the entries that it covers, and any
+        // conflicting entry with all later ones (Raft, section 7).
         if let Some(last) = snapshot.and_then(|snapshot| snapshot.head.last)
             && purged.is_none_or(|purged| purged.index < last.index)
             && !entries.iter().any(|entry| entry.id == last)
@@ -191,7 +191,8 @@ impl Log {
         Extent { term, last: shelf.last().map(entry_id), committed: shelf.committed.map(entry_id) }
     }
 
-    /// How far it is. `applied` is asked in between, so that the order of the indexes holds.
+    /// Returns the log's metrics. The values, including `applied`, are read in an order that keeps the invariant of
+    /// `Shelf`.
     pub(super) fn metrics(&self, applied: impl FnOnce() -> Option<LogId>) -> LogMetrics {
         let purged = self.lock().purged.map(|id| id.index);
         let snapshot = self.snapshot_id().map(|id| id.index);
@@ -212,25 +213,25 @@ impl Log {
         self.journal.snapshot().and_then(|snapshot| snapshot.head.last).map(log_id)
     }
 
-    /// Hands a change to the disk of which nobody waits to hear: what is handed over after it fails if it does.
+    /// Writes a change without waiting for the result. If it fails, all later writes fail too.
     fn write(&self, change: Change) {
         self.journal.write(change, Box::new(|_| ()));
     }
 
-    /// How much is in the log: entries, and bytes of their batches.
+    /// Returns the number of entries and the total size of their batches.
     pub(super) fn size(&self) -> (usize, usize) {
         let shelf = self.lock();
         (shelf.entries.len(), shelf.bytes)
     }
 
-    /// The same, of what a snapshot does not hold.
+    /// Like `size`, for the entries after `snapshot`.
     pub(super) fn size_after(&self, snapshot: Option<LogId>) -> (usize, usize) {
         let shelf = self.lock();
         (shelf.after(snapshot).count(), shelf.after(snapshot).map(bytes_of).sum())
     }
 
-    /// Up to which index the log can go, once a snapshot holds everything up to `built`, if a tail of at most `batches`
-    /// entries and `bytes` bytes is to stay.
+    /// Returns the last index to purge, given a snapshot up to `built`. The tail retained before `built` has at most
+    /// `batches` entries and `bytes` bytes.
     pub(super) fn purgeable(&self, built: LogId, batches: usize, bytes: usize) -> Option<u64> {
         let shelf = self.lock();
         let mut kept = 0;
@@ -242,7 +243,7 @@ impl Log {
         newest_first().nth(tail.count()).map(|(index, _)| *index)
     }
 
-    /// Everything in the log, how far it is known to be committed, and the last entry that was purged.
+    /// Returns all entries, the last committed entry and the last purged entry.
     pub(super) fn contents(&self) -> (Vec<LogEntry>, Option<EntryId>, Option<EntryId>) {
         let shelf = self.lock();
         (shelf.entries.values().map(to_disk).collect(), shelf.committed.map(entry_id), shelf.purged.map(entry_id))
@@ -252,7 +253,7 @@ impl Log {
         self.lock().last()
     }
 
-    /// Whether this entry is in the log, or was and is purged.
+    /// Returns whether this entry is in the log or its index has been purged.
     pub(super) fn holds(&self, id: LogId) -> bool {
         let shelf = self.lock();
         let found = shelf.entries.get(&id.index).is_some_and(|entry| entry.log_id == id);
@@ -280,12 +281,12 @@ impl RaftLogReader<Types> for Log {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let shelf = self.lock();
-        // What is purged is left out: the engine's suite wants the rest.
+        // Omit purged entries instead of failing, as openraft's test suite expects.
         let entries = shelf.entries.range((range.start_bound().cloned(), Bound::Unbounded));
         Ok(entries.take_while(|(index, _)| range.contains(index)).map(|(_, entry)| entry.clone()).collect())
     }
 
-    /// About [`APPEND_BYTES`] at a time, and one entry at least: what one message to a follower carries.
+    /// Returns the entries for one message to a follower: up to about [`APPEND_BYTES`], but at least one entry.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut entries = self.try_get_log_entries(start..end).await?;
         let mut bytes = 0;
@@ -353,13 +354,13 @@ impl RaftLogStorage<Types> for Log {
             let mut shelf = self.lock();
             for entry in entries {
                 written.push(to_disk(&entry));
-                // Entries that are there already are written over: a new leader's replace the old one's.
+                // A new leader's entries overwrite those of the old leader.
                 shelf.truncate(entry.log_id.index);
                 shelf.bytes += bytes_of(&entry);
                 shelf.entries.insert(entry.log_id.index, entry);
             }
         }
-        // Readable from here on; durable once the disk says so.
+        // The entries are readable now, and durable once the disk calls `done`.
         let mut done: Done = Box::new(move |result| callback.io_completed(result.map_err(io::Error::other)));
         if bugs::is(Bug::AppendBeforeSync) {
             std::mem::replace(&mut done, Box::new(|_| ()))(Ok(()));
@@ -386,7 +387,7 @@ impl RaftLogStorage<Types> for Log {
         shelf.bytes -= gone.values().map(bytes_of).sum::<usize>();
         shelf.purged = Some(upto);
         drop(shelf);
-        // The engine purges what a snapshot that was kept holds.
+        // The engine purges only entries that a stored snapshot covers.
         self.write(Change::Purge(entry_id(upto)));
         Ok(())
     }

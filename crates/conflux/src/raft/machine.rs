@@ -1,4 +1,4 @@
-//! The engine's state machine: hands batches to the replica, makes snapshots and installs them.
+//! The Raft state machine: passes batches to the replica, and builds and installs snapshots.
 
 use std::future;
 use std::io::{self, Read, Write};
@@ -19,36 +19,37 @@ use crate::base::watch;
 use crate::disk::{DiskError, Draft, Finished, InMemory, Journal, KeptSnapshot, SnapshotBytes, SnapshotHead};
 use crate::stop::Stop;
 
-/// A saved state on its way to be written: made under the lock, written outside it, a piece at a time.
+/// Writes a captured state in pieces. It is created under the lock and called outside it.
 pub(crate) type Saved = Box<dyn FnOnce(&mut dyn Write) -> Result<(), Stop> + Send + Sync>;
 
-/// Puts a store that was read in place of the present one.
+/// Replaces the current store with a restored one.
 pub(crate) type Install = Box<dyn FnOnce() + Send>;
 
-/// The typed side of a node, behind which no engine is seen.
+/// The container-specific part of a node, which is independent of the engine.
 pub(crate) trait Replica: Send + Sync + 'static {
-    /// Takes the store through a run of batches and publishes the result once; one answer a batch.
+    /// Applies a run of batches and publishes the result once. Returns one verdict per batch.
     fn apply(&self, batches: &[Proposal]) -> Result<Vec<Verdict>, Stop>;
 
-    /// Whether this replica has the code that the next batch was made by. If not, the state of another member brings it.
+    /// Returns whether this replica has the code that produced the next batch. If not, it gets that code with another
+    /// member's state.
     fn can_run(&self, _next: &Proposal) -> bool {
         true
     }
 
-    /// The present store, to be written for a snapshot.
+    /// Captures the current store for a snapshot.
     fn save(&self) -> Saved;
 
-    /// Reads a store of so many bytes. It takes the place of the present one when the result is called, which takes no time.
+    /// Reads a store of `length` bytes. Calling the result, which is cheap, replaces the current store.
     fn restore(self: Arc<Self>, input: &mut dyn Read, length: u64) -> Result<Install, Stop>;
 
-    /// Keeps why nothing more is applied here: the engine stops on an error, and tells it in its own words.
+    /// Records why this replica stopped applying. The engine stops on the error too, but reports it in its own terms.
     fn say(&self, stop: &Stop);
 }
 
-/// So many bytes of a snapshot are read at once.
+/// The number of snapshot bytes read at a time.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// How many batches are applied before the result is published.
+/// The maximum number of batches applied before the result is published.
 const RUN_MAX: usize = 64;
 
 pub(super) struct Machine {
@@ -59,14 +60,15 @@ pub(super) struct Machine {
     diverged: watch::Sender<bool>,
 }
 
-/// How far the machine is: kept beside the replica, under one lock with it while either changes.
+/// The state machine's progress. Its lock is held whenever the position or the replica changes.
 #[derive(Clone, Default)]
 pub(super) struct Position {
     pub(super) applied: Option<LogId>,
-    /// The same, for those who must not wait for reducers.
+    /// A copy of `applied` for readers that must not wait for reducers.
     pub(super) told: Arc<Mutex<Option<LogId>>>,
     pub(super) membership: StoredMembership,
-    /// What came to be applied while the replica was diverged, and was not. The engine goes on: its log counts for others.
+    /// The last entry skipped while the replica was diverged. The engine keeps running, as its log counts towards the
+    /// quorum.
     passed: Option<LogId>,
 }
 
@@ -84,8 +86,8 @@ impl Machine {
 }
 
 impl Position {
-    /// Goes on with another state that was put in place, through a run of what was passed over behind it. When there was
-    /// none any more, it is not diverged, and this gives false.
+    /// Applies the next run of skipped entries after the state was replaced. Returns `false` when none remain, which
+    /// means that the replica is no longer diverged.
     pub(super) fn go_on(&mut self, replica: &dyn Replica, log: &Log) -> Result<bool, Stop> {
         let run = log.entries_between(self.applied, self.passed, RUN_MAX);
         if run.is_empty() {
@@ -97,7 +99,7 @@ impl Position {
         Ok(true)
     }
 
-    /// Applies what the log holds, whether or not it is committed.
+    /// Applies all log entries, whether or not they are committed.
     #[cfg(feature = "bugs")]
     pub(super) fn run_ahead(&mut self, replica: &dyn Replica, log: &Log) -> Result<(), Stop> {
         let run = log.entries_between(self.applied, log.last(), usize::MAX);
@@ -106,7 +108,7 @@ impl Position {
         Ok(())
     }
 
-    /// Stands where a snapshot ends.
+    /// Moves the position to the end of a snapshot.
     pub(super) fn stand_at(&mut self, meta: &SnapshotMeta) {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -117,7 +119,7 @@ impl Position {
         *self.told.lock().unwrap_or_else(PoisonError::into_inner) = self.applied;
     }
 
-    /// Takes note of entries that were applied.
+    /// Advances the position past applied entries.
     fn follow<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         for entry in entries {
             self.applied = Some(entry.log_id);
@@ -137,8 +139,8 @@ fn batches<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Proposal> {
     proposals.collect()
 }
 
-/// Waits for something, and gives all that is there then, at most [`RUN_MAX`]; nothing at the end. Mostly that is one thing, and
-/// little room is made.
+/// Waits for one item, then returns all ready items up to [`RUN_MAX`]. Returns none at the end of the stream. There is
+/// usually only one item, so no capacity is reserved.
 async fn next_run<T>(entries: &mut (impl Stream<Item = Result<T, io::Error>> + Unpin)) -> Result<Vec<T>, io::Error> {
     let mut run = Vec::new();
     let taken = future::poll_fn(|context| {
@@ -154,7 +156,7 @@ async fn next_run<T>(entries: &mut (impl Stream<Item = Result<T, io::Error>> + U
     taken.await.map(|()| run)
 }
 
-/// Runs what may wait for a disk, off the task if it does.
+/// Runs `act`, outside the async task if the disk blocks.
 pub(crate) async fn off_task<R: Send + 'static>(
     journal: &Arc<dyn Journal>,
     act: impl FnOnce() -> R + Send + 'static,
@@ -163,11 +165,11 @@ pub(crate) async fn off_task<R: Send + 'static>(
 }
 
 async fn off_task_if<R: Send + 'static>(long: bool, act: impl FnOnce() -> R + Send + 'static) -> io::Result<R> {
-    // When the runtime shuts down, it is not run, and there is nobody left to tell.
+    // During runtime shutdown `act` is not run, and no task is left to notify.
     if long { crate::base::process::off_task(act).await.map_err(io::Error::other) } else { Ok(act()) }
 }
 
-/// What writes to a draft. A write that fails is kept: whoever writes cannot say so.
+/// Adapts a draft to `Write`. Retains the first disk error, which the serializer cannot pass on.
 struct Drafted {
     draft: Box<dyn Draft>,
     failed: Option<DiskError>,
@@ -189,7 +191,7 @@ impl Write for Drafted {
     }
 }
 
-/// What reads a snapshot. A read that fails is kept, as above.
+/// Adapts a snapshot to `Read`. Retains the first disk error, like `Drafted`.
 struct Opened<'a> {
     bytes: &'a dyn SnapshotBytes,
     offset: u64,
@@ -212,15 +214,15 @@ impl Read for Opened<'_> {
     }
 }
 
-/// Reads a snapshot's store into a replica: a piece at a time, so that only what comes of it is held.
+/// Restores a snapshot's store in pieces, so that only the decoded result is held in memory.
 pub(super) fn restored(replica: Arc<dyn Replica>, bytes: &dyn SnapshotBytes) -> Result<Install, Stop> {
     let mut opened = Opened { bytes, offset: 0, piece: Bytes::new(), failed: None };
     let restored = replica.restore(&mut opened, bytes.length());
-    // What cannot be read is no fault of what is in it.
+    // Report a read failure as a disk error, not as invalid content.
     opened.failed.map_or(restored, |error| Err(error.into()))
 }
 
-/// Writes what a replica saves as a snapshot, a piece at a time.
+/// Writes a captured state as a snapshot, in pieces.
 fn write_saved(journal: &dyn Journal, head: SnapshotHead, saved: Saved) -> Result<Arc<dyn Finished>, Stop> {
     let mut drafted = Drafted { draft: journal.draft(head)?, failed: None };
     let written = saved(&mut drafted);
@@ -228,7 +230,7 @@ fn write_saved(journal: &dyn Journal, head: SnapshotHead, saved: Saved) -> Resul
     Ok(drafted.draft.finish()?)
 }
 
-/// Writes a snapshot that did not come by messages, as in the engine's suite.
+/// Writes a snapshot that did not arrive over the network, as in openraft's test suite.
 fn copy(journal: &dyn Journal, head: SnapshotHead, bytes: &dyn SnapshotBytes) -> Result<Arc<dyn Finished>, DiskError> {
     let mut draft = journal.draft(head)?;
     draft.write(&bytes.read_all()?)?;
@@ -258,7 +260,7 @@ impl RaftStateMachine<Types> for Machine {
                 let mut position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
                 // The first index is 0.
                 let before = position.applied.map(|applied| applied.index);
-                // What a state that was put in place holds already is not applied again.
+                // Skip entries that an installed state already includes.
                 let fresh = || run.iter().map(|(entry, _)| entry).filter(|entry| Some(entry.log_id.index) > before);
                 let next = fresh().find_map(|entry| match &entry.payload {
                     Payload::Normal(proposal) => Some(proposal),
@@ -306,7 +308,7 @@ impl RaftStateMachine<Types> for Machine {
         let SnapshotData { bytes, finished } = snapshot;
         let (replica, journal, head) = (self.replica.clone(), self.log.journal.clone(), head_of(meta));
         let begun = Instant::now();
-        // First it must be one that can be read, then durable; then it is shown. All but that may take long.
+        // Decode the snapshot, make it durable, and only then publish it. The first two steps may be slow.
         let installed = off_task_if(self.log.journal.takes_states_off_tasks(), move || {
             let install =
                 restored(replica.clone(), &*bytes).inspect_err(|stop| replica.say(stop)).map_err(io::Error::other)?;
@@ -317,7 +319,7 @@ impl RaftStateMachine<Types> for Machine {
         let install = installed.await??;
         let mut position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         install();
-        // Whatever it held before is gone, and with it what it may have diverged by.
+        // The old state is gone, and so is any divergence.
         position.passed = None;
         position.stand_at(meta);
         self.diverged.send(false);
@@ -343,11 +345,11 @@ pub(super) struct Builder {
 
 #[cfg(feature = "bugs")]
 impl Builder {
-    /// Takes its time, as a large state does; and gets the order wrong.
+    /// Injected bugs: delays the build, as a large state would, and gets the order wrong.
     async fn err(&mut self) {
         let slow = self.position.applied.is_some_and(|id| id.index % 2 == 1);
         if bugs::is(Bug::OlderSnapshotOverNewer) && slow {
-            // Those of others, which are faster, overtake it.
+            // Faster snapshots from other nodes overtake this one.
             tokio::time::sleep(std::time::Duration::from_secs(8)).await;
         }
         if bugs::is(Bug::SnapshotIndexAhead) {
@@ -382,8 +384,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 bytes
             }
             Err(stop) => {
-                // The engine ends with an error from here, and nothing is lost: the log holds what the snapshot would. So the engine is
-                // told of a snapshot of nothing, which is none to it. A disk that fails altogether fails the log, too.
+                // Returning an error would stop the engine, although the log still holds everything. Return an empty
+                // snapshot instead, which the engine ignores. If the whole disk has failed, the log fails too.
                 self.log.postponed.add(stop);
                 meta = SnapshotMeta::default();
                 Arc::new(InMemory(Bytes::new()))

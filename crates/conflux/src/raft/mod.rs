@@ -1,4 +1,4 @@
-//! The engine, behind one folder: nothing outside it names a type of openraft's.
+//! The Raft engine, an adapter around openraft. No code outside this module names an openraft type.
 
 mod bootstrap;
 mod commit_updates;

@@ -1,4 +1,4 @@
-//! The engine's network, over the wire.
+//! Implements openraft's network traits on top of `Wire`.
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
@@ -35,24 +35,23 @@ use crate::wire::{Head, Kind, Wire, kind};
 
 const APPENDS_IN_FLIGHT: usize = 16;
 
-/// How much of a snapshot goes in one message.
+/// The maximum number of snapshot bytes in one message.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// How long to wait before a follower that is taking up a snapshot is asked again how it went. It takes its time to answer,
-/// too.
+/// The pause between polls of a follower that is installing a snapshot. The follower also delays each response.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// What is large is given up by other signs than time.
+/// Effectively no timeout. `Pace::lost` decides when to abandon a large message.
 const FOREVER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The id of the cluster this node belongs to; 0 until it is known. Shared by all that send.
+/// The id of this node's cluster, or 0 until it is known. Shared by all senders.
 pub(crate) type ClusterId = Arc<AtomicU64>;
 
 #[derive(Clone)]
 pub(super) struct Peers {
     pub(super) wire: Wire,
     pub(super) cluster: ClusterId,
-    /// Whose snapshots are sent.
+    /// The source of the snapshots to send.
     pub(super) journal: Arc<dyn Journal>,
     pub(super) commit_updates: Arc<CommitUpdates>,
     pub(super) pace: Arc<Pace>,
@@ -65,7 +64,8 @@ impl Peers {
         Link { peers: self.clone(), target: target.clone(), beats: None }
     }
 
-    /// Tells what no entries have told, for as long as this is polled. It is not answered: what is lost, the next heartbeat says.
+    /// Sends the commit updates that no append has carried, for as long as it is polled. Updates are not acknowledged;
+    /// the next heartbeat makes up for a lost one.
     pub(super) async fn send_commit_updates(&self) -> Infallible {
         loop {
             for (target, request) in self.commit_updates.next().await {
@@ -87,11 +87,11 @@ impl RaftNetworkFactory<Types> for Peers {
     }
 }
 
-/// The way to one member.
+/// An RPC client for one member.
 pub(super) struct Link {
     pub(super) peers: Peers,
     pub(super) target: Member,
-    /// Heartbeats that are not answered yet, on a way for them.
+    /// Unanswered heartbeats. `Some` only on a heartbeat link.
     beats: Option<Mutex<FuturesUnordered<Beat>>>,
 }
 
@@ -112,14 +112,14 @@ impl Link {
         Addressed { to: self.target.incarnation, message }.encode()
     }
 
-    /// Sends at once, when called; the future waits for the answer, for so long.
+    /// Sends a request immediately. The returned future waits up to `patience` for the response.
     fn ask<A: Message, M: Message>(
         &self,
         kind: Kind,
         message: M,
         patience: Duration,
     ) -> impl Future<Output = Result<A, RpcError>> + Send + use<A, M> {
-        // What a leader sends keeps others from electing.
+        // Appends and snapshots prevent elections, so a leader without a majority must not send them.
         let may_be_sent = !matches!(kind, kind::APPEND | kind::SNAPSHOT) || !self.peers.pace.is_alone();
         let asked = Instant::now();
         let pending = may_be_sent.then(|| {
@@ -140,8 +140,8 @@ impl Link {
         }
     }
 
-    /// As `ask`, for what may be large. That has long, and longer while the member receives it; but a member that was away must not be
-    /// waited for as long once it is back.
+    /// Like `ask`, for messages that may be large. A large message gets more time, extended while the member is
+    /// receiving it. The wait ends early if the member responds to a later message, as it does after an outage.
     fn ask_for_long<A: Message, M: Message>(
         &self,
         kind: Kind,
@@ -163,7 +163,7 @@ impl Link {
         }
     }
 
-    /// Asks whether the member follows a leadership. Sent at once.
+    /// Immediately sends an empty append to check that the member follows the leader with this vote.
     pub(super) fn beat(
         &self,
         vote: EngineVote,
@@ -172,28 +172,30 @@ impl Link {
         self.ask(kind::APPEND, nothing, self.peers.pace.timing.patience())
     }
 
-    /// Asks the member for anything, by which it learns nothing: it is asked for a vote that nobody gives.
+    /// Probes whether the member is reachable without affecting it, by requesting a pre-vote that is never granted.
     pub(super) fn ask_whether_there(&self) -> impl Future<Output = ()> + Send + use<> {
         let nobody = LeaderId { term: 0, voted_for: self.target.clone() };
         let nothing = VoteRequest::new(EngineVote { leader_id: nobody, committed: false }, None);
         let patience = self.peers.pace.timing.patience();
         let answer = self.ask::<VoteResponse, _>(kind::PRE_VOTE, nothing, patience);
-        // Whoever answers was heard.
+        // `ask` has already recorded any response.
         answer.map(drop)
     }
 
-    /// Sends an append that needs no answer.
+    /// Sends an append that needs no response.
     pub(super) fn tell(&self, request: AppendRequest) {
         if !self.peers.pace.is_alone() {
             self.peers.wire.post(&self.target.name, self.head(kind::APPEND), self.addressed(request));
         }
     }
 
-    /// Sends a heartbeat, and waits until any is answered, but not so long that the next one would be late.
+    /// Sends a heartbeat and waits for a response to any outstanding heartbeat, but not so long that the next one is
+    /// delayed.
     ///
-    /// The engine has one on its way at a time. Where the way is longer than a heartbeat's interval, most would never be sent. An
-    /// earlier one's answer stands for this one's: so a leader's lease begins when it hears of its follower, and not when it asked.
-    /// Nothing depends on that but whether it takes batches; reads have a quorum of their own.
+    /// openraft keeps only one heartbeat in flight. If the round trip exceeded the heartbeat interval, most would never
+    /// be sent. A response to an earlier heartbeat therefore counts for this one, so the leader's lease starts when it
+    /// gets the response, not when it sent the request. The lease only decides whether the leader accepts batches;
+    /// reads confirm their own quorum.
     async fn beat_on(&mut self, request: AppendRequest) -> Result<StreamAppendResult<Types>, RpcError> {
         let (timing, prev) = (self.peers.pace.timing, request.prev_log_id);
         let until = Instant::now() + timing.heartbeat.mul_f64(0.8);
@@ -218,7 +220,7 @@ impl Link {
                         _ => Ok(prev),
                     });
                 }
-                // One of before. Another one may be answered.
+                // An earlier heartbeat failed. Another one may still succeed.
                 Ok(Some(Err(_))) if !beats.is_empty() => {}
                 Ok(Some(Err(error))) => return Err(error),
                 Ok(None) | Err(_) => return Err(unreachable(format!("no answer from {} yet", self.target))),
@@ -248,8 +250,8 @@ impl RaftNetworkV2<Types> for Link {
         self.ask(kind::APPEND, rpc, lengthened(option.hard_ttl())).await
     }
 
-    /// Many appends on their way at once; the answers are taken in order, and the first that is not a plain success
-    /// ends the stream. What only tells a new commit index is [`CommitUpdates`].
+    /// Pipelines appends and yields the responses in order. The first response that is not a full success ends the
+    /// stream. Appends that carry only a new commit index go through [`CommitUpdates`].
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
@@ -269,7 +271,7 @@ impl RaftNetworkV2<Types> for Link {
         let link = self.peers.link(&self.target);
         let (news, target, mut is_first) = (self.peers.commit_updates.clone(), self.target.clone(), true);
         let input = input.filter_map(move |request| {
-            // The first finds out where the follower is.
+            // Always send the first request, because it probes the follower's log position.
             let is_asked = std::mem::take(&mut is_first) || !request.entries.is_empty();
             if is_asked {
                 news.piggyback(&target, &request);
@@ -375,7 +377,7 @@ impl RaftNetworkV2<Types> for Link {
                 self.peers.flow.failed(&self.target, length);
             }
             let answer = answer?;
-            // With the last piece, or earlier if it knows better, the follower says how it went.
+            // The follower reports the outcome after the last piece, or earlier if it already knows it.
             if let Some(response) = answer {
                 if response.vote == vote {
                     self.peers.seen.acknowledged(&self.target, vote.leader_id.term, meta.last_log_id);
@@ -383,7 +385,7 @@ impl RaftNetworkV2<Types> for Link {
                 return Ok(response);
             }
             if begin == total {
-                // It has all and is still at it: this asked again, with a piece of nothing.
+                // The follower has all pieces and is still installing. This request was an empty piece that polled it.
                 tokio::time::sleep(ASK_AGAIN).await;
             }
             offset = end;
@@ -400,7 +402,7 @@ impl RaftNetworkV2<Types> for Link {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        // A peer that comes back is heard of within a heartbeat or two, not within a second.
+        // Retry often, so that a returning peer is noticed within a heartbeat or two rather than a second.
         Some(Backoff::new(std::iter::repeat(Duration::from_millis(50))))
     }
 }

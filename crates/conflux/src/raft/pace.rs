@@ -1,8 +1,9 @@
-//! When this node is heard, and when it asks to lead: what a clock decides in Raft.
+//! Timing state for Raft: which members respond, when to send heartbeats and when to start an election.
 //!
-//! The engine's own ticks are off. A leader sends heartbeats for as long as a majority answers. Once none does, it sends nothing
-//! that keeps others from electing: links that work one way only would otherwise leave a cluster with a leader that serves nobody
-//! (Ongaro's thesis, 6.2; openraft issue 2080). It goes on asking who is there, and leads on when a majority is.
+//! openraft's own ticks are disabled. A leader sends heartbeats while a majority responds. Without a majority, it sends
+//! nothing that would prevent an election. Otherwise one-way links could leave the cluster with a leader that cannot
+//! serve (Ongaro's thesis, 6.2; openraft issue 2080). The leader keeps probing the other voters and resumes when a
+//! majority responds.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,31 +19,31 @@ use crate::base::options::Timing;
 use crate::channel::Name;
 use crate::member::{Member, is_quorum};
 
-/// How often it is said that a member answers late.
+/// The minimum interval between warnings about a slow member.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
 
-/// For how long what a member sends stands for its answers. It may not hear this node any more.
+/// How long incoming data from a member counts as a response. Limited, as the member may no longer hear this node.
 const ANSWERS_LATE: Duration = Duration::from_secs(30);
 
-/// What this node knows of time and of who answers. One for all ways to the others.
+/// The election timer and the members' response times. Shared by all links.
 pub(super) struct Pace {
     pub(super) timing: Timing,
     elections: Mutex<Elections>,
-    /// This node is to ask earlier than it meant to.
+    /// Notified when the next election has moved earlier.
     pub(super) earlier: Notify,
     members: Mutex<LiteMap<Member, Answers>>,
-    /// This node leads, and no majority answers.
+    /// Whether this node leads but no majority responds.
     pub(super) is_alone: AtomicBool,
 }
 
 #[derive(Default)]
 struct Answers {
     last: Option<Instant>,
-    /// When that was sent which it answered: the latest.
+    /// The send time of the latest request that the member responded to.
     asked: Option<Instant>,
-    /// When it had a part of something large, and not yet all.
+    /// When the member last acknowledged part of a large message.
     receives: Option<Instant>,
-    /// How long an answer to a heartbeat takes, the last ones mostly.
+    /// The moving average of the heartbeat round-trip time.
     trip: Duration,
     told: Option<Instant>,
 }
@@ -66,19 +67,19 @@ impl Pace {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether nothing may be sent that keeps others from electing.
+    /// Returns whether this leader must not send messages that prevent an election.
     pub(super) fn is_alone(&self) -> bool {
         self.is_alone.load(Ordering::Relaxed)
     }
 
-    /// A member does not vote for this node.
+    /// Records that a member did not grant its vote.
     pub(super) fn refused(&self) {
         if self.elections().refused(Instant::now()) {
             self.earlier.notify_one();
         }
     }
 
-    /// A member has answered what was sent then.
+    /// Records a member's response to a request sent at `asked`.
     pub(super) fn answered(&self, member: &Member, asked: Instant) {
         let mut members = self.members();
         match members.get_mut(member) {
@@ -95,7 +96,7 @@ impl Pace {
         members.iter_mut().filter(|(member, _)| member.name == *name).for_each(|(_, answers)| change(answers));
     }
 
-    /// A member sends something that takes long; its answers wait behind it.
+    /// Records that a member is sending a large message, which delays its responses.
     pub(super) fn hear(&self, name: &Name) {
         self.change(name, |answers| {
             if answers.asked.is_some_and(|asked| asked.elapsed() < ANSWERS_LATE) {
@@ -104,13 +105,13 @@ impl Pace {
         });
     }
 
-    /// A member has a part of what was sent to it.
+    /// Records that a member acknowledged part of a large message.
     pub(super) fn is_receiving(&self, name: &Name) {
         self.change(name, |answers| (answers.last, answers.receives) = (Some(Instant::now()), Some(Instant::now())));
     }
 
-    /// Waits until something that was sent to a member is to be given up, and says why: the member answered what was sent behind it,
-    /// or did not answer for so long and receives nothing. It has at least `least`.
+    /// Waits until a request sent at `sent` should be abandoned, and returns the reason. Either the member responded to
+    /// a later request, or `patience` has passed and it is not receiving data. Waits at least `least`.
     pub(super) async fn lost(&self, member: &Member, sent: Instant, least: Duration, patience: Duration) -> String {
         let pause = self.timing.election_timeout_max;
         sleep_until(sent + least).await;
@@ -126,7 +127,7 @@ impl Pace {
             if !is_passed && sent.elapsed() >= patience && receives.is_none_or(|last| last.elapsed() >= 2 * pause) {
                 return format!("no answer from {member}");
             }
-            // Its own answer may be a moment behind.
+            // The response to this request may arrive shortly after the later one.
             sleep(pause).await;
             if is_passed {
                 return format!("{member} answers what was sent later");
@@ -134,7 +135,7 @@ impl Pace {
         }
     }
 
-    /// An answer to a heartbeat took so long. Says so when that is usual, and longer than elections are made for.
+    /// Records a heartbeat's round-trip time. Warns if the average exceeds the maximum election timeout.
     pub(super) fn took(&self, member: &Member, trip: Duration) {
         let mut members = self.members();
         let Some(answers) = members.get_mut(member) else { return };
@@ -152,7 +153,8 @@ impl Pace {
         }
     }
 
-    /// Whether a majority has answered within a leader's patience. Those that have not been asked for so long may.
+    /// Returns whether a majority responded within `Timing::patience`. Always true for that long after `since`, when
+    /// this node became leader.
     pub(crate) fn hears_majority(&self, me: &Member, groups: &[BTreeSet<Member>], since: Instant) -> bool {
         let patience = self.timing.patience();
         if since.elapsed() < patience {

@@ -1,8 +1,8 @@
-//! How far a linearizable read has to see, agreed with a quorum (Ongaro's thesis, 6.4).
+//! Determines the read index for a linearizable read and confirms it with a quorum (Ongaro's thesis, 6.4).
 //!
-//! The engine can agree on it, too, by [`ReadPolicy::ReadIndex`](openraft::ReadPolicy::ReadIndex). But it tells by the entry at which an append ends which one
-//! was answered: what a follower said of an earlier one passes for an answer to one that was sent after the read began, while
-//! the follower has elected another leader since.
+//! openraft offers this as [`ReadPolicy::ReadIndex`](openraft::ReadPolicy::ReadIndex), but it matches responses to
+//! appends by their last entry. It can therefore mistake a response to an earlier append for one sent after the read
+//! began, although the follower has since elected another leader.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use super::types::{AppendResponse, EngineVote};
 use crate::member::{Member, is_quorum};
 
 impl Engine {
-    /// The log index up to which a read that begins now must see (leader only).
+    /// Returns the log index that a read starting now must observe. Leader only.
     pub(crate) fn read_index(&self) -> BoxFuture<'_, Result<u64, NotLeading>> {
         Box::pin(async move {
             if bugs::is(Bug::StaleRead)
@@ -26,11 +26,11 @@ impl Engine {
             {
                 return Ok(applied.index);
             }
-            // First whose leadership it is: it may end and begin again in between.
+            // Read the vote first, because this node may lose and regain leadership in between.
             let vote = self.raft.server_metrics().borrow().vote.clone();
-            // Mostly at once. A leader that has heard nobody for long sends heartbeats, and waits.
+            // Usually immediate. A leader without recent responses sends heartbeats and waits.
             let read = self.raft.get_read_linearizer(LinearizerOption::new(None, true)).await?;
-            // And who votes only now. Those who did before may have been removed: they would never hear of another leader.
+            // Read the voters last. Earlier voters may have been removed, and would never learn of a new leader.
             let groups = {
                 let metrics = self.raft.server_metrics();
                 let metrics = metrics.borrow();
@@ -41,8 +41,8 @@ impl Engine {
         })
     }
 
-    /// Waits until a quorum has answered that it follows this leadership, to what is sent now. With two groups, as members
-    /// change, a quorum is one of each.
+    /// Sends heartbeats and waits until a quorum confirms this leadership. During a membership change, this needs a
+    /// majority of both groups.
     async fn confirm(&self, vote: EngineVote, groups: &[BTreeSet<Member>]) -> Result<(), NotLeading> {
         if !vote.committed || vote.leader_id.voted_for != self.me {
             return Err(NotLeading("this node does not lead".into()));
@@ -61,7 +61,7 @@ impl Engine {
                     return Err(NotLeading(format!("{member} has heard of {higher}")));
                 }
                 Some((member, Ok(_))) => drop(follow.insert(member)),
-                // Another one may answer.
+                // Another member may still respond.
                 Some((_, Err(_))) => {}
             }
         }

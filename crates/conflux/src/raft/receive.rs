@@ -1,7 +1,7 @@
-//! A snapshot on its way in: its pieces become a draft, and the whole becomes the engine's.
+//! Receives a snapshot: writes its pieces to a draft and passes the complete snapshot to the engine.
 //!
-//! At most one is on its way, and at most one piece of it waits to be written. Files are touched beside the task that takes
-//! messages in.
+//! At most one snapshot is received at a time, and at most one piece waits to be written. File I/O runs outside the
+//! task that receives messages.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -18,16 +18,16 @@ use crate::member::Member;
 
 const SNAPSHOT_BYTES_MAX: u64 = 64 << 30;
 
-/// The largest piece of it. Smaller ones are sent.
+/// The largest piece accepted. Senders use smaller ones.
 const PIECE_BYTES_MAX: usize = 4 << 20;
 
-/// How long the answer to a snapshot's last piece waits for the snapshot to be taken up. Well below what the sender allows
-/// for one answer: it asks again.
+/// How long the response to the last piece waits for the installation. It is well below the sender's timeout, and the
+/// sender polls again afterwards.
 const INSTALL_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
-    /// Takes a piece of a snapshot; answers with the outcome once it is whole and taken up. A piece of nothing behind the
-    /// end asks for the outcome.
+    /// Handles one snapshot piece. Returns the outcome once the snapshot is complete and installed. An empty piece at
+    /// the end polls for the outcome.
     pub(super) async fn receive(
         self: &Arc<Self>,
         from: &str,
@@ -49,7 +49,7 @@ impl Engine {
             Next::Write(draft, before) => {
                 let (log, meta, bytes) = (self.log.clone(), piece.meta.clone(), piece.bytes.clone());
                 let written = off_task(&self.log.journal, move || {
-                    // Its file is removed.
+                    // Dropping the previous transfer removes its file.
                     drop(before);
                     let mut draft = match draft {
                         Some(draft) => draft,
@@ -72,14 +72,14 @@ impl Engine {
         }
     }
 
-    /// What comes next of a piece; from here on to [`written`](Self::written) no other is taken.
+    /// Decides how to handle a piece. After `Next::Write`, other pieces are refused until [`written`](Self::written).
     fn next(&self, sender: &Member, piece: &Piece) -> Result<Next, Refusal> {
         let mut receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
         match receiving.as_ref().map(|current| (current.is_of(sender, piece), &current.stage)) {
             Some((_, Stage::Writing)) => {
                 return Err(Refusal("an earlier piece of a snapshot is being written still".into()));
             }
-            // Also when it is sent anew, because an answer was lost.
+            // This also covers a snapshot that is resent because a response was lost.
             Some((true, Stage::Installing(task, outcome))) if !task.is_finished() || piece.offset == piece.total => {
                 return Ok(Next::Wait(outcome.clone()));
             }
@@ -106,7 +106,7 @@ impl Engine {
         Err(Refusal(format!("a piece at {} does not go on where the last one ended", piece.offset)))
     }
 
-    /// Takes note that a piece was written, and begins to take the whole up when it was the last.
+    /// Records that a piece was written. After the last piece, starts the installation.
     fn written(
         self: &Arc<Self>,
         piece: Piece,
@@ -128,7 +128,7 @@ impl Engine {
         }
         let (said, outcome) = watch::channel(None);
         let engine = self.clone();
-        // A task of its own: it may take longer than any answer may be waited for.
+        // Use a separate task, because installing may take longer than any response timeout.
         let task = process::spawn(async move {
             let installed = engine.install(piece.vote, piece.meta, draft).await;
             said.send(Some(installed.map_err(|Refusal(reason)| reason)));
@@ -147,9 +147,9 @@ impl Engine {
             self.replace(meta, draft).await?;
             return Ok(SnapshotResponse::new(vote));
         }
-        // The engine (0.10.0-alpha.37) breaks on a snapshot of what its log holds already, uncommitted, and more: it takes
-        // the snapshot's last entry for the end of the log (`log_progress.submit` in `run_state_machine`). A leader that
-        // has just begun may send one. So it is asked first whether the log fits, as by an append of nothing.
+        // openraft 0.10.0-alpha.37 breaks on a snapshot whose last entry is in its log, uncommitted and followed by
+        // more entries: it treats that entry as the end of the log (`log_progress.submit` in `run_state_machine`). A
+        // new leader may send such a snapshot, so first check with an empty append whether the log matches.
         let append = AppendRequest {
             vote: vote.clone(),
             prev_log_id: meta.last_log_id,

@@ -1,6 +1,7 @@
-//! What becomes of a member that started with an older copy of its data: it is told, and this node's own engine waits to hear.
+//! Handles members that restart with an older copy of their data. The leader notifies such a member, and a restarted
+//! node's engine waits until its peers have checked its data.
 //!
-//! See record 0029 for the schedules behind this.
+//! Decision record 0029 in `docs/decisions` describes the failure scenarios.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -20,19 +21,19 @@ use crate::message::{Extent, Older, Resume};
 use crate::wire::kind;
 
 impl Link {
-    /// Waits for the answer to an append that was sent just now, behind `prev`.
+    /// Waits for the response to a just-sent append whose entries follow `prev`.
     ///
-    /// A member that lacks what it had acknowledged is told so. The engine is not: to it, that cannot be (0.10.0-alpha.37 asserts
-    /// it, or sends the same for ever).
+    /// If the member lacks an entry that it had acknowledged, this notifies the member and hides the conflict from
+    /// openraft. Version 0.10.0-alpha.37 considers it impossible, and either fails an assertion or resends forever.
     pub(super) fn unless_older<F: Future<Output = Result<AppendResponse, RpcError>> + Send>(
         &self,
         term: u64,
         prev: Option<LogId>,
         answer: F,
     ) -> impl Future<Output = Result<AppendResponse, RpcError>> + Send + use<F> {
-        // Looked up now: an entry that is on its way still may be overtaken by this append.
+        // Look this up now, because this append may overtake an entry that is still in flight.
         let is_known = |prev: &LogId| self.peers.seen.has_acknowledged(&self.target, term, *prev);
-        // With that bug, what is taken for acknowledged never was.
+        // With this injected bug, recorded acknowledgements may be false.
         let acknowledged = prev.filter(|prev| !bugs::is(Bug::StaleAcknowledgement) && is_known(prev));
         let acknowledged = acknowledged.map(|prev| (prev, self.peers.link(&self.target)));
         async move {
@@ -43,7 +44,7 @@ impl Link {
         }
     }
 
-    /// Tells a member that its data are an older copy: it lacks an entry that it had acknowledged.
+    /// Notifies a member that its data is an older copy, because it lacks an entry that it had acknowledged.
     fn tell_older(&self, entry: LogId) -> RpcError {
         let why = format!("it had acknowledged entry {}, and lacks it", entry_id(entry));
         if self.peers.seen.lacks(&self.target) {
@@ -56,7 +57,8 @@ impl Link {
 }
 
 impl Engine {
-    /// Whether this node takes part: its data are what it had, as far as others know.
+    /// Returns whether this node participates in Raft, which it does once its data is complete as far as its peers
+    /// know.
     pub(crate) fn takes_part(&self) -> bool {
         self.door.is_open()
     }
@@ -69,12 +71,13 @@ impl Engine {
         self.door.callers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Members that cannot answer: their release does not know the question.
+    /// Returns the members whose release is too old to answer the restart check.
     pub(crate) fn strangers(&self) -> BTreeSet<NodeName> {
         self.door.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether nodes with these names are a majority of the voters; while those change, of those before and of those after it.
+    /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, they must
+    /// be a majority of both the old and the new voters.
     pub(crate) fn is_majority(&self, has: impl Fn(&NodeName) -> bool) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow();
@@ -89,19 +92,19 @@ impl Engine {
         self.peers.seen.compare(member, resume)
     }
 
-    /// Lets the engine take part, with what others know: the highest term, and the last entry that is committed. Call
-    /// [`stand`](Self::stand) behind it.
+    /// Lets the engine participate, given the highest term and the last committed entry known to its peers. Call
+    /// [`stand`](Self::stand) afterwards.
     pub(crate) fn take_part(&self, term: u64, committed: Option<EntryId>) {
         self.door.know(committed, (self.log.extent().term, term));
         self.pace().elections().forget(term);
         self.door.open();
     }
 
-    /// Lets the engine stand for election, once its log holds what was known to be committed when it began to take part.
+    /// Lets the engine stand for election once its log contains the committed entry passed to `take_part`.
     pub(crate) async fn stand(&self) {
         let committed = self.door.committed();
         let mut metrics = self.raft.data_metrics();
-        // An error says that the engine has stopped.
+        // An error means that the engine has stopped.
         let _ = metrics.find(|metrics| (metrics.last_log.map(entry_id) >= committed).then_some(())).await;
         self.door.let_stand();
     }

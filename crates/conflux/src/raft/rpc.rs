@@ -1,4 +1,4 @@
-//! The engine's messages as bytes, in a layout of our own: the engine's serde layouts change between its alphas.
+//! The binary encoding of Raft messages. It is custom because openraft's serde formats change between alpha releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ pub(super) trait Message: Sized {
     }
 }
 
-/// Why a message is not answered as its sender hoped.
+/// The reason why a request was refused.
 pub(super) struct Refusal(pub(super) String);
 
 impl<E: std::error::Error> From<E> for Refusal {
@@ -40,7 +40,7 @@ impl<E: std::error::Error> From<E> for Refusal {
     }
 }
 
-/// Any message, to the incarnation it is meant for.
+/// A message with the incarnation of its recipient.
 pub(super) struct Addressed<M> {
     pub(super) to: Incarnation,
     pub(super) message: M,
@@ -140,7 +140,7 @@ impl Message for Membership {
     }
 }
 
-/// The kinds of entries, in messages and on disks.
+/// The entry types, as encoded in messages and on disk.
 pub(super) const BLANK: u8 = 0;
 pub(super) const BATCH: u8 = 1;
 pub(super) const MEMBERSHIP: u8 = 2;
@@ -165,7 +165,7 @@ impl Message for Entry {
         let log_id = LogId::read(reader, body)?;
         let payload = match reader.u8("the kind of an entry")? {
             BLANK => Payload::Blank,
-            // The batch stays where it arrived: no copy.
+            // Share the received buffer instead of copying the batch.
             BATCH => Payload::Normal(Proposal::received(body.slice_ref(reader.bytes("a batch")?))),
             MEMBERSHIP => Payload::Membership(Membership::read(reader, body)?),
             other => return Err(CodecError::invalid("the kind of an entry", other)),
@@ -264,7 +264,7 @@ impl Message for TransferRequest {
     }
 }
 
-/// Nothing to say but that it was done.
+/// An empty acknowledgement.
 impl Message for () {
     fn write(&self, _: &mut Vec<u8>) {}
 
@@ -288,7 +288,7 @@ impl Message for SnapshotMeta {
     }
 }
 
-/// A piece of a snapshot. Pieces come in order; the first one starts anew.
+/// A piece of a snapshot. Pieces are sent in order, and one at offset 0 restarts the transfer.
 pub(super) struct Piece {
     pub(super) vote: EngineVote,
     pub(super) meta: SnapshotMeta,

@@ -1,4 +1,5 @@
-//! The engine's runtime: tokio's tasks and timers, with a watch and a random source that one seed determines.
+//! The async runtime for openraft: Tokio's tasks and timers, with a deterministic watch channel and seedable
+//! randomness.
 
 use std::any::type_name;
 use std::cell::Cell;
@@ -17,16 +18,16 @@ use tokio::time;
 use crate::base::inline_task::{self, InlineTask};
 use crate::base::{process, watch};
 
-/// The engine's task that hears of what is durable, and tells the main one: for each append, on every node. It is known by its name
-/// only; with another, it would be a task like any. (Those that replicate are no good for that: as a leadership ends, they look
-/// again and again whether it has.)
+/// The openraft task that forwards I/O completions to the main task, once per append on every node. It is polled
+/// inline. It is recognized only by name; if openraft renames it, it runs as an ordinary task. Replication tasks must
+/// not be polled inline, because they spin while leadership ends.
 const FORWARDER: &str = "io_completion_forwarder";
 
-/// The longest that a time limit of the engine's becomes by being lengthened.
+/// The upper bound to which `lengthened` extends a timeout.
 const LENGTHENED_MAX: Duration = Duration::from_secs(3);
 
-/// The engine gives votes and heartbeats less time than a lease. An answer that takes longer than that on its way is as good, so
-/// they get more; whoever waits for one that never comes has other reasons to go on.
+/// Extends one of openraft's timeouts. It allows votes and heartbeats less time than a lease, but a slower response is
+/// still valid. Progress does not depend on these timeouts if a response never arrives.
 pub(super) fn lengthened(limit: Duration) -> Duration {
     limit.max((limit * 8).min(LENGTHENED_MAX))
 }
@@ -35,8 +36,8 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes all randomness of engines on this thread (election timeouts, mostly) follow from `seed`. For tests on a
-/// runtime of one thread; without it, each draw comes from the operating system.
+/// Derives all randomness of the engines on this thread (mainly election timeouts) from `seed`. Intended for tests on a
+/// single-threaded runtime. Without a seed, randomness comes from the operating system.
 pub fn seed_thread(seed: u64) {
     SEED.set(Some(seed));
 }
@@ -73,7 +74,7 @@ impl AsyncRuntime for NodeRuntime {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        // The forwarder waits for a microsecond, to tell of two appends at once. A timer would make a millisecond of it.
+        // The forwarder sleeps for a microsecond to batch completions. A timer would round that up to a millisecond.
         if inline_task::is_here() {
             Either::Left(ready(()))
         } else {
@@ -116,7 +117,7 @@ impl AsyncRuntime for NodeRuntime {
     }
 }
 
-/// [`watch`] as the engine wants it.
+/// Adapts [`watch`] to openraft's `Watch` trait.
 pub(crate) struct NodeWatch;
 
 impl Watch for NodeWatch {

@@ -1,6 +1,6 @@
-//! What this node has seen of other members' data: one that starts again with less is told so.
+//! Tracks what other members have made durable, to detect one that restarts with less data.
 //!
-//! See record 0029 for the schedules behind this.
+//! Decision record 0029 in `docs/decisions` describes the failure scenarios.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +12,7 @@ use crate::disk::EntryId;
 use crate::member::Member;
 use crate::message::{Extent, Resume};
 
-/// The most members that are kept in mind: names come from the network.
+/// Limits the number of tracked members, because their names come from the network.
 const MEMBERS_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -20,15 +20,15 @@ pub(super) struct Seen {
     members: Mutex<LiteMap<Member, Data>>,
 }
 
-/// The least that a member has: it was durable there.
+/// A lower bound on a member's durable data.
 #[derive(Clone, Copy, Default)]
 struct Data {
     term: u64,
-    /// The last entry that it acknowledged in that term. The leader of a term never takes back what a follower acknowledged to it.
+    /// The last entry acknowledged in `term`. A leader never removes an entry that was acknowledged to it in its term.
     last: Option<EntryId>,
-    /// Its latest start, and the number that was drawn for it.
+    /// The member's latest start number, and the random id of that start.
     start: (u64, u64),
-    /// It was seen to lack some of that.
+    /// Whether the member was found to lack some of this data.
     is_older: bool,
 }
 
@@ -37,7 +37,7 @@ impl Seen {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A member said that it holds the log up to an entry, in a term; or that it voted in that term.
+    /// Records that a member acknowledged the log up to `last` in `term`, or voted in `term`.
     pub(super) fn acknowledged(&self, member: &Member, term: u64, last: Option<LogId>) {
         let came = (term, last.map(entry_id));
         let mut members = self.lock();
@@ -50,18 +50,19 @@ impl Seen {
         }
     }
 
-    /// Whether a member acknowledged an entry to the leader of this term. Then it holds the entry for as long as the term lasts.
+    /// Returns whether a member acknowledged an entry to the leader of `term`. If so, it keeps the entry throughout
+    /// that term.
     pub(super) fn has_acknowledged(&self, member: &Member, term: u64, entry: LogId) -> bool {
         let members = self.lock();
         members.get(member).is_some_and(|data| data.term == term && data.last >= Some(entry_id(entry)))
     }
 
-    /// A member lacks an entry that it had acknowledged. `true` the first time.
+    /// Records that a member lacks an entry that it had acknowledged. Returns `true` the first time.
     pub(super) fn lacks(&self, member: &Member) -> bool {
         self.lock().get_mut(member).is_some_and(|data| !std::mem::replace(&mut data.is_older, true))
     }
 
-    /// Compares what a member holds at a start with what it had. An error says what is missing.
+    /// Compares a restarted member's data with what it had before. The error describes what is missing.
     pub(super) fn compare(&self, member: &Member, resume: &Resume) -> Result<(), String> {
         let Extent { term, last, .. } = resume.extent;
         let start = (resume.start, resume.opening);
@@ -109,15 +110,15 @@ mod tests {
         assert!(compare(resume(2, 1, 3, id(3, 5))), "nothing is known");
         seen.acknowledged(&member, 4, Some(log_id(id(3, 9))));
         seen.acknowledged(&member, 4, Some(log_id(id(3, 8))));
-        // An answer that comes late is of no account.
+        // The second acknowledgement arrived late and is ignored.
         assert!(!compare(resume(3, 1, 4, id(3, 8))));
         assert!(!compare(resume(3, 1, 3, id(3, 9))), "its vote is gone");
         assert!(compare(resume(3, 1, 4, id(3, 9))));
-        // The leader of term 5 cut the log down, and the power went before it wrote its own entries.
+        // The leader of term 5 truncated the log, and power failed before its own entries were written.
         assert!(compare(resume(4, 1, 5, id(3, 2))));
         seen.acknowledged(&member, 6, None);
         assert!(!compare(resume(5, 1, 5, id(5, 99))), "it voted in term 6");
-        // It is asked again and again in one start.
+        // The check is repeated within one start.
         assert!(compare(resume(5, 1, 6, id(5, 99))) && compare(resume(5, 1, 6, id(5, 99))));
         assert!(!compare(resume(5, 2, 6, id(5, 99))), "another start has the same number");
         assert!(!compare(resume(4, 3, 9, id(9, 99))));

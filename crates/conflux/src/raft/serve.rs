@@ -1,4 +1,4 @@
-//! Answers the messages that other nodes' engines send.
+//! Handles Raft messages from other nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,21 +19,21 @@ use crate::channel::Name;
 use crate::member::Member;
 use crate::wire::{Arrival, Kind, kind};
 
-/// An append that only tells a new commit index is no larger than this: names are short.
+/// The size limit for an append that carries only a commit index. Node names are short, so this is enough.
 const NEWS_BYTES_MAX: usize = 1024;
 
 impl Engine {
-    /// Whether messages of this kind are the engine's.
+    /// Returns whether the engine handles messages of this kind.
     pub(crate) fn answers(kind: Kind) -> bool {
         matches!(kind, kind::APPEND | kind::VOTE | kind::PRE_VOTE | kind::SNAPSHOT | kind::TRANSFER | kind::READ_INDEX)
     }
 
-    /// What answers the engine's messages. An answer must be polled as soon as it is begun, so that messages keep their order on
-    /// the way in.
+    /// Returns the handler for the engine's messages. Each of its futures must be polled as soon as it is created, so
+    /// that messages reach the engine in order.
     pub(crate) fn responder(self: &Arc<Self>) -> Box<dyn Responder<Arrival>> {
         let engine = self.clone();
-        // Into the engine's queue at once, even when the task has used up its turn: else those that come after a long burst would
-        // overtake each other, and the engine takes an append that overtook another for a follower that lost its log.
+        // Enqueue immediately, even if the task's cooperative budget is spent. Otherwise messages after a long burst
+        // could be reordered, and the engine mistakes a reordered append for a follower that lost its log.
         responding(move |arrival| unconstrained(engine.clone().serve(arrival)))
     }
 
@@ -55,7 +55,7 @@ impl Engine {
                 Ok(body) => reply.send(body),
                 Err(Refusal(reason)) => reply.refuse(&reason),
             },
-            // Polled once, it is in the engine's queue. Entries wait for a disk, and are asked for.
+            // One poll enqueues the commit update. Appends with entries wait for the disk and arrive as requests.
             None if head.kind == kind::APPEND && body.len() <= NEWS_BYTES_MAX => {
                 let _ = self.answer(head.kind, &from, &body).now_or_never();
             }
@@ -63,8 +63,8 @@ impl Engine {
         }
     }
 
-    /// Hears a part of something large. On a narrow link nothing else comes for long: neither a leader nor a follower that sends it
-    /// is to be missed. Returns whether to tell the sender.
+    /// Records that part of a large message arrived. On a slow link nothing else arrives for a long time, and the
+    /// sender, leader or follower, must not time out. Returns whether to acknowledge the part.
     pub(crate) fn hear_chunk(&self, from: &Name, kind: Kind) -> bool {
         self.pace().hear(from);
         let is_leading = |leader: &Member| leader.name == *from;
@@ -83,7 +83,7 @@ impl Engine {
     async fn answer(self: &Arc<Self>, kind: Kind, from: &str, body: &Bytes) -> Result<Bytes, Refusal> {
         match kind {
             kind::APPEND => self.append(body).await,
-            // By itself: room for what a snapshot wants would be made for each append, too.
+            // Boxed, so that the future of every append is not as large as that of a snapshot.
             _ => Box::pin(self.answer_rare(kind, from, body)).await,
         }
     }
@@ -144,8 +144,8 @@ impl Engine {
         })
     }
 
-    /// Reads a message that must be meant for this incarnation: a node that lost its memory does not answer for the
-    /// one it was.
+    /// Decodes a message and checks that it is addressed to this incarnation. A node that lost its data must not
+    /// respond on behalf of its previous incarnation.
     fn addressed<M: Message>(&self, body: &Bytes) -> Result<M, Refusal> {
         let Addressed { to, message } = Addressed::decode(body)?;
         if to != self.me.incarnation {
@@ -155,10 +155,10 @@ impl Engine {
     }
 }
 
-/// What goes wrong in here where it is planted.
+/// Injected bugs.
 #[cfg(feature = "bugs")]
 impl Engine {
-    /// Cuts off what is behind entries that were sent again.
+    /// Truncates the log after entries that were resent.
     async fn truncate_behind(&self, request: &AppendRequest) -> Result<(), Refusal> {
         use openraft::storage::RaftLogStorage;
         if let Some(last) = request.entries.last().map(|entry| entry.log_id)
@@ -171,7 +171,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Applies what was appended.
+    /// Applies appended entries before they are committed.
     fn run_ahead(&self) -> Result<(), Refusal> {
         if bugs::is(Bug::ApplyBeforeCommit) {
             let mut position = self.position.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -180,7 +180,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes a candidate's log for at least as good as this one.
+    /// Treats a candidate's log as at least as up to date as this node's.
     fn up_to_date(&self, mut request: VoteRequest) -> VoteRequest {
         if bugs::is(Bug::NoUpToDateCheck) {
             request.last_log_id = request.last_log_id.max(self.log.last());
@@ -189,7 +189,7 @@ impl Engine {
     }
 }
 
-/// Reads the answer to [`kind::READ_INDEX`].
+/// Decodes the response to [`kind::READ_INDEX`].
 pub(crate) fn decode_read_index(body: &[u8]) -> Result<u64, CodecError> {
     Reader::new(body).u64("a read index")
 }

@@ -1,4 +1,4 @@
-//! Snapshots of what is applied, and a log that stays short.
+//! Snapshot creation and log compaction.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::base::watch;
 use crate::disk::EntryId;
 use crate::stop::Stop;
 
-/// How long to wait for a snapshot before the engine is asked for one again.
+/// How long to wait for a snapshot before triggering it again.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Engine {
-    /// Why no snapshot can be written, if so.
+    /// Returns the reason why snapshots cannot be written, if any.
     pub(crate) fn snapshot_notice(&self) -> Option<String> {
         self.log.postponed.notice.get()
     }
@@ -26,17 +26,17 @@ impl Engine {
         self.log.postponed.notice.watch()
     }
 
-    /// Whether anything of a log has taken effect here.
+    /// Returns whether this node has applied any log entry.
     pub(crate) fn has_applied(&self) -> bool {
         self.applied_id().is_some()
     }
 
-    /// Whether the last snapshot could not be written, and the next one is yet to be tried.
+    /// Returns whether the last snapshot failed and a retry is pending.
     pub(crate) fn is_snapshot_postponed(&self) -> bool {
         self.log.postponed.again_at().is_some()
     }
 
-    /// Waits until a snapshot that could not be written is to be tried again; for ever if there is none.
+    /// Waits until a failed snapshot is due for a retry. Never completes if no retry is pending.
     pub(crate) async fn retry_snapshot(&self) {
         match self.log.postponed.again_at() {
             Some(again_at) => tokio::time::sleep_until(again_at).await,
@@ -44,7 +44,7 @@ impl Engine {
         }
     }
 
-    /// Snapshots and purges when the log has outgrown its limits. Call whenever batches were applied.
+    /// Takes a snapshot and purges the log if the log exceeds its limits. Call this after applying batches.
     pub(crate) fn compact(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _alone = self.compacting.lock().await;
@@ -57,7 +57,7 @@ impl Engine {
                 return;
             }
             let (new_entries, new_bytes) = self.log.size_after(self.log.snapshot_id());
-            // The engine may put a purge off for a follower that is late: that is no reason for another snapshot.
+            // The engine may delay a purge for a lagging follower. That alone does not justify another snapshot.
             if is_due || new_entries > batches_max / 2 || new_bytes > bytes_max / 2 {
                 if self.snapshot_upto(self.applied_id()).await.is_err() {
                     return;
@@ -70,15 +70,16 @@ impl Engine {
         })
     }
 
-    /// Snapshots everything that is applied, and keeps the log. Gives the last entry in it.
+    /// Snapshots all applied entries without purging the log. Returns the snapshot's last entry.
     pub(crate) async fn snapshot_now(&self) -> Result<Option<EntryId>, Stop> {
         let _alone = self.compacting.lock().await;
         self.snapshot_upto(self.applied_id()).await?;
         Ok(self.log.snapshot_id().map(entry_id))
     }
 
-    /// Snapshots everything that is applied, and purges, whether or not the log has outgrown its limits. Gives the bytes of
-    /// the snapshot, how many entries are in the log, and what `look` sees before: the snapshot holds it.
+    /// Snapshots all applied entries and purges the log, regardless of its limits. Returns the snapshot's size in
+    /// bytes, the number of log entries left, and the result of `look`. `look` runs first, so the snapshot includes
+    /// everything it observed.
     pub(crate) async fn compact_now<R>(&self, look: impl FnOnce() -> R) -> Result<(u64, usize, R), Stop> {
         let _alone = self.compacting.lock().await;
         let (applied, seen) = {
@@ -91,13 +92,14 @@ impl Engine {
         {
             let mut metrics = self.raft.data_metrics();
             let purged = metrics.find(|metrics| metrics.purged.filter(|purged| purged.index >= upto));
-            // The engine may put it off for a follower that is late.
+            // The engine may delay the purge for a lagging follower.
             let _ = tokio::time::timeout(ASK_AGAIN, purged).await;
         }
         Ok((self.snapshot_bytes(), self.log.size().0, seen))
     }
 
-    /// Purges the first entry, so that new members get the snapshot and not the log. `false` when the engine has stopped.
+    /// Purges the first entry, so that new members get the snapshot instead of the log. Returns `false` if the engine
+    /// has stopped.
     pub(crate) async fn purge_first(&self) -> bool {
         self.raft.trigger().purge_log(0).await.is_ok()
     }
@@ -110,8 +112,7 @@ impl Engine {
         self.compaction.beside(self.snapshot_bytes())
     }
 
-    /// Sees to it that the disk's snapshot holds everything up to an entry that is applied. Whoever calls it holds
-    /// `compacting`.
+    /// Ensures that the disk's snapshot includes all entries up to `applied`. The caller must hold `compacting`.
     pub(super) fn snapshot_upto(&self, applied: Option<LogId>) -> BoxFuture<'_, Result<(), Stop>> {
         Box::pin(async move {
             let over = |error: String| Stop::Engine(self.stopped().unwrap_or(error));
@@ -135,14 +136,14 @@ impl Engine {
                         return Err(over("it was closed".into()));
                     },
                     stop = self.log.postponed.next(failures) => return Err(stop),
-                    // The engine passes over being asked while it builds one, or is not done with the last one.
+                    // The engine ignores the trigger while it is building or finishing another snapshot.
                     () = tokio::time::sleep(ASK_AGAIN) => {}
                 }
             }
         })
     }
 
-    /// A tail stays behind for followers that are only a little late: half of what the limits allow.
+    /// Purges the log, but keeps a tail of up to half the limits for followers that lag only slightly.
     fn purge(&self, built: LogId) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
             let Compaction { batches_max, bytes_max } = self.limits();

@@ -1,4 +1,4 @@
-//! What the engine is told of our types. Nothing outside this folder names the engine's own.
+//! The type configuration for openraft. No code outside the `raft` module names openraft's types.
 
 use std::any::Any;
 use std::fmt;
@@ -11,8 +11,8 @@ use super::runtime::NodeRuntime;
 use crate::disk::{Finished, SnapshotBytes};
 use crate::member::Member;
 
-/// One batch on its way through the log: its bytes, and the batch itself where it was made, so that a leader never
-/// decodes its own.
+/// A batch in the log. It holds the encoded bytes and, on the node that created it, the decoded batch, so that a leader
+/// never decodes its own batches.
 #[derive(Clone)]
 pub(crate) struct Proposal {
     pub(crate) bytes: Bytes,
@@ -30,12 +30,12 @@ impl Proposal {
         Proposal { bytes, made: Some(Arc::new(Mutex::new(Some(batch)))) }
     }
 
-    /// The batch itself, if it was made here and not taken yet.
+    /// Returns the decoded batch, if it was created here and has not been taken.
     pub(crate) fn made(&self) -> Option<Made> {
         self.made.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The same, for the last time: it is several times as large as its bytes, which stay in the log for long.
+    /// Takes the decoded batch. It is several times larger than its bytes, which stay in the log for a long time.
     pub(crate) fn take_made(&self) -> Option<Made> {
         self.made.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -53,16 +53,16 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What the state machine says of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It took effect, or it was no batch.
+    /// The batch was applied, or the entry was not a batch.
     Applied,
-    /// The chain refused it, the same on every node.
+    /// The chain check skipped the batch, as it does on every node.
     Skipped,
 }
 
-/// The engine's choice of types.
+/// The `RaftTypeConfig` of this crate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Types;
 
@@ -72,7 +72,7 @@ impl openraft::RaftTypeConfig for Types {
     type NodeId = Member;
     type Node = openraft::EmptyNode;
     type Term = u64;
-    // At most one leader a term: the fence of a write is its term alone.
+    // There is at most one leader per term, so the term alone fences a write.
     type LeaderId = LeaderId;
     type Vote = EngineVote;
     type Payload = Payload;
@@ -107,7 +107,7 @@ pub(super) type VoteResponse = openraft::raft::VoteResponse<Types>;
 pub(super) type SnapshotResponse = openraft::raft::SnapshotResponse<Types>;
 pub(super) type TransferRequest = openraft::raft::TransferLeaderRequest<Types>;
 
-/// How many bytes the batch of an entry has.
+/// Returns the size of an entry's batch in bytes, or 0 for other entries.
 pub(super) fn bytes_of(entry: &Entry) -> usize {
     match &entry.payload {
         Payload::Normal(proposal) => proposal.bytes.len(),
@@ -115,10 +115,10 @@ pub(super) fn bytes_of(entry: &Entry) -> usize {
     }
 }
 
-/// A snapshot's content, wherever it lies.
+/// A snapshot's content, in memory or on disk.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotData {
     pub(super) bytes: Arc<dyn SnapshotBytes>,
-    /// It was written to this disk as it came in, which has still to keep it.
+    /// Set if the snapshot was written to this disk while being received. It still needs `Finished::keep`.
     pub(super) finished: Option<Arc<dyn Finished>>,
 }

@@ -1,4 +1,4 @@
-//! What the engine knows of itself and the cluster, in our words.
+//! The engine's view of its role and the cluster's membership, without openraft's types.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,20 +10,20 @@ use super::types::{LogId, Types};
 use crate::base::watch;
 use crate::member::Member;
 
-/// What a node is in its cluster.
+/// A node's role in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// The cluster has not been founded yet, or this node has not been let in yet.
+    /// The cluster has not been founded yet, or this node has not been admitted yet.
     Waiting,
-    /// It proposes.
+    /// The node leads the cluster and proposes batches.
     Leader,
-    /// It votes and follows.
+    /// The node replicates the leader's log and can vote.
     Follower,
-    /// It asks for votes.
+    /// The node is requesting votes.
     Candidate,
-    /// It follows and has no vote.
+    /// The node replicates the leader's log but cannot vote.
     Learner,
-    /// It is closed, or stopped by an error: see [`Status::stopped`](crate::Status::stopped).
+    /// The node was closed or stopped by an error. See [`Status::stopped`](crate::Status::stopped).
     Stopped,
 }
 
@@ -47,13 +47,13 @@ pub(crate) struct View {
     pub(crate) leader: Option<Member>,
     pub(crate) voters: BTreeSet<Member>,
     pub(crate) learners: BTreeSet<Member>,
-    /// A membership change was begun and is not finished.
+    /// Whether a membership change is in progress (joint consensus).
     pub(crate) joint: bool,
-    /// The voters once it is.
+    /// The voters after that change completes.
     pub(crate) target_voters: BTreeSet<Member>,
-    /// All that was said of members is committed.
+    /// Whether the latest membership is committed.
     pub(crate) settled: bool,
-    /// Where in the log all this was said.
+    /// The log entry that defined this membership.
     pub(super) membership_id: Option<LogId>,
 }
 
@@ -68,7 +68,7 @@ impl Watcher {
         self.0.poll_changed(context)
     }
 
-    /// Waits for another view; an error when the engine has stopped.
+    /// Waits for the view to change. Fails if the engine has stopped.
     pub(crate) async fn changed(&mut self) -> Result<(), watch::Gone> {
         self.0.changed().await
     }

@@ -1,4 +1,4 @@
-//! Votes and voters, read from what a node wrote and sent.
+//! Decodes votes and voter sets from a node's disk data and messages.
 
 use std::collections::BTreeSet;
 
@@ -11,21 +11,21 @@ use super::types::{EngineVote, Membership, Payload, SnapshotMeta, VoteRequest, V
 use crate::disk::LogEntry;
 use crate::member::Member;
 
-/// A member of a cluster: a node's name, in one of its lives.
+/// Identifies a cluster member by node name and incarnation.
 pub type MemberId = (NodeName, Incarnation);
 
-/// A vote as a disk holds it.
+/// A vote as stored on a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// The term.
+    /// The term of the vote.
     pub term: u64,
-    /// For whom.
+    /// The member that received the vote.
     pub candidate: MemberId,
-    /// Whether that one leads the term, as far as the voter knows.
+    /// Whether the voter knows the candidate to be the term's leader.
     pub leads: bool,
 }
 
-/// Reads the content of [`Change::Vote`](crate::disk::Change::Vote); `None` where it is no vote.
+/// Decodes the content of [`Change::Vote`](crate::disk::Change::Vote). Returns `None` if it is not a vote.
 #[must_use]
 pub fn vote(bytes: &Bytes) -> Option<Vote> {
     EngineVote::decode(bytes).ok().map(vote_in_short)
@@ -36,20 +36,20 @@ fn vote_in_short(vote: EngineVote) -> Vote {
     Vote { term: vote.leader_id.term, candidate: (name, incarnation), leads: vote.committed }
 }
 
-/// What a candidate votes for, as it asks others to: itself.
+/// Decodes a vote request and returns the candidate's vote for itself.
 pub(crate) fn vote_asked_for(body: &Bytes) -> Option<Vote> {
     let asked: Addressed<VoteRequest> = Addressed::decode(body).ok()?;
     Some(vote_in_short(asked.message.vote))
 }
 
-/// What a voter says that it voted for, if it says that it did.
+/// Decodes a vote response and returns the vote, if it was granted.
 pub(crate) fn vote_given(body: &Bytes) -> Option<Vote> {
     let answer = VoteResponse::decode(body).ok()?;
     answer.vote_granted.then(|| vote_in_short(answer.vote))
 }
 
-/// Who votes from an entry on, if it says so: one group, or while a change is under way the old one and the new one, each
-/// of which has to agree.
+/// Returns the voters that a membership entry defines, or `None` for any other entry. The result has one group, or the
+/// old and the new group during a membership change. A quorum needs a majority of each group.
 #[must_use]
 pub fn voters(entry: &LogEntry) -> Option<Vec<BTreeSet<MemberId>>> {
     match log::from_disk(entry.clone()).ok()?.payload {
@@ -58,7 +58,7 @@ pub fn voters(entry: &LogEntry) -> Option<Vec<BTreeSet<MemberId>>> {
     }
 }
 
-/// Who voted at the place where a snapshot ends, as above.
+/// Like `voters`, but returns the voters as of a snapshot's last entry, given the snapshot's metadata.
 #[must_use]
 pub fn snapshot_voters(meta: &Bytes) -> Option<Vec<BTreeSet<MemberId>>> {
     Some(groups(SnapshotMeta::decode(meta).ok()?.last_membership.membership()))

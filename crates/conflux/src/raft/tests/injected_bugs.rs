@@ -1,4 +1,4 @@
-//! Bugs that are injected into the log and the state machine show.
+//! Checks that bugs injected into the log and the state machine have observable effects.
 
 use std::sync::Arc;
 use std::time::Duration;

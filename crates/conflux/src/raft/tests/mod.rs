@@ -1,4 +1,4 @@
-//! The log and the state machine, without a node around them.
+//! Tests of the log storage and the state machine, without a node.
 
 #[cfg(feature = "bugs")]
 mod injected_bugs;
