@@ -1,4 +1,4 @@
-//! A copy of everything that was committed, to be kept elsewhere.
+//! Backups: portable copies of a cluster's committed data.
 
 use std::sync::Arc;
 
@@ -10,59 +10,59 @@ use crate::archive::{BACKUP, INCIDENT};
 
 const VERSION: u8 = 1;
 
-/// The state, the sessions and the index of a cluster at an instant, with a digest over all of it.
+/// A cluster's state, sessions and index at one point in time. The encoded form is protected by a digest.
 ///
-/// What was performed before it was taken and is asked for again after it was restored is found, not performed again.
+/// If a call was performed before the backup and is retried after a restore, it is recognized and not performed again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
-    /// The cluster it was taken from.
+    /// The id of the cluster that was backed up.
     pub cluster: u64,
-    /// The generation of its history.
+    /// The generation of that cluster's history.
     pub generation: u64,
-    /// The place of the state.
+    /// The index of the state.
     pub index: Index,
-    /// The store, as it is written for a snapshot.
+    /// The store, in snapshot format.
     pub(crate) store: Vec<u8>,
 }
 
 impl Backup {
-    /// Whether it brings the code along that it is of: see [`Container::edition`](crate::Container::edition).
+    /// Returns whether the backup includes its container's code. See [`Container::edition`](crate::Container::edition).
     #[must_use]
     pub fn carries_code(&self) -> bool {
         carries_code(&self.store)
     }
 }
 
-/// A backup that cannot be used.
+/// An error from decoding or loading a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    /// The bytes are no backup.
+    /// The bytes are not a backup.
     #[error("this is no backup of conflux: name a file that `conflux backup` wrote")]
     Foreign(CodecError),
-    /// The bytes are an incident.
+    /// The bytes are an incident file.
     #[error("this is an incident of conflux, and no backup: `conflux replay` goes through it")]
     Incident,
-    /// Written by a newer program.
+    /// The backup was written by a newer program.
     #[error("the backup has format {came}, and this program reads up to {VERSION}: use a newer one")]
     Version {
-        /// Its format.
+        /// The backup's format version.
         came: u8,
     },
-    /// It was cut, or bytes of it changed.
+    /// The backup is truncated or corrupt.
     #[error("the backup is damaged: its digest is {came} and it was taken with {is}")]
     Damaged {
-        /// Of the bytes that came.
+        /// The digest computed from the bytes.
         came: Digest,
-        /// What it says of itself.
+        /// The digest stored in the backup.
         is: Digest,
     },
-    /// It is of another container, or does not give back what it was taken from.
+    /// The backup belongs to another container, or the restored state differs from the saved one.
     #[error("the backup cannot be used: {0}")]
     Restore(#[from] RestoreError),
 }
 
 impl Backup {
-    /// The bytes to be kept.
+    /// Encodes the backup for storage.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.store.len() + 64);
@@ -77,10 +77,10 @@ impl Backup {
         bytes
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// When the bytes are no backup, of a newer format, or damaged.
+    /// Fails if the bytes are not a backup, have a newer format, or are damaged.
     pub fn decode(bytes: &[u8]) -> Result<Backup, BackupError> {
         if bytes.starts_with(INCIDENT) {
             return Err(BackupError::Incident);
@@ -95,7 +95,7 @@ impl Backup {
             VERSION => {}
             came => return Err(BackupError::Version { came }),
         }
-        // Before anything is believed: a cut one has no digest at its end.
+        // Verify the digest before trusting any field. A truncated backup does not end with its digest.
         let body = bytes.len().saturating_sub(16);
         let came = Digest::of_bytes(&bytes[..body]);
         let is = Reader::new(&bytes[body..]).digest("the digest of a backup").map_err(foreign)?;
@@ -109,20 +109,20 @@ impl Backup {
         Ok(Backup { cluster, generation, index, store })
     }
 
-    /// The state in it.
+    /// Restores the store from the backup.
     ///
     /// # Errors
-    /// When it is of another container, or its state comes out another than it went in.
+    /// Fails if the backup belongs to another container, or the restored state differs from the saved one.
     pub fn store<C: Container>(&self, container: Arc<C>) -> Result<Store<C>, BackupError> {
         Ok(Store::restore(container, &self.store)?)
     }
 
-    /// The version and the code of the container that it was taken from, and its place.
+    /// Returns the version and code of the container that was backed up, and the backup's index.
     ///
     /// # Errors
-    /// When the store in it is of another layout.
+    /// Fails if the store has an unsupported format.
     pub fn origins(&self) -> Result<Origins, BackupError> {
-        // Of no container: what is read is the same for all.
+        // No container is needed, because the header is the same for all of them.
         Ok(Origins::of_snapshot(&self.store)?)
     }
 }

@@ -1,4 +1,4 @@
-//! What one node holds at an instant, in one file: to be looked at, and replayed, elsewhere and later.
+//! Incident files: a node's data at one point in time, captured in one file for later inspection and replay.
 //!
 //! ```text
 //! "conflux\x01" version                         magic and format
@@ -6,10 +6,10 @@
 //!   HEAD STATUS [SNAPSHOT] ENTRY* END           in this order
 //! ```
 //!
-//! A part's digest is over its kind, its length and its content; that of the end counts the parts and is over all of
-//! their digests. So what is cut, changed, left out or put in is found, and where.
+//! A part's digest covers its kind, length and content. The `END` part holds the number of parts and a digest of their
+//! digests. Decoding therefore detects and locates truncated, modified, missing and inserted parts.
 //!
-//! `conflux replay FILE APP.js` shows what is in one. In a test, a file that was kept is gone through like this:
+//! `conflux replay FILE APP.js` shows the content of an incident. A test can replay a saved file like this:
 //!
 //! ```
 //! use std::path::Path;
@@ -37,7 +37,7 @@ use crate::raft::is_batch;
 
 const VERSION: u8 = 1;
 const DIGEST_BYTES: usize = 16;
-/// Kind, length and digest of a part.
+/// The size of a part's header: kind, length and digest.
 const PART_BYTES: usize = 1 + 8 + DIGEST_BYTES;
 const PROGRAM_BYTES_MAX: usize = 64;
 
@@ -60,148 +60,148 @@ fn name_of(kind: u8) -> &'static str {
     }
 }
 
-/// The flight recorder of one node: its last snapshot, its log, and what it made of them.
+/// A node's flight recording: its last snapshot, its log, and the index and digest of the resulting state.
 ///
-/// What is uncommitted is in the log, too, and so is a batch that the node could not apply and stopped at.
+/// The log includes uncommitted entries, and any batch that the node failed to apply and stopped at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// When it was taken, in milliseconds since 1970 by the node's clock.
+    /// The capture time by the node's clock, in milliseconds since the Unix epoch.
     pub taken_ms: u64,
-    /// The version of conflux that took it.
+    /// The version of conflux that captured the incident.
     pub program: String,
-    /// The node.
+    /// The node's name.
     pub node: NodeName,
-    /// Its incarnation.
+    /// The node's incarnation.
     pub incarnation: Incarnation,
-    /// Its cluster; 0 for none.
+    /// The id of the node's cluster, or 0 if it had none.
     pub cluster: u64,
-    /// The generation of its history.
+    /// The generation of the cluster's history.
     pub generation: u64,
-    /// The version of its container.
+    /// The container's version.
     pub container_version: u32,
-    /// The digest of its container's code, where there is one to take.
+    /// The digest of the container's code, if it has one.
     pub code: Digest,
-    /// The place of its state.
+    /// The index of the node's state.
     pub index: Index,
-    /// The digest of that state, unless the state could not be written, or a newer snapshot was being put in its place.
+    /// The digest of that state. `None` if the state could not be serialized, or a newer snapshot was being installed.
     pub digest: Option<Digest>,
-    /// The last entry that `index` and `digest` have the effect of.
+    /// The last entry reflected in `index` and `digest`.
     pub applied: Option<EntryId>,
-    /// How far the log was known to be committed.
+    /// The last entry known to be committed.
     pub committed: Option<EntryId>,
     /// The last entry that was purged from the log.
     pub purged: Option<EntryId>,
-    /// How the node was, for people: a JSON object.
+    /// The node's status as a JSON object, for human readers.
     pub status: String,
-    /// Its last snapshot.
+    /// The node's last snapshot.
     pub snapshot: Option<IncidentSnapshot>,
-    /// Its log, without a hole. It may begin before the snapshot's last entry.
+    /// The node's log, without gaps. It may begin before the snapshot's last entry.
     pub entries: Vec<LogEntry>,
 }
 
 /// The snapshot in an [`Incident`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IncidentSnapshot {
-    /// The last entry whose effect it holds.
+    /// The last log entry that the snapshot includes.
     pub last: Option<EntryId>,
-    /// What else the engine says of it.
+    /// Further metadata, defined by the engine.
     pub meta: Bytes,
-    /// The store, as it is written for a snapshot.
+    /// The store, in snapshot format.
     pub store: Bytes,
 }
 
-/// A file that is no incident, or not a whole one.
+/// An error from decoding an incident or loading its snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IncidentError {
-    /// The bytes are something else.
+    /// The bytes are not an incident.
     #[error("this is no incident of conflux: it does not begin as one; `conflux incident -o FILE` writes one")]
     Foreign,
     /// The bytes are a backup.
     #[error("this is a backup of conflux, and no incident: `conflux restore` begins a cluster with it")]
     Backup,
-    /// Written by a newer program.
+    /// The incident was written by a newer program.
     #[error("the incident has format {came}, and this program reads up to {VERSION}: use a newer one")]
     Version {
-        /// Its format.
+        /// The incident's format version.
         came: u8,
     },
-    /// It ends too early.
+    /// The file is truncated.
     #[error("the incident was cut: {what} at byte {at} takes {needed} bytes, and {left} are left; fetch it again")]
     Cut {
-        /// What is not all there.
+        /// The incomplete part.
         what: &'static str,
-        /// Where it begins.
+        /// The part's byte offset.
         at: u64,
-        /// How long it says it is.
+        /// The number of bytes needed.
         needed: u64,
-        /// How much of it there is.
+        /// The number of bytes available.
         left: u64,
     },
-    /// Bytes of it changed.
+    /// A part does not match its digest.
     #[error("the incident is damaged: {what} at byte {at} has not the digest that it says it has; fetch it again")]
     Damaged {
-        /// The part.
+        /// The damaged part.
         what: &'static str,
-        /// Where it begins.
+        /// The part's byte offset.
         at: u64,
     },
-    /// A part stands where it cannot.
+    /// A part is out of order or of an unknown kind.
     #[error("invalid incident file: unexpected {what} at byte {at}")]
     Misplaced {
-        /// The part.
+        /// The unexpected part.
         what: &'static str,
-        /// Where it begins.
+        /// The part's byte offset.
         at: u64,
     },
-    /// A part is whole, and not what this program writes.
+    /// A part matches its digest, but its content is invalid.
     #[error("{what} at byte {at} of the incident cannot be read: {error}")]
     Content {
-        /// The part.
+        /// The invalid part.
         what: &'static str,
-        /// Where it begins.
+        /// The part's byte offset.
         at: u64,
-        /// What is wrong with it.
+        /// The decoding error.
         error: CodecError,
     },
-    /// What a replay would begin with is not what its log follows.
+    /// Entries are missing between the snapshot, or the initial state, and the start of the log.
     #[error(
         "the incident has a hole: its log begins at entry {first}, and nothing in it has the effect of entry {missing}"
     )]
     Hole {
-        /// The index of the first entry that is there.
+        /// The index at which the log begins.
         first: u64,
-        /// That of the first one that is not.
+        /// The index of the first missing entry.
         missing: u64,
     },
-    /// It is of another container, or its snapshot does not give back what it was taken from.
+    /// The snapshot belongs to another container, or the restored state differs from the saved one.
     #[error("the incident's snapshot cannot be used: {0}")]
     Restore(#[from] RestoreError),
 }
 
-/// An incident that could not be recorded.
+/// An error from recording an incident.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The snapshot cannot be read.
     #[error("the snapshot cannot be read: {0}")]
     Disk(#[from] DiskError),
-    /// The work broke.
+    /// The recording task failed.
     #[error("the incident could not be recorded: {0}")]
     Broken(String),
-    /// A node that stops leaves no file of any size.
+    /// The incident exceeds the size limit for the file that a stopping node writes.
     #[error(
         "the incident would have {bytes} bytes, and a node that stops writes at most {bytes_max}; its data directory holds \
          the same"
     )]
     TooLarge {
-        /// How large the snapshot and the log are.
+        /// The combined size of the snapshot and the log.
         bytes: u64,
-        /// How large they may be.
+        /// The size limit.
         bytes_max: u64,
     },
 }
 
 impl Incident {
-    /// The file, in pieces that follow each other. What is large is shared and not copied.
+    /// Encodes the incident as consecutive pieces. Large buffers are shared, not copied.
     #[must_use]
     pub fn pieces(&self) -> Vec<Bytes> {
         let mut begin = Vec::with_capacity(INCIDENT.len() + 1);
@@ -227,7 +227,7 @@ impl Incident {
         parts.pieces
     }
 
-    /// The file.
+    /// Encodes the incident into one buffer.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         self.pieces().concat()
@@ -254,11 +254,11 @@ impl Incident {
         head
     }
 
-    /// Reads a file. Nothing is believed before its digest was compared, and nothing is copied: what is large stays part
-    /// of `bytes`.
+    /// Decodes an incident. Each part's digest is verified before its content is used. Large buffers are shared with
+    /// `bytes`, not copied.
     ///
     /// # Errors
-    /// When it is something else, of a newer format, cut, damaged, or put together in another way.
+    /// Fails if the bytes are not an incident, have a newer format, or are truncated, damaged or malformed.
     pub fn decode(bytes: &Bytes) -> Result<Incident, IncidentError> {
         if bytes.get(..INCIDENT.len()) != Some(INCIDENT) {
             return Err(if bytes.starts_with(BACKUP) { IncidentError::Backup } else { IncidentError::Foreign });
@@ -305,25 +305,25 @@ impl Incident {
         }
     }
 
-    /// The store that a replay begins with: that of the snapshot, or a new one.
+    /// Returns the store from which a replay starts: the snapshot's store, or a new one if there is no snapshot.
     ///
     /// # Errors
-    /// When it is of another container, or its state comes out another than it went in; or when there is no way from it to
-    /// the log.
+    /// Fails if the snapshot belongs to another container, if the restored state differs from the saved one, or if
+    /// entries are missing before the start of the log.
     pub fn store<C: Container>(&self, container: Arc<C>) -> Result<Store<C>, IncidentError> {
         self.store_by(container, Code::Same)
     }
 
-    /// The same for a container that may be other code than the node's, to see what that makes of the same actions: go on
-    /// with [`Store::apply_by`].
+    /// Like `store`, for a container whose code may differ from the node's. Use it to see how other code handles the
+    /// same actions, and continue with [`Store::apply_by`].
     ///
     /// # Errors
-    /// As [`store`](Self::store); of a state that other code wrote no digest is compared.
+    /// As for [`store`](Self::store), except that the digest of a state written by other code is not verified.
     pub fn store_by<C: Container>(&self, container: Arc<C>, code: Code) -> Result<Store<C>, IncidentError> {
         let last = self.snapshot.as_ref().and_then(|snapshot| snapshot.last);
         let missing = last.map_or(0, |last| last.index.saturating_add(1));
         let purged = self.purged.map(|purged| purged.index.saturating_add(1));
-        // Batches behind a hole would all be skipped, as they do not follow on what is there.
+        // Batches after a gap would all be skipped, because they do not follow the store's last batch.
         if let Some(first) = self.entries.first().map(|entry| entry.id.index).or(purged)
             && first > missing
         {
@@ -335,19 +335,19 @@ impl Incident {
         }
     }
 
-    /// The batches that a replay goes through, with the entries that they came in: all that [`store`](Self::store) has not
-    /// the effect of, the uncommitted ones at the end included. [`Batch::decode`] reads them.
+    /// Returns the batches to replay, with their entry ids. These are all batches not included in
+    /// [`store`](Self::store), including uncommitted ones at the end. Decode them with [`Batch::decode`].
     pub fn batches(&self) -> impl Iterator<Item = (EntryId, &Bytes)> {
         let last = self.snapshot.as_ref().and_then(|snapshot| snapshot.last);
         let behind = self.entries.iter().filter(move |entry| last.is_none_or(|last| entry.id.index > last.index));
         behind.filter(|entry| is_batch(entry)).map(|entry| (entry.id, &entry.bytes))
     }
 
-    /// Goes through the batches up to [`applied`](Self::applied), and gives the store there: its index and digest are to
-    /// be those of the incident.
+    /// Replays the batches up to [`applied`](Self::applied) and returns the resulting store. Its index and digest
+    /// should equal those of the incident.
     ///
     /// # Errors
-    /// When the snapshot cannot be used, or a batch not be read or applied; with the entry at which that was.
+    /// Fails if the snapshot cannot be used, or if a batch cannot be decoded or applied. A batch error names its entry.
     pub fn replay<C: Container>(&self, container: Arc<C>) -> Result<Store<C>, ReplayError> {
         let mut store = self.store(container)?;
         for (id, bytes) in self.batches().take_while(|(id, _)| self.applied.is_some_and(|last| *id <= last)) {
@@ -358,31 +358,31 @@ impl Incident {
     }
 }
 
-/// Where a replay ends early.
+/// An error that ended a replay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// There is nothing to begin with.
+    /// The initial store could not be loaded.
     #[error(transparent)]
     Incident(#[from] IncidentError),
     /// A batch cannot be read.
     #[error("the batch in entry {id} cannot be read: {error}")]
     Batch {
-        /// The entry.
+        /// The entry that contains the batch.
         id: EntryId,
-        /// Why.
+        /// The decoding error.
         error: String,
     },
     /// A batch cannot be applied.
     #[error("the batch in entry {id} cannot be applied: {halt}")]
     Halt {
-        /// The entry.
+        /// The entry that contains the batch.
         id: EntryId,
-        /// Why.
+        /// The reason for the failure.
         halt: Halt,
     },
 }
 
-/// A file that is being put together.
+/// Builds an incident file from parts.
 struct Parts {
     pieces: Vec<Bytes>,
     digests: Vec<u8>,
@@ -401,12 +401,12 @@ impl Parts {
     }
 }
 
-/// Of a part: its kind and length, and its content, which need not lie in one piece.
+/// Digests a part's kind, length and content. The content may be in several pieces.
 fn part_digest<'a>(head: &'a [u8], content: impl Iterator<Item = &'a [u8]>) -> Digest {
     Digest::of_pieces([head].into_iter().chain(content))
 }
 
-/// The content of the end: how many parts are before it, and the digest of their digests.
+/// Returns the content of the `END` part: the number of preceding parts and the digest of their digests.
 fn end_of(digests: &[u8]) -> Vec<u8> {
     let mut end = Vec::with_capacity(8 + DIGEST_BYTES);
     end.put_u64((digests.len() / DIGEST_BYTES) as u64);
@@ -414,7 +414,7 @@ fn end_of(digests: &[u8]) -> Vec<u8> {
     end
 }
 
-/// A file that is being read.
+/// Reads an incident file part by part.
 struct Walk<'a> {
     bytes: &'a Bytes,
     at: usize,
@@ -422,7 +422,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// The next part: where it begins, its kind and its content.
+    /// Returns the next part's offset, kind and content.
     fn next(&mut self) -> Result<(u64, u8, Bytes), IncidentError> {
         let (at, left) = (self.at as u64, self.bytes.len() - self.at);
         let cut = |what, needed, left: usize| Err(IncidentError::Cut { what, at, needed, left: left as u64 });
@@ -582,7 +582,7 @@ mod tests {
         assert_eq!(decode(newer), Err(IncidentError::Version { came: 2 }));
         let cut = decode(bytes[..bytes.len() - 1].to_vec());
         assert!(matches!(cut, Err(IncidentError::Cut { what: "the end", needed: 24, left: 23, .. })), "{cut:?}");
-        // A length beyond all memory takes none.
+        // A huge length must not cause an allocation.
         let mut long = bytes.clone();
         long[10..18].copy_from_slice(&u64::MAX.to_le_bytes());
         let cut = decode(long);
@@ -618,7 +618,7 @@ mod tests {
             (&[HEAD, STATUS, STATUS], "the status"),
             (&[HEAD, STATUS, SNAPSHOT, SNAPSHOT], "the snapshot"),
             (&[HEAD, STATUS, ENTRY, SNAPSHOT], "the snapshot"),
-            // The index stands still: a hole, or a place told twice.
+            // The index does not advance: gaps and duplicates are both rejected.
             (&[HEAD, STATUS, ENTRY, ENTRY], "an entry"),
             (&[HEAD, STATUS, 9], "a part of unknown kind"),
         ] {
@@ -628,9 +628,9 @@ mod tests {
                 "{kinds:?}: {came:?}"
             );
         }
-        // One that was left out without a trace in the others.
+        // Remove a whole part and leave the others intact.
         let mut pieces = incident().pieces();
-        // The head of its part, what stands before its bytes, and those; behind it are two of the end.
+        // An entry has three pieces: part header, entry header and bytes. The `END` part adds two more.
         let last_entry = pieces.len() - 5;
         pieces.drain(last_entry..last_entry + 3);
         assert!(matches!(decode(pieces.concat()), Err(IncidentError::Damaged { what: "the end", .. })));
@@ -642,7 +642,7 @@ mod tests {
             let _ = decode(bytes.clone());
             let begin = [INCIDENT.as_slice(), &[VERSION]].concat();
             let _ = decode([begin.as_slice(), &bytes].concat());
-            // With right digests, so that what is inside is read.
+            // Use valid digests, so that the content is parsed.
             let mut parts = Parts { pieces: vec![begin.into()], digests: Vec::new() };
             parts.add(part::HEAD, &[incident().head().into()]);
             parts.add(part::STATUS, &[]);

@@ -1,12 +1,12 @@
-//! Copies of what a node held: how they are written, read, and begun from.
+//! Backups and incident files: writing them, reading them, and recovering a cluster from saved data.
 
 pub(crate) mod backup;
 pub mod incident;
 pub mod observe;
 pub(crate) mod recover;
 
-/// How a backup begins, so that it is not taken for an incident.
+/// The magic bytes of a backup, which distinguish it from an incident.
 const BACKUP: &[u8; 8] = b"conflux\0";
 
-/// How an incident begins.
+/// The magic bytes of an incident.
 const INCIDENT: &[u8; 8] = b"conflux\x01";

@@ -1,5 +1,5 @@
-//! What nodes wrote and sent, read from outside: for the checkers of a simulation, which know a node by its disk and its
-//! messages only.
+//! Decoders for a node's disk data and messages. Simulation checkers use them, because they observe a node only through
+//! its disk and its messages.
 
 use bytes::Bytes;
 use conflux_core::Incarnation;
@@ -10,14 +10,14 @@ use crate::raft;
 pub use crate::raft::{MemberId, Vote, is_batch, snapshot_voters, vote, voters};
 use crate::wire::{Frame, Limits, Role, kind};
 
-/// Reads whose disk it is from the content of [`Change::Identity`](crate::disk::Change::Identity).
+/// Decodes the disk owner's incarnation from the content of [`Change::Identity`](crate::disk::Change::Identity).
 #[must_use]
 pub fn incarnation(bytes: &Bytes) -> Option<Incarnation> {
     Identity::decode(bytes).ok().map(|identity| identity.incarnation)
 }
 
-/// The vote that a frame on a channel stands for, if it does: that of a candidate that asks for others', or the one that
-/// a voter answers that it has given.
+/// Returns the vote that a channel frame represents, if any: a candidate's own vote in a request, or a granted vote in
+/// a response.
 #[must_use]
 pub fn cast_vote(frame: &Bytes) -> Option<Vote> {
     let Frame { head, role, payload: bytes, count: 1, .. } = Frame::decode(frame.clone(), &Limits::default()).ok()?
@@ -31,14 +31,14 @@ pub fn cast_vote(frame: &Bytes) -> Option<Vote> {
     }
 }
 
-/// How many bytes at the beginning of a log file are known, by what stands behind them, to have been durable: whatever is
-/// damaged there is no torn write. 0 where it is no log file.
+/// Returns the length of the prefix of a log file that later records prove to have been durable. Damage in this prefix
+/// cannot be a torn write. Returns 0 if the bytes are not a log file.
 #[must_use]
 pub fn proven(log_file: &[u8]) -> usize {
     disk::proven(log_file)
 }
 
-/// What a frame on a channel is about, in a few words; `None` where it is no frame.
+/// Returns a short description of a channel frame, or `None` if the bytes are not a frame.
 #[must_use]
 pub fn message(frame: &Bytes) -> Option<String> {
     let Frame { head, role, index, count, total, .. } = Frame::decode(frame.clone(), &Limits::default()).ok()?;

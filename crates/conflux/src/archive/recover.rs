@@ -1,8 +1,8 @@
-//! A cluster that cannot go on by itself is begun anew, while no node of it runs: from what one node of a lost majority
-//! holds, or from a backup.
+//! Offline recovery of a cluster that cannot continue. While all nodes are stopped, a new cluster is created from a
+//! backup, or from one node's disk after the majority was lost.
 //!
-//! Either way it is another cluster, of one node, and the next generation of the history. Nodes of the old cluster that
-//! come back are refused. Others join with empty disks, as ever; who had a vote gets it again once it has caught up.
+//! The result is a new single-node cluster with a new generation of the history. It rejects returning nodes of the old
+//! cluster. Other nodes join with empty disks as usual, and former voters regain their vote once they have caught up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,32 +22,33 @@ use crate::raft::effects::Ignored;
 use crate::raft::{DiskImage, Unfit, begin};
 use crate::stop::Stop;
 
-/// What a cluster was begun anew from.
+/// The result of a recovery or a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
-    /// The cluster that it was, and 0 for none.
+    /// The id of the old cluster, or 0 if there was none.
     pub was: u64,
-    /// The cluster that it is.
+    /// The id of the new cluster.
     pub cluster: u64,
-    /// The generation that begins, by the name that was drawn for it.
+    /// The randomly chosen id of the new generation.
     pub generation: u64,
-    /// The place up to which everything is there.
+    /// The index up to which the history was recovered.
     pub index: Index,
-    /// The place up to which the node knew the history to be committed. What is between may never have been answered; it
-    /// counts as committed from here on.
+    /// The last index that the node knew to be committed. Later actions up to `index` may never have been acknowledged,
+    /// but count as committed from now on.
     pub committed: Index,
-    /// The term of the last entry of its log. Of several nodes, the one with the highest term holds the most, and of those
-    /// the one with the highest index; 0 for a backup.
+    /// The term of the last log entry, or 0 for a backup. Among several nodes, the most complete one has the highest
+    /// term and, among equal terms, the highest index.
     pub term: u64,
-    /// Who voted.
+    /// The voters of the old cluster.
     pub voters: BTreeSet<NodeName>,
-    /// The node was removed from the cluster for good, as far as its own log says: what was committed since is not in it.
+    /// Whether the node's own log shows that it was permanently removed from the cluster. If so, it lacks everything
+    /// committed after its removal.
     pub removed: bool,
-    /// What other code made, if any: see [`Recovery::changed`].
+    /// Set if other code produced the data. See [`Recovery::changed`].
     pub changed: Option<Changed>,
 }
 
-/// What a cluster would be begun anew with: see [`Recovery::preview`].
+/// The result that a recovery would have. See [`Recovery::preview`].
 pub struct Preview<C: Container> {
     recovered: Recovered,
     state: Arc<C::State>,
@@ -55,28 +56,29 @@ pub struct Preview<C: Container> {
 }
 
 impl<C: Container> Preview<C> {
-    /// What would be.
+    /// Returns the summary of the planned recovery.
     #[must_use]
     pub fn recovered(&self) -> &Recovered {
         &self.recovered
     }
 
-    /// The state that would be.
+    /// Returns the state that the new cluster would start with.
     #[must_use]
     pub fn state(&self) -> &Arc<C::State> {
         &self.state
     }
 
-    /// The kinds of actions that other code made and of which none has an effect by the code at hand, and how many actions there
-    /// are of each. Their effect would be lost. A kind is a type, such as `ITEM`, or what a text beside the type makes of it, such as
-    /// `ITEM with op "remove"`.
+    /// Returns the kinds of actions from other code that never have an effect under the current code, with the number
+    /// of actions of each. Recovery would lose their effects. A kind is a type, such as `ITEM`, or a type with a string
+    /// field, such as `ITEM with op "remove"`.
     #[must_use]
     pub fn ignored(&self) -> &[(String, u64)] {
         &self.ignored.kinds
     }
 
-    /// The other types of which some actions have no effect: how many, and how many actions there are. That may be right, as an
-    /// action may have had none before. Where the state is large, not every action is looked at.
+    /// Returns the other types in which some actions have no effect, with the number of such actions and the total
+    /// number. This may be harmless, because those actions may have had no effect before either. If the state is large,
+    /// only a sample of the actions is checked.
     #[must_use]
     pub fn partly_ignored(&self) -> &[(String, u64, u64)] {
         &self.ignored.some
@@ -90,46 +92,46 @@ impl<C: Container> std::fmt::Debug for Preview<C> {
     }
 }
 
-/// What was made by another version or other code than the one that goes on with it.
+/// Describes data produced by a different version or code than the one that recovers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// That version.
+    /// The container version that produced the data.
     pub version: u32,
-    /// The digest of that code.
+    /// The digest of the code that produced the data.
     pub code: Digest,
-    /// The place up to which the state is as that code saved it.
+    /// The index of the last state that the old code saved.
     pub saved: Index,
-    /// How many actions behind that place are reduced by the code at hand.
+    /// The number of later actions, which the current code reduces.
     pub reduced: u64,
 }
 
-/// Why a cluster could not be begun anew. Where the disk failed in the middle, the node serves nobody until it is done
-/// again; otherwise nothing was changed.
+/// An error from a recovery or a restore. If the disk failed partway, the node does not serve until the operation is
+/// repeated. Otherwise nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     /// There is nothing to recover from.
     #[error("the disk is empty: there is nothing to recover; a backup is restored onto it by `restore`")]
     Empty,
-    /// There is something that would be lost.
+    /// The target disk holds data of the given cluster, which would be lost.
     #[error(
         "the disk holds the data of cluster {0:x} already: restore onto an empty one, and move this one away first"
     )]
     NotEmpty(u64),
-    /// Another version or other code of the container made the data.
+    /// Another version or other code of the container produced the data.
     #[error("{0}; or go on with the one at hand: see `Recovery::changed`")]
     Changed(Halt),
-    /// Another version or other code made the data, and the one at hand cannot go on with them.
+    /// Another version or other code produced the data, and the current code cannot read or reduce it.
     #[error(
         "this code cannot go on with what other code made: behind index {index}, {what}. Nothing was changed; the code that \
          made it goes on as before"
     )]
     Unfit {
-        /// The place behind which it cannot.
+        /// The index after which the failure occurred.
         index: Index,
-        /// What is wrong.
+        /// A description of the failure.
         what: String,
     },
-    /// The backup is no good.
+    /// The backup cannot be used.
     #[error(transparent)]
     Backup(#[from] BackupError),
     /// The disk cannot be used.
@@ -137,15 +139,15 @@ pub enum RecoverError {
     Stop(#[from] Stop),
 }
 
-/// Begins a cluster of one node with everything that its disk holds, because the majority is lost for good. With
-/// `dry_run`, only says what would be. The short form of [`Recovery::plan`] and [`Recovery::recover`].
+/// Creates a single-node cluster from everything on a node's disk, after the majority is permanently lost. With
+/// `dry_run`, only reports the result. Shorthand for [`Recovery::plan`] and [`Recovery::recover`].
 ///
-/// What other nodes committed and this one had not received yet is lost. Choose the disk whose term is the highest, and of
-/// those the one whose index is.
+/// Anything that other nodes committed but this node had not received is lost. Choose the disk with the highest term
+/// and, among equal terms, the highest index.
 ///
 /// # Errors
-/// When the disk is in use, damaged, another node's, or empty, and when another version or other code of the container made
-/// what it holds.
+/// Fails if the disk is in use, damaged, empty or owned by another node, or if another version or other code of the
+/// container produced its data.
 pub fn recover<C: Container>(
     container: C,
     id: &str,
@@ -156,10 +158,10 @@ pub fn recover<C: Container>(
     if dry_run { recovery.plan(disk) } else { recovery.recover(disk) }
 }
 
-/// Begins a cluster of one node with a backup, on an empty disk. The short form of [`Recovery::restore`].
+/// Creates a single-node cluster from a backup, on an empty disk. Shorthand for [`Recovery::restore`].
 ///
 /// # Errors
-/// When the backup is of another container, or the disk is not empty or cannot be used.
+/// Fails if the backup belongs to another container, or if the disk is not empty or cannot be used.
 pub fn restore<C: Container>(
     container: C,
     id: &str,
@@ -169,18 +171,18 @@ pub fn restore<C: Container>(
     Recovery::new(container, id).restore(disk, backup)
 }
 
-/// Which other version or code made what a disk holds, if one did: a node with the container would be refused by it. Reads
-/// what is said of the data, and not the data.
+/// Reports whether another version or other code produced a disk's data, in which case a node with `container` could
+/// not open it. Inspects only the headers and does not decode the state or the actions.
 ///
 /// # Errors
-/// When the disk is in use, damaged or another node's.
+/// Fails if the disk is in use, damaged or owned by another node.
 pub fn other_code<C: Container>(container: &C, id: &str, disk: &dyn Disk) -> Result<Option<Halt>, Stop> {
     let (contents, journal) = disk.open(id)?;
     let _closing = Closing(journal);
     DiskImage::other_code(container, contents)
 }
 
-/// Closes a disk however its use ends. A journal need not do that when it is dropped.
+/// Closes a journal on drop, which a `Journal` implementation need not do itself.
 struct Closing(Arc<dyn Journal>);
 
 impl Drop for Closing {
@@ -189,7 +191,7 @@ impl Drop for Closing {
     }
 }
 
-/// A cluster is begun anew: with whose code, and for which node. Nothing of it may run meanwhile.
+/// Configures a recovery: the container and the node to recover with. No node of the cluster may run during recovery.
 ///
 /// ```no_run
 /// # use conflux::{Container, FileDisk, RecoverError, Recovery};
@@ -209,26 +211,26 @@ pub struct Recovery<C: Container> {
 }
 
 impl<C: Container> Recovery<C> {
-    /// For a node that is called `id`, with the code that made the data.
+    /// Creates a recovery for the node named `id`. By default, `container` must be the code that produced the data.
     #[must_use]
     pub fn new(container: C, id: &str) -> Self {
         Recovery { container: Arc::new(container), id: id.into(), code: Code::Same }
     }
 
-    /// With `true`, another version or other code of the container may have made the data.
+    /// If `true`, accepts data produced by another version or other code of the container.
     ///
-    /// The state is then taken as it was saved last, and [migrated](Container::migrate). The actions behind it, which may be
-    /// thousands, are reduced by the code at hand. A value that it cannot read (of the state, an action, a rejection that is
-    /// remembered) or reduce refuses the whole, and nothing is changed. That the new state means the same is nobody's to
-    /// check but yours: [`preview`](Self::preview) shows it. The generation is another one: nodes with the old code cannot
-    /// meet it.
+    /// The last saved state is then loaded and [migrated](Container::migrate). The current code reduces all later
+    /// actions, possibly thousands. If it cannot read a value (in the state, an action or a stored rejection) or reduce
+    /// an action, the recovery fails and nothing is changed. You must check yourself that the new state has the same
+    /// meaning; [`preview`](Self::preview) shows it. The cluster gets a new generation, so nodes with the old code
+    /// cannot connect to it.
     #[must_use]
     pub fn changed(mut self, changed: bool) -> Self {
         self.code = if changed { Code::Changed } else { Code::Same };
         self
     }
 
-    /// Says what [`recover`](Self::recover) would do, and tries all of it that can fail for the data's sake.
+    /// Reports what [`recover`](Self::recover) would do, and runs every step that can fail because of the data.
     ///
     /// # Errors
     /// As [`recover`](Self::recover).
@@ -236,7 +238,8 @@ impl<C: Container> Recovery<C> {
         self.preview(disk).map(|preview| preview.recovered)
     }
 
-    /// The same, with the state that would be, and the actions that would be lost with code that no longer knows them.
+    /// Like `plan`, but also returns the resulting state and the actions that would be lost because the code no longer
+    /// knows them.
     ///
     /// # Errors
     /// As [`recover`](Self::recover).
@@ -245,42 +248,42 @@ impl<C: Container> Recovery<C> {
         Ok(Preview { recovered, state: held.store.state().clone(), ignored: held.ignored })
     }
 
-    /// Begins a cluster of one with everything that the node's disk holds: see [`recover`].
+    /// Creates a single-node cluster from everything on the node's disk. See [`recover`].
     ///
     /// # Errors
-    /// When the disk is in use, damaged, another node's, or empty; when other code made what it holds, unless that is
-    /// [meant](Self::changed), and then when this code cannot go on with it.
+    /// Fails if the disk is in use, damaged, empty or owned by another node. Also fails if other code produced the
+    /// data, unless that is [allowed](Self::changed) and the current code can read and reduce it.
     pub fn recover(&self, disk: &dyn Disk) -> Result<Recovered, RecoverError> {
         let (planned, journal) = self.planned_from(disk)?;
         planned.begin(&journal.0)
     }
 
-    /// The same, and the beginning is put onto another disk, which is empty. What was on the node's own stays as it was,
-    /// for whoever wants to go back; it must not run beside the other.
+    /// Like `recover`, but writes the new cluster to the empty disk `fresh`. The data on `disk` is unchanged, so you
+    /// can go back to it. Never run nodes on both disks at once.
     ///
     /// # Errors
-    /// As [`recover`](Self::recover), and when the other disk is not empty or cannot be used.
+    /// As for [`recover`](Self::recover). Also fails if `fresh` is not empty or cannot be used.
     pub fn recover_onto(&self, disk: &dyn Disk, fresh: &dyn Disk) -> Result<Recovered, RecoverError> {
         let (planned, _) = self.planned_from(disk)?;
         self.begin_on(fresh, planned)
     }
 
-    /// Begins a cluster of one with a backup, on an empty disk.
+    /// Creates a single-node cluster from a backup, on an empty disk.
     ///
     /// # Errors
-    /// When the disk is not empty or cannot be used; when the backup is of other code, unless that is
-    /// [meant](Self::changed), and then when this code cannot go on with it.
+    /// Fails if the disk is not empty or cannot be used. Also fails if other code produced the backup, unless that is
+    /// [allowed](Self::changed) and the current code can read it.
     pub fn restore(&self, disk: &dyn Disk, backup: &Backup) -> Result<Recovered, RecoverError> {
         let restored = DiskImage::restored(self.container.clone(), &backup.store, self.code);
         let held = restored.map_err(|unfit| match RecoverError::from(unfit) {
             RecoverError::Stop(Stop::Restore(error)) => RecoverError::Backup(error.into()),
             other => other,
         })?;
-        // Of no disk: nobody was removed.
+        // A backup belongs to no node, so `removed` is false.
         self.begin_on(disk, self.planned(held, backup.cluster, false)?)
     }
 
-    /// Plans with what the node's own disk holds, which stays open meanwhile.
+    /// Plans a recovery from the node's own disk, and returns its journal still open.
     fn planned_from(&self, disk: &dyn Disk) -> Result<(Planned<C>, Closing), RecoverError> {
         let (mut contents, journal) = disk.open(&self.id).map_err(Stop::from)?;
         let journal = Closing(journal);
@@ -291,7 +294,7 @@ impl<C: Container> Recovery<C> {
         }
         let held = DiskImage::read(self.container.clone(), contents, self.code)?;
         let roster = held.store.roster();
-        // One that was moved is another incarnation than the one that was removed.
+        // A moved node has a different incarnation from the one that was removed.
         let moved = || roster.has_removed(&self.id) && !held.voters.contains(&self.id);
         let removed = roster.is_removed(&self.id, identity.incarnation) || moved();
         Ok((self.planned(held, identity.cluster, removed)?, journal))
@@ -300,7 +303,7 @@ impl<C: Container> Recovery<C> {
     fn begin_on(&self, disk: &dyn Disk, planned: Planned<C>) -> Result<Recovered, RecoverError> {
         let (contents, journal) = disk.open(&self.id).map_err(Stop::from)?;
         let journal = Closing(journal);
-        // An identity alone is what an attempt leaves that was cut off.
+        // An interrupted attempt leaves only an identity, so such a disk counts as empty.
         let is_empty = contents.entries.is_empty() && contents.snapshot.is_none() && contents.purged.is_none();
         match contents.identity.filter(|_| !is_empty) {
             None => planned.begin(&journal.0),
@@ -308,23 +311,23 @@ impl<C: Container> Recovery<C> {
         }
     }
 
-    /// `was` is the cluster that it was; `removed`, whether the node was removed from it.
+    /// `was` is the old cluster's id, and `removed` is whether the node was removed from it.
     fn planned(&self, mut held: DiskImage<C>, was: u64, removed: bool) -> Result<Planned<C>, RecoverError> {
         #[expect(clippy::disallowed_methods, reason = "a cluster that begins anew is like no other")]
         let mut random = Random::new(rand::random());
-        // The data may have brought it along.
+        // Use the store's container, because the data may have carried its own code.
         let container = held.store.container();
         let source = Source { version: container.version(), code: container.code() };
         let me = Member { name: self.id.clone(), incarnation: Incarnation(random.next_u64()) };
         let founders = BTreeSet::from([me.clone()]);
         let propose = Propose { founders, nonce: random.next_u64(), source };
-        // Who voted is meant to vote again. One that voted beyond what is allowed cannot have.
+        // Give former voters their seats again. A voter beyond the allowed number gets none.
         let named = BTreeSet::from([me.name.clone()]);
         let mut roster = held.store.roster().clone();
         for name in held.voters.iter().chain(&named) {
             roster = roster.after(&RosterChange::Seat(name.clone()), &named).unwrap_or(roster);
         }
-        // Drawn, so that a backup that is restored twice gives two generations.
+        // The generation is random, so that restoring a backup twice gives two different generations.
         let generation = (random.next_u64() & GENERATION_MAX).max(1);
         let index = held.store.index();
         let changed = held.made_by.map(|Source { version, code }| Changed {
