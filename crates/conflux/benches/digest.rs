@@ -1,8 +1,8 @@
-//! What the comparison of the replicas' states costs: `cargo bench -p conflux --bench digest [PAIRS]`.
+//! Measures the cost of comparing replica states: `cargo bench -p conflux --bench digest [PAIRS]`.
 //!
-//! Two clusters, one whose replicas compare their states as often as is usual and one whose never do, are loaded in turn,
-//! so that what else goes on at the machine hits both alike. Both never take a snapshot, which would hide it. A large state
-//! is compared rarely, and in few of the turns: what counts is what all of them come to.
+//! One cluster compares states at the usual rate, and another never does. They are loaded alternately, so that
+//! background load on the machine affects both equally. Neither takes snapshots, which would mask the cost. A large
+//! state is compared in only a few of the rounds, so the total over all rounds is what matters.
 
 #![expect(clippy::disallowed_methods, reason = "real time is measured")]
 

@@ -1,7 +1,8 @@
-//! A node that lost its disk rejoins while the others serve: `cargo bench -p conflux --bench rejoin [ACTIONS [MEGABYTES]]`.
+//! Measures how a node that lost its disk rejoins a serving cluster:
+//! `cargo bench -p conflux --bench rejoin [ACTIONS [MEGABYTES]]`.
 //!
-//! Three nodes, TCP on loopback, synced disks. They are loaded as far as they go, then with half of that; then the disk of
-//! a follower is taken away, and it comes back with an empty one.
+//! Three nodes use TCP on loopback and synced disks. They run at maximum load, then at half of it. One follower then
+//! loses its disk and restarts with an empty one.
 
 #![expect(clippy::disallowed_methods, reason = "real time is measured")]
 

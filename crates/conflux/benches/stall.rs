@@ -1,6 +1,7 @@
-//! How long performs wait for a snapshot of a large state: `cargo bench -p conflux --bench stall [MEGABYTES [NODES]]`.
+//! Measures how long a snapshot of a large state stalls calls:
+//! `cargo bench -p conflux --bench stall [MEGABYTES [NODES]]`.
 //!
-//! One caller performs all the time. At first there is no snapshot, then one after another is taken, on every node at once.
+//! One caller performs continuously, first without snapshots and then while all nodes take snapshots back to back.
 
 #![expect(clippy::disallowed_methods, reason = "real time is measured")]
 

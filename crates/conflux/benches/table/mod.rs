@@ -1,4 +1,4 @@
-//! A container whose state can be large: a table of rows.
+//! A benchmark container whose state is a table of rows and can be large.
 
 use conflux::{Container, Context, Never};
 use serde::de::DeserializeOwned;

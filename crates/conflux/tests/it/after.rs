@@ -1,4 +1,4 @@
-//! Programs with two versions of their container, restarted one after the other.
+//! Tests rolling restarts with programs that contain two versions of their container.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Several nodes in one process, on real threads and a real clock.
+//! Tests several nodes in one process, with real threads and a real clock.
 
 use crate::common::{append, close, leading, open, open_one};
 use conflux::{MemoryChannel, MemoryDisk, PerformError};

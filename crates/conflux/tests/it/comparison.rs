@@ -1,4 +1,4 @@
-//! Replicas whose reducer does another thing on one of them.
+//! Tests divergence detection and repair, with a reducer that behaves differently on one replica.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

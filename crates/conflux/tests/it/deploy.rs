@@ -1,4 +1,4 @@
-//! A program changes under one `version()`, and its nodes are restarted: all at once, or one after the other.
+//! Tests full and rolling restarts with a program that changed without changing its `version()`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A cluster on disks: what was answered survives the end of all its nodes.
+//! Tests a cluster on disks. Acknowledged calls must survive when all nodes stop.
 
 use std::path::Path;
 use std::sync::Arc;

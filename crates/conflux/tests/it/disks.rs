@@ -1,4 +1,4 @@
-//! Disks that are full, and disks that are older than they were.
+//! Tests full disks and disks that were rolled back to an older image.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes far from each other, on slow disks, on narrow links and on links that work one way only, with default options.
+//! Tests high latency, slow disks, low bandwidth and one-way links, mostly with default options.
 
 use std::time::Duration;
 

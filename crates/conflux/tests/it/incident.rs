@@ -1,4 +1,4 @@
-//! The flight recorder: what it holds can be gone through again, and comes to the same state.
+//! Tests incident recording. Replaying an incident must reproduce the node's state.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
-//! A process that writes on a disk is killed at any moment, over and over: what it was told is durable is there.
+//! Repeatedly kills a process at arbitrary moments while it writes to a disk. All data reported as durable must
+//! survive.
 //!
-//! The test starts itself again as that process.
+//! The test runs its own executable as that process.
 
 #![expect(clippy::disallowed_methods, reason = "a process that is real is killed after a real time")]
 

@@ -1,4 +1,4 @@
-//! Real nodes, tried from outside. One program holds all these tests: what they are built from is made once.
+//! Integration tests of real nodes through the public API. They share one binary, so that common code is built once.
 
 mod after;
 mod cluster;

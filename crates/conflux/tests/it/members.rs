@@ -1,4 +1,4 @@
-//! Nodes are added, demoted and removed, and leadership is handed over, while the cluster serves.
+//! Tests adding, demoting and removing nodes and transferring leadership while the cluster serves.
 
 #![expect(clippy::disallowed_methods, reason = "the test has a task of no node")]
 

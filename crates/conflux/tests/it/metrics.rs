@@ -1,4 +1,4 @@
-//! What a node counts and measures.
+//! Tests a node's metrics.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a node says of itself when it is behind, alone, or of another source.
+//! Tests what a node reports when it lags, loses its majority, or runs different code from its peers.
 
 use std::time::Duration;
 

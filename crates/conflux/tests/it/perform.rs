@@ -1,4 +1,4 @@
-//! What each way of performing, reading and subscribing promises, on a live cluster.
+//! Tests the guarantees of each way to perform, read and subscribe, on a live cluster.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A cluster is begun anew from what one node holds, or from a backup.
+//! Tests recovering a cluster from one node's disk or from a backup.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Nodes are restarted with other files, or with another release of conflux.
+//! Tests restarting nodes with different script files or with another release of conflux.
 
 use std::time::Duration;
 

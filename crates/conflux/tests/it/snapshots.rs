@@ -1,5 +1,5 @@
-//! Nodes whose disk or whose container takes its time: a snapshot takes longer to take up than any message may be waited for,
-//! or cannot be begun; a new leader has still to apply what it holds.
+//! Tests with slow disks and slow containers: a snapshot whose installation outlasts every message timeout, a snapshot
+//! that cannot be started, and a new leader that still has entries to apply.
 
 #![expect(clippy::disallowed_methods, reason = "the test waits on threads, and has tasks of no node")]
 

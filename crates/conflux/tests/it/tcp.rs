@@ -1,4 +1,4 @@
-//! A cluster over TCP: three nodes, each with a channel of its own.
+//! Tests a three-node cluster over TCP, with one channel per node.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A perform is followed through the nodes by its request id.
+//! Tests that a call can be traced across nodes by its request id.
 
 use crate::common::log::Log;
 use crate::common::{append, close, leading, open, serving};

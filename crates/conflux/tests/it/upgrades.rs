@@ -1,4 +1,4 @@
-//! The cluster goes on with another edition while it serves.
+//! Tests upgrading a cluster to another edition while it serves.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

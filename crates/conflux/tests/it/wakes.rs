@@ -1,4 +1,4 @@
-//! A state has something done by itself once its time has come.
+//! Tests wakes: calls that a state schedules for a later time.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A cluster by a relay: three nodes that only dial out.
+//! Tests three nodes that communicate through a relay and make only outgoing connections.
 
 use std::time::Duration;
 

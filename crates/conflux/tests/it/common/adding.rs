@@ -1,4 +1,4 @@
-//! A container whose history carries its code, as that of a script does.
+//! A test container that stores its code in its history, as a script container does.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The containers and the clusters that the tests share.
+//! Containers and cluster helpers shared by the tests.
 
 pub(crate) mod adding;
 pub(crate) mod containers;

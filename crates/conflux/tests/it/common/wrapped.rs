@@ -1,4 +1,4 @@
-//! A disk around another one, with something done on the way.
+//! A disk wrapper with hooks that let a test intercept operations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The container of all scenarios: words in their order, things that only one can have, and what everybody was told.
+//! The container for all scenarios. It records an ordered list of words, exclusive claims, and the context that each
+//! method received.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The chain. What an engine may do, and this one does not, is done by hand to three stores.
+//! Scenarios for the chain of batches. Behaviour that a Raft engine may have, but this one does not, is reproduced by
+//! driving three stores directly.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

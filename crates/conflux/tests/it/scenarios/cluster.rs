@@ -1,4 +1,4 @@
-//! Nodes as processes in simulated time, with the test's hand on what is between them.
+//! A test cluster that runs nodes as simulated processes in simulated time. The test controls the network.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! Indexes.
+//! Scenarios for the numbering of actions.
 
 use conflux::{Index, PerformError};
 

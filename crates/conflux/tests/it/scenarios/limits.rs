@@ -1,4 +1,4 @@
-//! Limits and determinism.
+//! Scenarios for limits and determinism.
 
 use conflux::{Index, PerformError, Retention};
 

@@ -1,4 +1,4 @@
-//! Members.
+//! Scenarios for cluster founding and membership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

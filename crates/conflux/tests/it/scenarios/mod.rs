@@ -1,5 +1,5 @@
-//! The counterexamples that the rules of the protocol answer, one scripted scenario each: what would go wrong is tried on
-//! purpose, on real nodes in simulated time, and does not happen. `docs/scenarios.md` lists the rules and who plays them.
+//! One scripted scenario for each failure that a protocol rule prevents. Each scenario provokes the failure on real
+//! nodes in simulated time and checks that it does not occur. `docs/scenarios.md` lists the rules and their tests.
 
 #![expect(clippy::disallowed_methods, reason = "callers have tasks of no node")]
 

@@ -1,4 +1,4 @@
-//! A channel with a hand on single messages: some are lost, some come later, some come twice.
+//! A test channel that can drop, delay or duplicate individual messages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! Reads and subscriptions.
+//! Scenarios for reads and subscriptions.
 
 use std::time::Duration;
 

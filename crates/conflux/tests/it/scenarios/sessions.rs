@@ -1,4 +1,4 @@
-//! Sessions.
+//! Scenarios for sessions and the deduplication of calls.
 
 use std::time::Duration;
 

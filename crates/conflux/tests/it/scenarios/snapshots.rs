@@ -1,4 +1,5 @@
-//! Snapshots: a node that was cut off for long takes one up, and has to know all that it would know from the log.
+//! Snapshot scenarios. A node that installs a snapshot after a long partition must know everything that it would have
+//! learned from the log.
 
 use std::time::Duration;
 

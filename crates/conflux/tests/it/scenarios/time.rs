@@ -1,4 +1,4 @@
-//! Time and chance.
+//! Scenarios for time and randomness.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

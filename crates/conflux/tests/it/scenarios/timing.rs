@@ -1,4 +1,4 @@
-//! Timing.
+//! Scenarios for election timeouts.
 
 use std::time::Duration;
 
