@@ -1,4 +1,4 @@
-//! What a node must remember of itself.
+//! The persistent identity of a node: its incarnation, its cluster and its founding pledge.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,48 +13,49 @@ use crate::stop::Stop;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) incarnation: Incarnation,
-    /// How often it was opened: each opening has sessions of its own.
+    /// The number of times the node was opened. Each start uses its own sessions.
     pub(crate) starts: u64,
-    /// The founder set it is pledged to. With `cluster` set to its id: the founding is to be written into the log.
+    /// The proposal that this node is pledged to. If `cluster` is its id, the founding must still be written to the
+    /// log.
     pub(crate) pledge: Option<Propose>,
-    /// The pledge from which a new incarnation of its proposer freed this node. The one before it may have founded with
-    /// others all the same; then this node is waited for.
+    /// The pledge from which a new incarnation of the proposer released this node. The previous incarnation may still
+    /// have founded the cluster with the other founders, which then wait for this node.
     pub(crate) freed: Option<Propose>,
-    /// The cluster it belongs to; 0 for none.
+    /// The id of the node's cluster, or 0 for none.
     pub(crate) cluster: u64,
-    /// What it ran when it came to belong to it: until there is a batch in its log, nothing else says so.
+    /// The source that the node ran when it joined. This is the only record of it until the log has a batch.
     pub(crate) source: Option<Source>,
-    /// The history of that cluster carries its script: any member's state brings it.
+    /// Whether the cluster's history carries its script, so that any member's state includes it.
     pub(crate) is_carried: bool,
 }
 
 const VERSION: u8 = 2;
-/// The same bytes, in a cluster whose history carries its script. The last release can be no part of that.
+/// Same layout as `VERSION`, for a cluster whose history carries its script. The previous release cannot be a member of
+/// such a cluster.
 const CARRIED: u8 = 3;
-/// Without the source.
+/// The layout without `source`.
 const VERSION_1: u8 = 1;
 
 impl Identity {
-    /// A node that nobody knows yet.
     pub(crate) fn new(incarnation: Incarnation) -> Identity {
         Identity { incarnation, starts: 0, pledge: None, freed: None, cluster: 0, source: None, is_carried: false }
     }
 
-    /// The one that takes over another's data: it belongs to the cluster that the log is of, and owes nothing that the
-    /// other promised. A founding of which nothing is in the log is not its own.
+    /// Returns the identity of a node that takes over this node's data. It inherits the cluster, but no pledges. If the
+    /// log is empty, the founding was never written, so it inherits nothing.
     pub(crate) fn successor(&self, incarnation: Incarnation, log_is_empty: bool) -> Identity {
         let Identity { cluster, source, is_carried, .. } = *self;
         let new = Identity::new(incarnation);
         if log_is_empty { new } else { Identity { cluster, source, is_carried, ..new } }
     }
 
-    /// The one that begins a cluster of its own with data that are there.
+    /// Returns the identity of a node that starts a new cluster from existing data.
     pub(crate) fn founder(incarnation: Incarnation, cluster: u64) -> Identity {
         Identity { cluster, ..Identity::new(incarnation) }
     }
 
-    /// Refuses a node of another source than the one that it joined its cluster with: what it would write, as soon as it
-    /// leads, would stop all others.
+    /// Fails if the container's source differs from the one that the node joined with. As leader, such a node would
+    /// write batches that stop all other nodes.
     pub(crate) fn check_source<C: Container>(&self, container: &C) -> Result<(), Halt> {
         match self.source.filter(|_| self.cluster != 0 && !(self.is_carried && follows(container))) {
             Some(joined) => Halt::maker(container, joined.version, joined.code).map(drop),
@@ -62,7 +63,7 @@ impl Identity {
         }
     }
 
-    /// The proposal of that cluster, if the node pledged itself to it and to no other since.
+    /// Returns the proposal for `cluster`, if it is the last one that this node pledged itself to.
     pub(crate) fn promised(&self, cluster: u64) -> Option<&Propose> {
         self.pledge.as_ref().or(self.freed.as_ref()).filter(|propose| propose.id() == cluster)
     }
@@ -106,7 +107,8 @@ impl Identity {
     }
 }
 
-/// Whether a container runs whichever script its history carries. A Rust program has the versions that it has.
+/// Returns whether the container runs whichever script its history carries. A Rust program can only run its compiled-in
+/// versions.
 pub(crate) fn follows<C: Container>(container: &C) -> bool {
     container.edition().is_some() && container.other_version().is_none()
 }
@@ -117,7 +119,8 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    /// Takes up what the disk holds, for one more opening. `incarnation` is for a node that is new, or `moved`.
+    /// Loads the identity from the disk and counts a start. `incarnation` is used only if the node is new or its data
+    /// were `moved`.
     pub(crate) fn open(
         contents: &Contents,
         incarnation: Incarnation,
@@ -135,7 +138,7 @@ impl Keeper {
             None => Identity::new(incarnation),
         };
         identity.starts += 1;
-        // Durable before anything comes of it: the sessions of two openings must not meet.
+        // Persist the count before it is used, so that two starts never share a session number.
         journal.write_now(Change::Identity(identity.encode()))?;
         Ok(Keeper { identity: Mutex::new(identity), journal })
     }
@@ -148,8 +151,8 @@ impl Keeper {
         self.lock().clone()
     }
 
-    /// Looks at the identity and changes it in one step. What is changed is durable before this returns: nothing may be
-    /// said that could be forgotten. It changes a few times in a node's life, so a task may wait.
+    /// Reads and updates the identity atomically. The change is durable on return, so the node never announces
+    /// something that a crash could undo. Blocking the task is acceptable because changes are rare.
     pub(crate) fn change<R>(&self, change: impl FnOnce(&mut Identity) -> R) -> Result<R, DiskError> {
         let mut identity = self.lock();
         let mut changed = identity.clone();
@@ -195,7 +198,7 @@ mod tests {
     #[test]
     fn one_of_before_sources_were_kept_is_read() {
         let mut bytes = Identity { source: None, ..identity() }.encode().to_vec();
-        // It ended before the flag that says that there is none.
+        // Version 1 ends before the flag for the source.
         assert_eq!((bytes[0], bytes.pop()), (VERSION, Some(0)));
         bytes[0] = VERSION_1;
         assert_eq!(Identity::decode(&bytes), Ok(Identity { source: None, ..identity() }));

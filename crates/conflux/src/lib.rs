@@ -1,9 +1,9 @@
 //! Redux for distributed systems: one predictable state, replicated on several machines.
 //!
 //! A program embeds a [`Node`]. Every node holds the whole state, and Raft takes all nodes through the same sequence of
-//! states. You write a [`Container`]: its *methods* judge calls and return *actions*, and its *reducer* applies the actions.
-//! [`Node::perform`] calls a method from any node. It finds the leader, waits while there is none, and takes effect at most
-//! once.
+//! states. You write a [`Container`]: its *methods* validate calls and return *actions*, and its *reducer* applies the
+//! actions. [`Node::perform`] calls a method from any node. It finds the leader, waits while there is none, and takes
+//! effect at most once.
 //!
 //! ```
 //! use conflux::{Container, Context, Event, MemoryChannel, Node, PerformError, Reject};
@@ -63,34 +63,38 @@
 //! ```
 //!
 //! # Costs
-//! Calls that wait at the same time share a batch, so many callers cost little more than a few. A perform takes one round
-//! from the leader to a majority, and two more messages if another node was called.
+//! Concurrent calls share a batch, so many callers cost little more than a few. A perform takes one round trip from the
+//! leader to a majority, plus two messages if it was called on a follower.
 //!
-//! The node copies the state when something else holds the old one: a [`Snapshot`], a [`Change`] that is kept, a new leader,
-//! and the node's history, which keeps two. Use persistent collections for a large state that changes often.
-//! [`state`](Node::state) takes a lock for a moment and clones an `Arc`. Each subscription runs the reducer once more for
-//! each action.
+//! The node copies the state when something else holds the old one: a [`Snapshot`], a retained [`Change`], a new
+//! leader, or the node's history, which keeps two states. Use persistent collections for a large state that changes
+//! often. [`state`](Node::state) briefly takes a lock and clones an `Arc`. Each subscription runs the reducer once more
+//! for each action.
 //!
 //! Snapshots keep the log short, so memory does not grow with the number of performs.
 //!
 //! # Durability
-//! With a [`FileDisk`] on each node, every acknowledged call survives even if all nodes lose power at once, as soon as the
-//! disks of a majority are back. With a [`MemoryDisk`], which outlives the node but not the process, it survives the crash of
-//! any minority of the nodes at a time.
+//! With a [`FileDisk`] on each node, every acknowledged call survives even if all nodes lose power at once, as soon as
+//! the disks of a majority are back. With a [`MemoryDisk`], which outlives the node but not the process, it survives
+//! the crash of any minority of the nodes at a time.
 //!
 //! # Features
-//! `tcp`, `websocket` and `redis` are channels between processes, and `tls` encrypts them. All are on by default. Nodes in one
-//! process need none of them.
+//! `tcp`, `websocket` and `redis` are channels between processes, and `tls` encrypts them. All are on by default. Nodes
+//! in one process need none of them.
 //!
 //! # Observing a node
-//! [`Node::metrics`] has counts and times; it needs no set-up. With a `tracing` subscriber for the target `conflux::perform` at
-//! `DEBUG`, you can follow each perform by its request id: the span `perform` on the node that was called, up to the event
-//! `answered`; `sent` when the call leaves for the leader; the span `decide` on the leader, with term, batch and outcome; and
-//! `applied` on every node. [`Node::incident`] records everything that a node holds.
+//! [`Node::metrics`] returns counters and timings, and needs no set-up. [`Node::incident`] records everything that a
+//! node holds. With a `tracing` subscriber for the target `conflux::perform` at `DEBUG`, you can follow each perform by
+//! its request id:
+//!
+//! - the span `perform` on the node that was called, ending with the event `answered`;
+//! - the event `sent` when the call is forwarded to the leader;
+//! - the span `decide` on the leader, with term, batch and outcome;
+//! - the event `applied` on every node.
 //!
 //! # Panics
-//! A method or reducer that panics fails its call. This needs `panic = "unwind"`, the default. With `panic = "abort"` the
-//! panic ends the process of the leader, and then that of the next one.
+//! A method or reducer that panics fails its call. This needs `panic = "unwind"`, the default. With `panic = "abort"`
+//! the panic ends the leader's process, and then the next leader's.
 
 mod api;
 mod archive;
@@ -150,7 +154,7 @@ pub use replica::subscription::{Change, Event, Guard, Subscription};
 pub use status::{Role, Status, StatusWatch};
 pub use stop::Stop;
 
-/// The examples in Rust of the README and of the pages under `docs` are tests.
+/// Runs the Rust examples in the README and under `docs` as doctests.
 #[cfg(doctest)]
 mod documents {
     #[doc = include_str!("../../../README.md")]

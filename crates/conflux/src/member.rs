@@ -1,11 +1,12 @@
-//! Who is a member of a cluster.
+//! Cluster members and quorums.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use conflux_core::{Incarnation, NodeName};
 
-/// A node in one of its lives. One that lost its memory is another member, so it never votes under the seat of the one it was.
+/// One incarnation of a node. A node that lost its data is a different member, so it never votes in place of its
+/// previous incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Member {
     pub(crate) name: NodeName,

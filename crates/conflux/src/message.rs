@@ -1,4 +1,4 @@
-//! The messages between nodes that are not the engine's, and the numbers of all kinds.
+//! Messages between nodes, other than the Raft engine's, and their encoding.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,112 +15,114 @@ use crate::member::Member;
 
 pub(crate) const FOUNDERS_MAX: usize = 64;
 
-/// The longest text that says what a node's data lack.
+/// Maximum length of the text that describes what a node's data lack.
 const WHY_BYTES_MAX: usize = 1024;
 
-/// What a node runs: those that run another container do not work together.
+/// Identifies the container that a node runs. Nodes with different sources do not work together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) version: u32,
-    /// The digest of its code, where there is one.
+    /// The digest of the container's code, if it has one.
     pub(crate) code: Digest,
 }
 
-/// "I am here": sent to all, by nodes without a cluster until they have one, and by leaders now and then.
+/// Announces a node. Broadcast periodically by leaders and by nodes without a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) incarnation: Incarnation,
     pub(crate) source: Source,
-    /// The cluster it belongs to; 0 for none.
+    /// The id of the sender's cluster, or 0 for none.
     pub(crate) cluster: u64,
-    /// Whether it leads that cluster, so that one can ask it to be let in.
+    /// Whether the sender leads that cluster, and so accepts join requests.
     pub(crate) leads: bool,
 }
 
-/// "My container is made of this": to a node whose frames have the mark of another shape.
+/// Describes the sender's container types. Sent to a node whose frames carry a different shape mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TheirShape {
     pub(crate) source: Source,
-    /// As the core writes it; empty where it is too large.
+    /// The encoded shape, or empty if it is too large.
     pub(crate) shape: Vec<u8>,
 }
 
-/// "Let us found a cluster": from its lowest member to the others. Answered with a pledge, or a refusal.
+/// Proposes founding a cluster. The lowest founder sends it to the others, which answer with a pledge or a refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Propose {
     pub(crate) founders: BTreeSet<Member>,
-    /// Drawn by the proposer, so that no two proposals have one id.
+    /// A random number that makes the proposal's id unique.
     pub(crate) nonce: u64,
     pub(crate) source: Source,
 }
 
-/// "Let me in": to the leader of a cluster.
+/// Asks the leader to admit the sender to its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Join {
     pub(crate) incarnation: Incarnation,
     pub(crate) source: Source,
 }
 
-/// What a leader says to a [`Join`] that it does not refuse for now.
+/// The leader's answer to a [`Join`], other than a temporary refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Welcome {
-    /// The node belongs to this cluster from now on.
+    /// The node now belongs to the cluster with this id.
     In(u64),
-    /// This incarnation was removed from the cluster, for good.
+    /// This incarnation was permanently removed from the cluster.
     Removed,
 }
 
-/// How a proposal stands, as its proposer knows it.
+/// The status of a proposal, according to its proposer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Waiting,
     Founded,
-    /// The proposer gave it up, or knows nothing of it: it is another incarnation.
+    /// The proposer abandoned the proposal, or is a new incarnation that does not know it.
     Gone,
 }
 
-/// How far a node's data go.
+/// How far a node's vote and log reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extent {
-    /// The term of its vote.
+    /// The term of the node's vote.
     pub(crate) term: u64,
     pub(crate) last: Option<EntryId>,
-    /// The last entry that it knows to be committed.
+    /// The last entry that the node knows to be committed.
     pub(crate) committed: Option<EntryId>,
 }
 
-/// "I start again with these data: are they all that I had?": to the other voters, before this node takes part.
+/// Asks the other voters whether the sender's data are complete. A restarted node sends it before it takes part in
+/// Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Resume {
     pub(crate) incarnation: Incarnation,
-    /// How often it was started, by its disk.
+    /// The number of starts recorded on the sender's disk.
     pub(crate) start: u64,
-    /// Drawn for this start, so that two starts with one number are told apart.
+    /// A random number that distinguishes two starts with the same count.
     pub(crate) opening: u64,
     pub(crate) extent: Extent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Resumed {
-    /// As far as the other node knows, they are. Its own data go so far.
+    /// The data are complete as far as the responder knows. Holds the responder's own extent.
     Complete(Extent),
-    /// They are an older copy: what is missing, in words.
+    /// The data are an older copy. Holds a description of what is missing.
     Older(String),
 }
 
-/// "Your data are an older copy": from a leader, to a member that lacks what it had acknowledged.
+/// Reports that a member's data are an older copy. The leader sends it to a member that lacks entries it had
+/// acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Older {
-    /// The member that is meant. One that gave its vote up is another.
+    /// The addressed incarnation. A node that gave up its vote has a different one.
     pub(crate) incarnation: Incarnation,
     pub(crate) why: String,
 }
 
-/// Calls of one session, to the leader. Methods are bytes, but where this node leads itself.
+/// Calls of one session, sent to the leader. Methods are encoded, unless the origin is the leader itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Calls<M = Bytes> {
     pub(crate) session: SessionId,
-    /// Set until the origin has seen the session open: how far its store was when it asked.
+    /// The elapsed time of the origin's store when it sent this. Set until the origin has seen the session open.
     pub(crate) open: Option<Duration>,
     pub(crate) floor: CallNumber,
     /// The number of the first of `calls`.
@@ -130,37 +132,36 @@ pub(crate) struct Calls<M = Bytes> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SentCall<M = Bytes> {
-    /// To be run.
+    /// A call to run.
     Run {
         method: M,
         chosen: Option<Box<ChosenId>>,
-        /// When its caller tried it first, by the clock of the history.
+        /// The cluster's elapsed time at the caller's first try.
         first_try: Option<Duration>,
-        /// The origin wants to hear what the leader made of it before it is committed.
+        /// Whether the origin wants the leader's decision before the commit.
         predict: bool,
     },
-    /// Given up by its origin.
+    /// A call that its origin abandoned.
     Void,
 }
 
-/// "Of this session I expect that call next": from a leader that found a gap.
+/// The call number that the leader expects next in a session. Sent when the leader finds a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expect {
     pub(crate) session: SessionId,
     pub(crate) next: CallNumber,
 }
 
-/// "Those calls are committed, and judged at these places": from the leader, to an origin that sends them again because
-/// its own log has not come so far.
+/// Reports that calls are committed. The leader sends it to an origin that resends them because its own log is behind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DecidedCalls {
     pub(crate) session: SessionId,
     pub(crate) first: CallNumber,
-    /// Of the calls from `first` on; none for a void, and for one whose request id another call had.
+    /// The index at which each call from `first` on was decided. `None` for a void or a request id conflict.
     pub(crate) places: Vec<Option<Index>>,
 }
 
-/// "I decided that call so": from the leader, before the commit. The record is a batch of that one call.
+/// The leader's decision on one call, sent before the commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Predicted {
     pub(crate) session: SessionId,
@@ -168,14 +169,14 @@ pub(crate) struct Predicted {
     pub(crate) verdict: Vec<u8>,
 }
 
-/// Where states are compared: before this batch, at that index.
+/// A point at which states are compared: just before `batch`, at `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     pub(crate) batch: BatchId,
     pub(crate) index: Index,
 }
 
-/// "There my state has this digest": to all.
+/// The digest of the sender's state at a comparison point. Broadcast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Compared {
     pub(crate) incarnation: Incarnation,
@@ -183,19 +184,20 @@ pub(crate) struct Compared {
     pub(crate) digest: Digest,
 }
 
-/// "My state parted from yours: send me yours": to the leader. As [`kind::RESHAPED`], "my state was read into another shape,
-/// and must be compared": to all.
+/// Asks the leader for its state, because the sender's state diverged.
+///
+/// Broadcast as [`kind::RESHAPED`], it instead requests a comparison after the sender's state changed shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StateWanted {
     pub(crate) incarnation: Incarnation,
 }
 
-/// "Let another voter lead": to the leader, and to the next one again when no answer comes.
+/// Asks the leader to transfer leadership to another voter. Resent to the next leader if there is no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HandOver {
-    /// The term of the leader that is meant. One of a later term has nothing to hand on: the first asking did it.
+    /// The term of the addressed leader. A later term means that the first request already succeeded.
     pub(crate) term: u64,
-    /// Who is to lead; any other that can, if nobody is named.
+    /// The new leader, or `None` for any eligible voter.
     pub(crate) to: Option<NodeName>,
 }
 
@@ -318,7 +320,7 @@ impl Message for StateWanted {
 }
 
 impl Propose {
-    /// The id of the proposal, and of the cluster that it becomes.
+    /// Returns the id of the proposal, which becomes the id of the cluster.
     pub(crate) fn id(&self) -> u64 {
         // 0 stands for no cluster.
         (Digest::of_bytes(&self.encode()).0 as u64).max(1)
@@ -441,7 +443,7 @@ impl Message for Older {
     }
 }
 
-/// The id of a cluster or proposal: what [`kind::IS_ON`] asks about, and what a pledge says.
+/// The id of a cluster or proposal: the body of [`kind::IS_ON`] and of a pledge.
 impl Message for u64 {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_u64(*self);
@@ -494,7 +496,7 @@ const PREDICT: u8 = 4;
 const HAS_FIRST_TRY: u8 = 8;
 
 impl Calls {
-    /// For a leader of the release before this one, which refuses calls that have them, and all that come with those.
+    /// Removes the first-try times. A leader of the previous release rejects a whole message that contains one.
     pub(crate) fn leave_out_first_tries(&mut self) {
         for call in &mut self.calls {
             if let SentCall::Run { first_try, .. } = call {
@@ -591,7 +593,7 @@ impl Message for DecidedCalls {
         bytes.put_varint(self.first.0);
         bytes.put_varint(self.places.len() as u64);
         for place in &self.places {
-            // None is 0, and place 0 is 1.
+            // Encode `None` as 0, and an index as its value plus 1.
             bytes.put_varint(place.map_or(0, |place| place.0.saturating_add(1)));
         }
     }
@@ -649,7 +651,7 @@ mod tests {
         };
         let bytes = calls.encode();
         assert_eq!(Calls::decode(&bytes).as_ref(), Ok(&calls));
-        // The release before this one has no room for the time, and no flag for it.
+        // The previous release has neither the time nor its flag.
         calls.leave_out_first_tries();
         assert_eq!(calls.encode().len(), bytes.len() - 8);
     }

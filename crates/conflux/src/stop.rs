@@ -1,10 +1,10 @@
-//! Why a node goes no further.
+//! The errors that stop a node.
 
 use conflux_core::{BatchError, Halt, PayloadError, RestoreError};
 
 use crate::disk::DiskError;
 
-/// A node that stops by itself says why. None of these is ever skipped over.
+/// The reason a node stopped by itself. A node never ignores one of these errors.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     /// A batch cannot be applied here.
@@ -16,7 +16,7 @@ pub enum Stop {
     /// A snapshot cannot be used.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// The state cannot be written for a snapshot.
+    /// The state cannot be serialized for a snapshot.
     #[error("the state cannot be saved: {0}")]
     Save(#[from] PayloadError),
     /// This node was removed from its cluster.
@@ -24,10 +24,10 @@ pub enum Stop {
         "this node was removed from its cluster; to let it in again as a new one, give it an empty disk and the name a seat"
     )]
     Removed,
-    /// The disk cannot be used, or not any more.
+    /// The disk is unusable or has failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Something on the disk is whole, and not what this version writes.
+    /// Data on the disk are intact, but not what this version writes. Holds the item's name and the reason.
     #[error("{0} on the disk cannot be used: {1}")]
     Contents(String, String),
     /// The engine stopped.
@@ -36,13 +36,14 @@ pub enum Stop {
 }
 
 impl Stop {
-    /// Whether what the node held explains why it stopped. A disk that failed is not written to, either.
+    /// Returns whether to record an incident, which helps only if the node's data can explain the stop. A failed disk
+    /// must not be written to.
     pub(crate) fn leaves_incident(&self) -> bool {
         !matches!(self, Stop::Removed | Stop::Disk(_))
     }
 
-    /// Whether another version or other code of the container made what the node is to go on with: somebody changed it.
-    /// [`Recovery::changed`](crate::Recovery::changed) goes on with the one at hand.
+    /// Returns whether the node's data were written by a different version or different code of the container.
+    /// [`Recovery::changed`](crate::Recovery::changed) continues with the current container.
     #[must_use]
     pub fn is_other_code(&self) -> bool {
         matches!(self, Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt)) if halt.is_other_code())
