@@ -1,4 +1,4 @@
-//! How a node is described and opened.
+//! Configuring and opening a node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,22 +20,22 @@ use crate::node::meeting::Founders;
 use crate::raft::{Compaction, DiskImage, Unfit};
 use crate::stop::Stop;
 
-/// The shortest life of a session: calls must be over before theirs can expire.
+/// Minimum session lifetime. Calls must finish before their session can expire.
 const SESSION_LIFE_MIN: Duration = Duration::from_secs(1);
 
-/// Why a node did not open.
+/// An error from opening a node.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// An option cannot be.
+    /// An option is invalid or missing.
     #[error(transparent)]
     Option(#[from] BadOption),
-    /// The channel did not take the node.
+    /// The node could not attach to the channel.
     #[error(transparent)]
     Channel(#[from] ChannelError),
     /// The disk cannot be opened.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// What is on the disk cannot be used.
+    /// The contents of the disk cannot be used.
     #[error("the node cannot go on from its disk: {0}")]
     Stop(#[source] Stop),
 }
@@ -49,8 +49,8 @@ impl From<Stop> for OpenError {
     }
 }
 
-/// Describes a node. Only [`channel`](Self::channel) and one of [`cluster_size`](Self::cluster_size) and
-/// [`founders`](Self::founders) must be given.
+/// Configures a node. Only [`channel`](Self::channel) and one of [`cluster_size`](Self::cluster_size) and
+/// [`founders`](Self::founders) are required.
 pub struct NodeBuilder<C: Container> {
     container: C,
     id: String,
@@ -63,7 +63,7 @@ pub struct NodeBuilder<C: Container> {
 }
 
 impl<C: Container> Node<C> {
-    /// Begins to describe a node.
+    /// Returns a builder for a node with the given id.
     pub fn builder(container: C, id: impl Into<String>) -> NodeBuilder<C> {
         let options = Options {
             timing: Timing::default(),
@@ -83,92 +83,103 @@ impl<C: Container> Node<C> {
 }
 
 impl<C: Container> NodeBuilder<C> {
-    /// How many nodes found the cluster: the first so many that find each other on the channel. Those that come later
-    /// join. Safe as long as fewer than twice as many start before it has formed; otherwise name the
+    /// Sets the number of founders. The first `nodes` nodes that find each other on the channel found the cluster, and
+    /// later nodes join it.
+    ///
+    /// This is safe as long as fewer than twice as many nodes start before the cluster has formed. Otherwise, name the
     /// [`founders`](Self::founders).
     pub fn cluster_size(mut self, nodes: usize) -> Self {
         self.size = Some(nodes);
         self
     }
 
-    /// Which nodes found the cluster.
+    /// Names the nodes that found the cluster.
     pub fn founders<S: Into<String>>(mut self, ids: impl IntoIterator<Item = S>) -> Self {
         self.founders = Some(ids.into_iter().map(Into::into).collect());
         self
     }
 
-    /// How the nodes talk.
+    /// Sets the channel over which the nodes communicate.
     pub fn channel(mut self, channel: impl Channel) -> Self {
         self.channel = Some(Arc::new(channel));
         self
     }
 
-    /// Where the node keeps what it must not forget, a [`FileDisk`](crate::FileDisk) for instance; a fresh
-    /// [`MemoryDisk`] unless given.
+    /// Sets the node's storage, such as a [`FileDisk`](crate::FileDisk). Defaults to a new [`MemoryDisk`].
     pub fn disk(mut self, disk: impl Disk) -> Self {
         self.disk = Some(Arc::new(disk));
         self
     }
 
-    /// How long the leader must be silent before another node takes over: a random time between these. 300 to 500 ms
-    /// unless given.
+    /// Sets how long the leader must be silent before another node takes over: a random time from `min` to `max`.
+    /// Defaults to 300 to 500 ms.
     pub fn election_timeout(mut self, min: Duration, max: Duration) -> Self {
         self.options.timing.election_timeout_min = min;
         self.options.timing.election_timeout_max = max;
         self
     }
 
-    /// How often the leader is heard when nothing happens; 50 ms unless given.
+    /// Sets the interval between an idle leader's heartbeats. Defaults to 50 ms.
     pub fn heartbeat_interval(mut self, interval: Duration) -> Self {
         self.options.timing.heartbeat = interval;
         self
     }
 
-    /// How long a perform may take unless it says so itself; 10 s unless given.
+    /// Sets the deadline for performs that have no timeout of their own. Defaults to 10 s.
     pub fn default_deadline(mut self, deadline: Duration) -> Self {
         self.options.deadline = deadline;
         self
     }
 
-    /// How many calls of this node may be on their way at once; 65,536 unless given. More are told *never proposed*.
+    /// Sets how many of this node's calls may be in flight at once. Further calls fail with `NeverProposed`. Defaults
+    /// to 65,536.
     pub fn in_flight_max(mut self, calls: usize) -> Self {
         self.options.in_flight_max = calls;
         self
     }
 
-    /// How many committed actions are held for slow subscribers and earlier states; 16,384 unless given. Each half of them
-    /// is one more copy of the state, where that is no persistent collection: with very few, or 0, nearly each batch is.
+    /// Sets how many committed actions are kept for slow subscribers and for reading earlier states. Defaults to
+    /// 16,384.
+    ///
+    /// Unless the state is a persistent collection, the node copies it once per `actions / 2` actions. With 0 or a very
+    /// small value, nearly every batch causes a copy.
     pub fn history(mut self, actions: usize) -> Self {
         self.options.history_max = actions;
         self
     }
 
-    /// How long sessions and chosen request ids are kept, and how many of those ids; an hour, five minutes, and 1,048,576
-    /// unless given. The leader's is what counts. While so many ids are remembered, a perform with another one is told
-    /// *never proposed*.
+    /// Sets how long sessions and caller-chosen request ids are kept, and the maximum number of those ids. Defaults to
+    /// one hour, five minutes and 1,048,576.
+    ///
+    /// The leader's setting applies. While the maximum is reached, a perform with a new id fails with `NeverProposed`.
     pub fn retention(mut self, retention: Retention) -> Self {
         self.options.retention = retention;
         self
     }
 
-    /// When the log is made into a snapshot: with more batches, or more bytes, than this. 8,192 and 16 MiB unless
-    /// given. Beside a large snapshot the log may grow to a quarter of its bytes, up to eight times these limits.
+    /// Sets the number of batches or bytes above which the log is compacted into a snapshot. Defaults to 8,192 and 16
+    /// MiB.
+    ///
+    /// If the snapshot is large, the log may grow to a quarter of its size, up to eight times these limits.
     pub fn compaction(mut self, batches: usize, bytes: usize) -> Self {
         self.options.compaction = Compaction { batches_max: batches, bytes_max: bytes };
         self
     }
 
-    /// Has the replicas compare their states about every so many actions, 1,000 unless given, so that one that parted is
-    /// noticed while the cluster runs, and goes on with the state of the others. Each time costs a walk over the state,
-    /// beside its work, and a copy of it where it is no persistent collection. At most 1/250 of the time goes into it,
-    /// and it is done ten times a second at most.
+    /// Sets the approximate number of actions between comparisons of the replicas' states. Defaults to 1,000.
+    ///
+    /// A comparison detects a diverged replica, which then copies the state of the others. It traverses the state in
+    /// the background, and copies it unless it is a persistent collection. Comparisons take at most 1/250 of the time,
+    /// and run at most ten times a second.
     pub fn digest_every(mut self, actions: u64) -> Self {
         self.options.digest_every = actions;
         self
     }
 
-    /// Makes everything that the node draws follow from a seed. For tests: a node that is opened twice with one seed
-    /// and no disk is taken for the same one, which it is not. Its random numbers are predictable.
+    /// Derives all of the node's randomness from `seed`.
+    ///
+    /// For tests only: the random numbers are predictable, and a node that is opened twice with the same seed and no
+    /// disk is mistaken for the same incarnation.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self.options.is_seeded = true;
@@ -182,17 +193,17 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Another wall clock than the machine's, in milliseconds since 1970. For tests.
+    /// Replaces the system's wall clock. `now_ms` returns milliseconds since the Unix epoch. For tests.
     pub fn wall_clock(mut self, now_ms: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         self.options.wall_clock = WallClock::of(now_ms);
         self
     }
 
-    /// Opens the node: it has taken up what its disk holds, and finds its cluster by itself from here.
+    /// Opens the node and loads the contents of its disk. The node then finds its cluster in the background.
     ///
     /// # Errors
-    /// When an option cannot be (the message names it, what came and what is allowed), when the channel does not take
-    /// the id, or when the disk cannot be used.
+    /// Fails if an option is invalid, the channel refuses the id, or the disk cannot be used. The message for an
+    /// invalid option gives its name, its value and the allowed values.
     pub async fn open(self) -> Result<Node<C>, OpenError> {
         let founders = self.founded_by()?;
         let channel = self.channel.expect("it was checked");
@@ -224,11 +235,11 @@ impl<C: Container> NodeBuilder<C> {
         })
     }
 
-    /// Tries all that [`open`](Self::open) does before it reaches for the channel: whether the options can be, and whether the
-    /// container can go on with what the disk holds. Changes nothing of that.
+    /// Checks that the options are valid and that the container can continue from the disk's contents, as
+    /// [`open`](Self::open) does. Does not attach to the channel or change the contents.
     ///
     /// # Errors
-    /// As `open`, when it would fail for these.
+    /// Returns the error that `open` would return for these checks.
     pub fn check(self) -> Result<(), OpenError> {
         self.founded_by()?;
         let Some(disk) = self.disk else { return Ok(()) };
@@ -267,7 +278,8 @@ impl<C: Container> NodeBuilder<C> {
             );
             return Err(BadOption::time("default_deadline", *deadline, allowed));
         }
-        // Less than what a leader holds of a session: that includes calls whose answers have not been noticed yet.
+        // Stay below the leader's limit per session, which also counts outcomes that the origin has not acknowledged
+        // yet.
         let most = conflux_core::session::OUTCOMES_MAX / 2;
         if !(1..=most).contains(in_flight_max) {
             return Err(BadOption::new("in_flight_max", in_flight_max, format!("it must be 1 to {most}")));

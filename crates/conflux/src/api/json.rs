@@ -1,4 +1,4 @@
-//! A node seen through JSON, whatever its container: what the program, HTTP and bindings are written against.
+//! A JSON interface to a node, independent of its container type. Used by the CLI, the HTTP server and the bindings.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -21,129 +21,129 @@ use crate::node::reads::ReadError;
 use crate::node::status::Status;
 use crate::node::upgrades::UpgradeError;
 
-/// How a perform through JSON differs from the plain one.
+/// Options for a perform through the JSON interface.
 #[derive(Clone, Debug, Default)]
 pub struct JsonPerform {
-    /// Instead of the node's default deadline.
+    /// Overrides the node's default deadline.
     pub timeout: Option<Duration>,
     /// A request id chosen by the caller.
     pub request_id: Option<String>,
 }
 
-/// What became of a perform, in JSON.
+/// The outcome of a perform, in JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonOutcome {
-    /// It took effect, or there was nothing to do (`action` is `None`).
+    /// The call took effect, or there was nothing to do (`action` is `None`).
     Committed {
-        /// The place of the action; for nothing, the place it was judged at.
+        /// The index of the action or, without one, of the state that the method ran on.
         index: Index,
         /// The action.
         action: Option<Value>,
     },
-    /// The method refused.
+    /// The method rejected the call.
     Rejected {
-        /// The place it was judged at.
+        /// The index of the state that the method ran on.
         index: Index,
-        /// For people.
+        /// The rejection as human-readable text.
         message: String,
-        /// For programs.
+        /// The rejection as JSON.
         rejection: Value,
     },
-    /// The method or reducer broke.
+    /// The method or reducer failed.
     Failed(Failure),
-    /// It never took effect and never will.
+    /// The call did not take effect and never will.
     NeverProposed(String),
-    /// It may or may not take effect: ask again by this request id.
+    /// The call may or may not take effect. Query its outcome by the request id.
     Unknown {
-        /// What to ask again by.
+        /// The id for querying the outcome.
         request_id: String,
     },
-    /// It is committed, but this node's state has not come so far yet: what it came to is told when asked again.
+    /// The call is committed, but this node has not applied it yet. Query its outcome by the request id.
     NotVisible {
-        /// What to ask again by.
+        /// The id for querying the outcome.
         request_id: String,
-        /// The place it was judged at.
+        /// The index at which the call was decided.
         index: Index,
     },
-    /// The log does not know it: it may be on its way, and still take effect; it was never made, or was forgotten long ago.
-    /// Only told when it is asked for again.
+    /// The log has no record of the call. It may be in flight and still take effect, it was never made, or it was
+    /// forgotten long ago. Returned only by `outcome`.
     Undecided {
-        /// What was asked for.
+        /// The queried id.
         request_id: String,
     },
-    /// It is over: it took effect or never will, and which of both is not known any more. Only told when it is asked for again, or
-    /// [tried again](JsonNode::perform_again) so late that it may have been forgotten.
+    /// The call either took effect or never will, and the cluster no longer knows which. Returned only by `outcome`, or
+    /// for a [retry](JsonNode::perform_again) so late that the call may have been forgotten.
     Forgotten,
     /// The node is closed.
     Closed {
-        /// What to ask another node by, if the call had left this one: then it may take effect.
+        /// The id for querying another node. Set if the call had left this node, so that it may still take effect.
         request_id: Option<String>,
     },
-    /// The request id was used before, for another call.
+    /// The request id was already used for a different call.
     Conflict {
-        /// That id.
+        /// The reused id.
         request_id: String,
     },
 }
 
-/// What the leader made of a call before it is committed, in JSON. It may not come true.
+/// The leader's decision on a call, in JSON. It is not yet committed, so the outcome may differ.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonPrediction {
-    /// It makes this action.
+    /// The call produces this action.
     Action(Value),
     /// There is nothing to do.
     Nothing,
-    /// It is refused.
+    /// The method rejected the call.
     Rejected {
-        /// For people.
+        /// The rejection as human-readable text.
         message: String,
-        /// For programs.
+        /// The rejection as JSON.
         rejection: Value,
     },
-    /// The method or reducer broke.
+    /// The method or reducer failed.
     Failed(Failure),
 }
 
-/// A call that the leader has decided, and what it made of it.
+/// A call that the leader has decided.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonProposal {
-    /// What the outcome can be asked for by.
+    /// The id for querying the outcome.
     pub request_id: String,
-    /// What will probably be.
+    /// The leader's decision, not yet committed.
     pub prediction: JsonPrediction,
 }
 
 /// One committed action, in JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonChange {
-    /// Its place.
+    /// The index of the action.
     pub index: Index,
     /// The action.
     pub action: Value,
     /// The node that performed it.
     pub origin: String,
-    /// When, by the leader's wall clock.
+    /// The leader's wall-clock time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
-/// What a subscriber hears of a node in this process, in JSON.
+/// An event for a subscriber in this process, in JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonNews {
     /// The next action.
     Change(JsonChange),
-    /// The actions in between are not held any more, up to here at least: start again from [`JsonNode::state`], and pass over
-    /// actions that are in it. It is not told here: it may be large, and many who hear this can be told it once.
+    /// Actions up to at least this index are no longer held. Restart from [`JsonNode::state`], and skip the actions
+    /// that it includes. The event omits the state, which may be large, so subscribers can share one copy.
     Reset(Index),
 }
 
-/// What a subscriber hears, in JSON.
+/// An event for a subscriber, in JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonEvent {
     /// The next action.
     Change(JsonChange),
-    /// The actions in between are not held any more: start again from this state.
+    /// The intervening actions are no longer held. Restart from this state.
     Reset {
-        /// Its place.
+        /// The index of the state.
         index: Index,
         /// The committed state.
         state: Value,
@@ -176,17 +176,16 @@ fn own_code() -> UpgradeError {
 
 /// An object-safe view of a node.
 pub trait JsonNode: Send + Sync {
-    /// The node's id.
+    /// Returns the node's id.
     fn id(&self) -> &str;
 
-    /// The methods that can be performed.
+    /// Returns the names of the container's methods.
     fn methods(&self) -> Vec<String>;
 
-    /// Performs a method. The call takes its place in the order of this node's calls at once, before the future is
-    /// polled.
+    /// Performs a method. The call is queued in this node's call order immediately, before the future is polled.
     ///
     /// # Errors
-    /// When there is no such method, or its arguments are not such as it takes.
+    /// Fails if the method does not exist or its arguments are invalid.
     fn perform(
         &self,
         method: &str,
@@ -194,10 +193,11 @@ pub trait JsonNode: Send + Sync {
         options: JsonPerform,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError>;
 
-    /// Performs a method that may have been tried before under the same request id: first when the cluster's own time was
-    /// `first_try`. What may have been forgotten since is [`Forgotten`](JsonOutcome::Forgotten), and takes no effect.
+    /// Performs a method that may have been tried before with the same request id. `first_try` is the cluster time of
+    /// the first try. If the cluster may have forgotten the id since, the outcome is
+    /// [`Forgotten`](JsonOutcome::Forgotten) and this try has no effect.
     ///
-    /// Without a method of its own, a node performs as if nothing were known of the first try.
+    /// The default implementation ignores `first_try`.
     ///
     /// # Errors
     /// As [`perform`](JsonNode::perform).
@@ -212,13 +212,13 @@ pub trait JsonNode: Send + Sync {
         self.perform(method, arguments, options)
     }
 
-    /// Performs a method, and answers as soon as the leader has decided it. The call takes its place when the future is
+    /// Performs a method, and resolves as soon as the leader has decided it. The call is queued when the future is
     /// first polled.
     ///
-    /// The answer is the outcome where the call came to nothing before the leader decided it.
+    /// The future returns the outcome as `Err` if the call ends without a decision from the leader.
     ///
     /// # Errors
-    /// When there is no such method, or its arguments are not such as it takes.
+    /// Fails if the method does not exist or its arguments are invalid.
     fn propose(
         &self,
         method: &str,
@@ -226,10 +226,10 @@ pub trait JsonNode: Send + Sync {
         options: JsonPerform,
     ) -> Result<BoxFuture<'static, Result<JsonProposal, JsonOutcome>>, CallError>;
 
-    /// Asks again what became of a perform.
+    /// Looks up the outcome of an earlier perform.
     fn outcome(&self, request_id: &str) -> BoxFuture<'static, JsonOutcome>;
 
-    /// The committed state and its place.
+    /// Returns the committed state and its index.
     fn state(&self) -> (Index, Value);
 
     /// Like [`state`](JsonNode::state), without converting a state that can be compared by identity.
@@ -239,34 +239,33 @@ pub trait JsonNode: Send + Sync {
         (index, Arc::new(state))
     }
 
-    /// The committed state with every uncommitted action of this node's log, and the place that the last of them would
-    /// have.
+    /// Returns the committed state with all uncommitted actions in this node's log applied, and the resulting index.
     fn provisional_state(&self) -> (Index, Value);
 
-    /// The committed state as of some instant after this call, on all nodes.
+    /// Returns the cluster's committed state as of some instant after this call.
     fn linearizable_state(&self) -> BoxFuture<'static, Result<(Index, Value), String>>;
 
-    /// The place of the committed state: see [`Node::linearizable_index`](crate::Node::linearizable_index).
+    /// Returns the index of the committed state. See [`Node::linearizable_index`](crate::Node::linearizable_index).
     fn linearizable_index(&self) -> BoxFuture<'static, Result<Index, ReadError>>;
 
-    /// The state as it was at a place, if this node still holds that much history.
+    /// Returns the state at `index`, if this node's history still reaches it.
     fn state_at(&self, index: Index) -> Option<Value>;
 
-    /// The digest of the state as it was at a place, if this node still holds that much history.
+    /// Returns the digest of the state at `index`, if this node's history still reaches it.
     fn digest_at(&self, index: Index) -> Option<Digest>;
 
-    /// The last `count` committed actions that this node still holds, the oldest first.
+    /// Returns the last `count` committed actions that this node still holds, oldest first.
     fn log(&self, count: usize) -> Vec<JsonChange>;
 
-    /// Every action after `last`, or from now on; ends when the node is closed.
+    /// Streams every action after `last`, or from now on if it is `None`. Ends when the node is closed.
     fn subscribe(&self, last: Option<Index>) -> BoxStream<'static, JsonNews>;
 
-    /// The cluster's own time: see [`Node::time`](crate::Node::time). `None` where a node does not tell it.
+    /// Returns the cluster time, or `None` if unsupported. See [`Node::time`](crate::Node::time).
     fn time(&self) -> Option<ClusterTime> {
         None
     }
 
-    /// For how long the cluster has served: see [`Node::elapsed`](crate::Node::elapsed). `None` where a node does not tell it.
+    /// Returns how long the cluster has served, or `None` if unsupported. See [`Node::elapsed`](crate::Node::elapsed).
     fn elapsed(&self) -> Option<Duration> {
         None
     }
@@ -293,15 +292,17 @@ pub trait JsonNode: Send + Sync {
         Box::pin(std::future::ready(Err(own_code())))
     }
 
-    /// Whether performs are served here: a leader that a majority follows answers within `time`. Otherwise why not.
+    /// Checks that this node can serve performs: a leader with a majority must answer within `time`. The error gives
+    /// the reason otherwise.
     ///
-    /// Without a method of its own, a node is taken for one that is served.
+    /// The default implementation always succeeds.
     fn serves(&self, time: Duration) -> BoxFuture<'static, Result<(), String>> {
         let _ = time;
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the committed or the provisional state, for writing it at once. While it is held, the next batch may have to copy it.
+    /// Returns the committed or provisional state for immediate serialization. While it is held, the next batch may
+    /// have to copy it.
     #[doc(hidden)]
     fn writable_state(&self, is_provisional: bool) -> (Index, Arc<dyn JsonState>) {
         let (index, state) = if is_provisional { self.provisional_state() } else { self.state() };
@@ -313,37 +314,37 @@ pub trait JsonNode: Send + Sync {
         Box::pin(std::future::ready(Err(UpgradeError::Refused("this node has no format level".into()))))
     }
 
-    /// How the node is.
+    /// Returns the node's status.
     fn status(&self) -> Status;
 
-    /// How the node is, now and whenever anything of it changes; ends when the node is closed.
+    /// Streams the current status, then each change. Ends when the node is closed.
     fn watch_status(&self) -> BoxStream<'static, Status>;
 
-    /// What the node counts and measures: see [`Node::metrics`](crate::Node::metrics).
+    /// Returns the node's metrics. See [`Node::metrics`](crate::Node::metrics).
     fn metrics(&self) -> Metrics;
 
-    /// A copy of everything that is committed: see [`Node::backup`](crate::Node::backup).
+    /// Takes a backup of everything that is committed. See [`Node::backup`](crate::Node::backup).
     fn backup(&self) -> BoxFuture<'static, Result<Backup, TakeError>>;
 
     /// Takes a snapshot now: see [`Node::compact`](crate::Node::compact).
     fn compact(&self) -> BoxFuture<'static, Result<Compacted, CompactError>>;
 
-    /// Everything that this node holds: see [`Node::incident`](crate::Node::incident).
+    /// Records everything that this node holds. See [`Node::incident`](crate::Node::incident).
     fn incident(&self) -> BoxFuture<'static, Result<Incident, RecordError>>;
 
-    /// The members of the cluster: see [`Node::members`](crate::Node::members).
+    /// Returns the members of the cluster. See [`Node::members`](crate::Node::members).
     fn members(&self) -> Vec<MemberStatus>;
 
-    /// Gives a name a seat: see [`Node::add_member`](crate::Node::add_member).
+    /// Makes the named node a voter. See [`Node::add_member`](crate::Node::add_member).
     fn add_member(&self, name: &str) -> BoxFuture<'static, Result<(), MemberError>>;
 
-    /// Takes a node's vote: see [`Node::demote_member`](crate::Node::demote_member).
+    /// Makes a voter a learner. See [`Node::demote_member`](crate::Node::demote_member).
     fn demote_member(&self, name: &str) -> BoxFuture<'static, Result<(), MemberError>>;
 
-    /// Removes a node for good: see [`Node::remove_member`](crate::Node::remove_member).
+    /// Removes a node permanently. See [`Node::remove_member`](crate::Node::remove_member).
     fn remove_member(&self, name: &str) -> BoxFuture<'static, Result<(), MemberError>>;
 
-    /// Has another voter lead: see [`Node::transfer_leadership`](crate::Node::transfer_leadership).
+    /// Transfers leadership to another voter. See [`Node::transfer_leadership`](crate::Node::transfer_leadership).
     fn transfer_leadership(&self, to: Option<&str>) -> BoxFuture<'static, Result<NodeName, MemberError>>;
 
     /// Closes the node.

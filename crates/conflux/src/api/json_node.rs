@@ -1,4 +1,4 @@
-//! Every node seen through JSON.
+//! The implementation of `JsonNode` for `Node`.
 
 use std::any::Any;
 use std::fmt::{Debug, Display};
@@ -31,7 +31,7 @@ use crate::node::status::Status;
 use crate::node::upgrades::UpgradeError;
 use crate::replica::subscription::Next;
 
-/// The value as JSON, or what stands in for one that JSON cannot hold.
+/// Converts a value to JSON, or to a placeholder if JSON cannot represent it.
 fn json(value: &impl Payload) -> Value {
     value.to_json().unwrap_or_else(|error| serde_json::json!({ "unprintable": error.to_string() }))
 }
@@ -45,7 +45,7 @@ fn write_json(value: &impl Payload, text: &mut Vec<u8>) {
     }
 }
 
-/// What a perform came to, in JSON; an action or rejection that JSON cannot hold is `{"unprintable": why}`.
+/// An action or rejection that JSON cannot represent becomes `{"unprintable": why}`.
 impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError<R>>> for JsonOutcome {
     fn from(performed: Result<Done<A>, PerformError<R>>) -> JsonOutcome {
         match performed {
@@ -83,7 +83,7 @@ fn prediction<C: Container>(prediction: Prediction<C>) -> JsonPrediction {
 }
 
 impl JsonChange {
-    /// An action that was committed, in JSON; one that JSON cannot hold is `{"unprintable": why}`.
+    /// Converts a committed action to JSON. An action that JSON cannot represent becomes `{"unprintable": why}`.
     #[must_use]
     pub fn of<C: Container>(committed: &Committed<C>) -> JsonChange {
         JsonChange {
@@ -121,7 +121,7 @@ impl JsonState for StateText {
     }
 }
 
-/// A perform that was not started yet.
+/// Builds a perform without starting it.
 fn described<C: Container>(
     node: &Node<C>,
     method: &str,
@@ -233,7 +233,7 @@ impl<C: Container> JsonNode for Node<C> {
         let node = self.clone();
         async move {
             let state = Node::linearizable_state(&node).await.map_err(|error| error.to_string())?;
-            // It may be large: not on a thread that carries messages.
+            // The state may be large, so convert it off the threads that handle messages.
             let shown = crate::base::process::off_task(move || (state.index(), json(&*state))).await;
             shown.map_err(|error| error.to_string())
         }
@@ -258,7 +258,7 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn subscribe(&self, last: Option<Index>) -> BoxStream<'static, JsonNews> {
-        // Without the states that actions led to: nobody is told them, and each subscriber would reduce every action.
+        // Stream actions without states: the events omit them, and each subscriber would have to reduce every action.
         let mut actions = self.actions(last);
         let actions = futures_util::stream::poll_fn(move |context| actions.poll_next(context));
         let news = actions.map(|next| match next {

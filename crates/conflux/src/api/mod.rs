@@ -1,4 +1,4 @@
-//! What applications name.
+//! The public API for applications.
 
 pub(crate) mod builder;
 pub mod json;

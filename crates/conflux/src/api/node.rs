@@ -1,4 +1,4 @@
-//! A node: what an application embeds.
+//! The node that an application embeds.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,7 +27,7 @@ use crate::replica::subscription::{Actions, Event, Guard, Subscription};
 
 /// One replica of a container, in this process.
 ///
-/// Cheap to clone; the last clone that is dropped closes it.
+/// Cloning is cheap. Dropping the last clone closes the node.
 ///
 /// ```
 /// use conflux::{Container, Context, MemoryChannel, Never, Node};
@@ -64,7 +64,7 @@ impl<C: Container> Clone for Node<C> {
     }
 }
 
-/// Closes the node when the last clone goes; the node's own tasks hold the core, not this.
+/// Closes the node when the last clone is dropped. The node's own tasks hold the core, not this handle.
 struct Handle<C: Container> {
     instance: Instance<C>,
     handles: ThreadHandles<C>,
@@ -75,25 +75,26 @@ impl<C: Container> Drop for Handle<C> {
     fn drop(&mut self) {
         let core = self.instance.core.clone();
         core.stop_listening();
-        // As with all tasks: see `process::spawn`.
+        // Boxed like all tasks: see `process::spawn`.
         let shutdown: BoxFuture<'static, ()> = Box::pin(async move { core.shutdown().await });
         self.runtime.spawn(shutdown);
     }
 }
 
-/// What became of a perform that is asked about again.
+/// The result of looking up an earlier perform.
 pub enum PastOutcome<C: Container> {
-    /// It was decided.
+    /// The call was decided.
     Decided(Performed<C>),
-    /// The log does not know it: it may be on its way, and still take effect. Or it was never made. Or it was forgotten long
-    /// ago: a chosen id after its time, another one when 4,096 sessions have expired after its own.
+    /// The log has no record of the call. It may be in flight and still take effect, it was never made, or it was
+    /// forgotten long ago. The last applies to a caller-chosen id after its retention time, and to a generated id once
+    /// 4,096 sessions have expired after its own.
     Undecided,
-    /// It is over: it was decided and is not held any more, or its session has expired. It took effect or never will, and which
-    /// of both is not known any more.
+    /// The call's outcome is no longer held, or its session has expired. The call either took effect or never will, and
+    /// the cluster no longer knows which.
     Forgotten,
 }
 
-// By hand: the container itself need not be printable.
+// Not derived, because the container need not implement `Debug`.
 impl<C: Container> fmt::Debug for PastOutcome<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -118,18 +119,18 @@ impl<C: Container> Node<C> {
         &self.handle.instance.local
     }
 
-    /// Asks for a method to be performed. Nothing happens until the future is polled or started.
+    /// Returns a future that performs a method. Nothing happens until the future is polled or started.
     pub fn perform(&self, method: C::Method) -> Perform<C> {
         Perform::new(self.handle.handles.here(), method)
     }
 
-    /// Asks again what became of a perform, here or on any other node, by its request id.
+    /// Looks up the outcome of a perform by its request id. The perform may have been made on any node.
     ///
-    /// An id that was chosen tells of the first call that was decided with it. Whoever used it for another call, and was told
-    /// [`Conflict`](crate::PerformError::Conflict), gets the first one's outcome here, too: the id is that one's.
+    /// A caller-chosen id refers to the first call that was decided with it. A caller that reused the id and got
+    /// [`Conflict`](crate::PerformError::Conflict) also gets that first call's outcome.
     ///
     /// # Errors
-    /// When no leader answers before the default deadline: then this node may not know yet.
+    /// Fails if no leader answers before the default deadline, because this node may then be out of date.
     pub async fn outcome(&self, id: &RequestId) -> Result<PastOutcome<C>, ReadError> {
         if let RequestId::Call(session, number) = id
             && let Some(outcome) = self.handle.instance.calls.late(session, *number)
@@ -150,15 +151,15 @@ impl<C: Container> Node<C> {
         })
     }
 
-    /// The committed state on this node. Never goes back.
+    /// Returns the committed state on this node. Later calls never return an older state.
     #[must_use]
     pub fn state(&self) -> Snapshot<C::State> {
         let store = self.handle.instance.local.store();
         Snapshot::new(store.state().clone(), store.index())
     }
 
-    /// The committed state with every uncommitted action of this node's log on top, those of earlier leaders included.
-    /// It may never come to be.
+    /// Returns the committed state with all uncommitted actions in this node's log applied, including those of earlier
+    /// leaders. These actions may never be committed.
     #[must_use]
     pub fn provisional_state(&self) -> Snapshot<C::State> {
         let uncommitted = self.core().engine.uncommitted();
@@ -166,86 +167,88 @@ impl<C: Container> Node<C> {
         Snapshot::new(store.state().clone(), store.index())
     }
 
-    /// The committed state, at least as new as anything any node had been told before this was called.
+    /// Returns the committed state, at least as new as any state or outcome that any node reported before this call.
     ///
     /// # Errors
-    /// When no leader answers before the default deadline.
+    /// Fails if no leader answers before the default deadline.
     pub async fn linearizable_state(&self) -> Result<Snapshot<C::State>, ReadError> {
         self.core().read_barrier(self.deadline()).await?;
         Ok(self.state())
     }
 
-    /// The place of this node's committed state, which holds by then everything any node had been told before this was
-    /// called: a place beyond it has not come to be anywhere.
+    /// Returns the index of this node's committed state, once that includes everything that any node reported before
+    /// this call. No node had reached a higher index when this was called.
     ///
     /// # Errors
-    /// When no leader answers before the default deadline.
+    /// Fails if no leader answers before the default deadline.
     pub async fn linearizable_index(&self) -> Result<Index, ReadError> {
         self.core().read_barrier(self.deadline()).await?;
         Ok(self.handle.instance.local.store().index())
     }
 
-    /// A copy of the state, the sessions and the index, at least as new as anything any node had been told before this was
-    /// called.
+    /// Returns a copy of the state, the sessions and the index, at least as new as anything that any node reported
+    /// before this call.
     ///
     /// # Errors
-    /// When no leader answers before the default deadline, or the state cannot be written.
+    /// Fails if no leader answers before the default deadline, or the state cannot be serialized.
     pub async fn backup(&self) -> Result<Backup, TakeError> {
         self.core().back_up().await
     }
 
-    /// Takes a snapshot of everything that this node has applied when this is called, and cuts its log down. Nodes do so by
-    /// themselves when the log has outgrown its limits: see [`compaction`](crate::NodeBuilder::compaction).
+    /// Takes a snapshot of everything that this node has applied so far, and trims its log. Nodes do this automatically
+    /// when the log exceeds its limits: see [`compaction`](crate::NodeBuilder::compaction).
     ///
     /// # Errors
-    /// When the node is closed or has stopped.
+    /// Fails if the node is closed or has stopped.
     pub async fn compact(&self) -> Result<Compacted, CompactError> {
         self.core().compact_now().await
     }
 
-    /// Records everything that this node holds: its last snapshot, its log, and how it is. Works on a node that has stopped,
-    /// too, and asks no other one.
+    /// Records everything that this node holds: its last snapshot, its log and its status. Contacts no other node, and
+    /// also works after the node has stopped.
     ///
     /// # Errors
-    /// When the snapshot cannot be read.
+    /// Fails if the snapshot cannot be read.
     pub async fn incident(&self) -> Result<Incident, RecordError> {
         self.core().record_incident().await
     }
 
-    /// The cluster's own time, as far as this node has come. A caller that takes it before its first try of a call can try again as
-    /// late as it likes: see [`Perform::first_tried`].
+    /// Returns the cluster time that this node has reached. A caller that reads it before the first try of a call can
+    /// safely retry at any later time: see [`Perform::first_tried`].
     #[must_use]
     pub fn time(&self) -> ClusterTime {
         let core = self.core();
-        // In this order: a node that is let in meanwhile tells a time that is too early, not too late.
+        // Read the time before the cluster id. If the node joins in between, the result is too early rather than too
+        // late.
         let elapsed = core.published.news_now().elapsed;
         ClusterTime::new(core.cluster(), elapsed)
     }
 
-    /// For how long the cluster has served, about as [`Context::elapsed`](conflux_core::Context::elapsed) would tell a method that is
-    /// performed now: for readers that compare it with what the state has of it, such as the end of a lease.
+    /// Returns how long the cluster has served: approximately the [`Context::elapsed`](conflux_core::Context::elapsed)
+    /// of a method performed now. Readers can compare it with times in the state, such as the end of a lease.
     ///
-    /// It continues while the cluster is idle, pauses while this node has no leader, and never goes back while the node is open.
+    /// It advances while the cluster is idle, pauses while this node has no leader, and never decreases while the node
+    /// is open.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.core().published.clock().read(tokio::time::Instant::now())
     }
 
-    /// The committed state, now and whenever it has changed, until the node is closed. Costs no reducing, as a
-    /// [subscription](Self::subscribe) does.
+    /// Streams the committed state, now and after changes, until the node is closed. Unlike a
+    /// [subscription](Self::subscribe), it does not run the reducer again.
     #[must_use]
     pub fn watch_state(&self) -> StateWatch<C> {
         StateWatch::new(self.handle.instance.local.clone())
     }
 
-    /// Every action committed from now on.
+    /// Subscribes to every action committed from now on.
     #[must_use]
     pub fn subscribe(&self) -> Subscription<C> {
         Subscription::from_now(self.handle.instance.local.clone())
     }
 
-    /// Every action after `last`. If this node is not that far, it waits; if those actions are not held any more, the
-    /// first event is a reset.
+    /// Subscribes to every action after `last`. The subscription waits if this node has not reached `last`. If those
+    /// actions are no longer held, the first event is a reset.
     #[must_use]
     pub fn subscribe_from(&self, last: Index) -> Subscription<C> {
         Subscription::from(self.handle.instance.local.clone(), last)
@@ -256,59 +259,60 @@ impl<C: Container> Node<C> {
         Guard::new(self.subscribe(), callback)
     }
 
-    /// Whether performs are served here now: a leader that a majority follows answers within `time`.
+    /// Checks that this node can serve performs now.
     ///
     /// # Errors
-    /// When none does, and why.
+    /// Fails, with the reason, unless a leader with a majority answers within `time`.
     pub async fn serves(&self, time: Duration) -> Result<(), ReadError> {
         self.core().read_barrier(time).await
     }
 
-    /// How the node is.
+    /// Returns the node's status.
     #[must_use]
     pub fn status(&self) -> Status {
         self.core().status()
     }
 
-    /// How the node is, now and whenever anything of it changes, until it is closed.
+    /// Streams the current status, then each change, until the node is closed.
     #[must_use]
     pub fn watch_status(&self) -> StatusWatch {
         self.core().watch_status()
     }
 
-    /// What the node has counted and measured since it was opened.
+    /// Returns the node's metrics, accumulated since it was opened.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.core().metrics()
     }
 
-    /// The members of the cluster, in the order of their names, and names that have a seat and have not joined yet. What
-    /// only the leader knows is there when this node leads.
+    /// Returns the cluster's members sorted by name, including names that have a seat but have not joined yet.
+    /// Replication progress is available only on the leader.
     #[must_use]
     pub fn members(&self) -> Vec<MemberStatus> {
         self.core().members()
     }
 
-    /// Gives a name a seat: a node of that name votes once it has joined and caught up. Waits until it does, for as long
-    /// as the default deadline. Nodes join as learners by themselves.
+    /// Gives `name` a seat: the node with that name becomes a voter once it has joined and caught up. Waits for that
+    /// until the default deadline. Nodes join as learners automatically.
     ///
     /// # Errors
-    /// When the leader refuses, when there is none, or when the node has not come or caught up in time: then it gets its
-    /// vote later.
+    /// Fails if the leader refuses, there is no leader, or the node has not joined or caught up in time. In the last
+    /// case, it still becomes a voter later.
     pub async fn add_member(&self, name: &str) -> Result<(), MemberError> {
         self.change_members(RosterChange::Seat(name.into())).await
     }
 
-    /// Takes a node's vote; it goes on as a learner. A leader hands over first.
+    /// Makes a voter a learner. A leader transfers leadership first.
     ///
     /// # Errors
-    /// As [`add_member`](Self::add_member); also when nobody would be left to vote, or those who are cannot be heard.
+    /// As [`add_member`](Self::add_member). Also fails if no voter would remain, or too many of the rest are
+    /// unreachable.
     pub async fn demote_member(&self, name: &str) -> Result<(), MemberError> {
         self.change_members(RosterChange::Unseat(name.into())).await
     }
 
-    /// Removes a node for good: it says so and stops, and only with an empty disk, as a new one, is it let in again. A
-    /// leader hands over first.
+    /// Removes a node permanently. The node reports its removal and stops. It can rejoin only with an empty disk, as a
+    /// new incarnation. A leader transfers leadership first.
     ///
     /// # Errors
     /// As [`demote_member`](Self::demote_member).
@@ -320,15 +324,15 @@ impl<C: Container> Node<C> {
         self.core().change_members(change, self.deadline()).await
     }
 
-    /// Has another voter lead: the named one, or any that has caught up. Gives the name of the new leader.
+    /// Transfers leadership to the named voter, or to any voter that has caught up. Returns the new leader's name.
     ///
     /// # Errors
-    /// When that node cannot lead now, or no other leads before the default deadline.
+    /// Fails if that node cannot lead now, or no other node leads before the default deadline.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<NodeName, MemberError> {
         self.core().hand_over(to.map(NodeName::from), self.deadline()).await
     }
 
-    /// What comes after a place, or after the present.
+    /// Returns the actions after `last`, or from now on if it is `None`.
     pub(crate) fn actions(&self, last: Option<Index>) -> Actions<C> {
         let local = self.handle.instance.local.clone();
         match last {
@@ -337,10 +341,10 @@ impl<C: Container> Node<C> {
         }
     }
 
-    /// The state as it was at a place, if this node still holds that much history.
+    /// Returns the state at `index`, if this node's history still reaches it.
     #[must_use]
     pub fn state_at(&self, index: Index) -> Option<Snapshot<C::State>> {
-        // The present is at hand; the past is made again from an earlier state, action by action.
+        // Only a past state has to be rebuilt, by replaying actions on an earlier one.
         let present = self.state();
         if present.index() == index {
             return Some(present);
@@ -348,40 +352,40 @@ impl<C: Container> Node<C> {
         self.handle.instance.local.state_at(index).map(|past| Snapshot::new(past.state, index))
     }
 
-    /// The last `count` committed actions that this node still holds, the oldest first.
+    /// Returns the last `count` committed actions that this node still holds, oldest first.
     #[must_use]
     pub fn log(&self, count: usize) -> Vec<Committed<C>> {
         self.handle.instance.local.history(|history| history.tail(count).collect())
     }
 
-    /// The digest of a state, equal on all nodes that agree.
+    /// Returns the digest of the state at `index`. Nodes with equal states return equal digests.
     #[must_use]
     pub fn digest_at(&self, index: Index) -> Option<Digest> {
         self.state_at(index)?.digest().ok()
     }
 
-    /// The container.
+    /// Returns the container.
     #[must_use]
     pub fn container(&self) -> Arc<C> {
         self.handle.instance.local.store().container().clone()
     }
 
-    /// The node's id.
+    /// Returns the node's id.
     #[must_use]
     pub fn id(&self) -> &NodeName {
         &self.core().me().name
     }
 
-    /// The default deadline of a perform.
+    /// Returns the default deadline of a perform.
     #[must_use]
     pub fn deadline(&self) -> Duration {
         self.core().options.deadline
     }
 
-    /// Waits until the node stops by itself, and says why. Not when it is closed.
+    /// Waits until the node stops by itself, and returns the reason. Closing the node does not resolve this future.
     ///
-    /// From then on it performs nothing and shows an old state, so a program that goes on without it misleads whoever asks:
-    /// end it, and have it started again.
+    /// A stopped node performs nothing and returns a stale state. A program that keeps running would mislead its
+    /// clients, so it should exit and be restarted.
     ///
     /// ```
     /// # use conflux::{Container, Node};
@@ -394,17 +398,18 @@ impl<C: Container> Node<C> {
         self.core().stopped_by_itself().await
     }
 
-    /// Closes the node: a leader hands over first, if another node is there to lead; then no more calls are taken,
-    /// subscriptions end, the engine stops, and the channel is left. Closing it again, from any clone, waits for the same end.
+    /// Closes the node. A leader first transfers leadership, if another node can lead. The node then refuses new calls,
+    /// ends subscriptions, stops the engine and leaves the channel. Further calls to `close`, from any clone, wait for
+    /// the same shutdown.
     ///
-    /// A node whose last clone is dropped closes, too, but hands nothing over: the others then miss their leader for an
-    /// election timeout.
+    /// Dropping the last clone also closes the node, but does not transfer leadership. The other nodes are then without
+    /// a leader for an election timeout.
     pub async fn close(&self) {
         self.core().shutdown().await;
     }
 }
 
-/// Another name of the same.
+/// Deprecated alias of `PastOutcome`.
 #[deprecated(note = "it is called `PastOutcome`")]
 pub type Asked<C> = PastOutcome<C>;
 
@@ -416,7 +421,7 @@ pub(crate) mod tests {
     use crate::channel::MemoryChannel;
     use crate::disk::MemoryDisk;
 
-    /// A container in which there is never anything to do.
+    /// A container whose method never returns an action.
     pub(crate) struct Idle;
 
     impl Container for Idle {
@@ -458,7 +463,7 @@ pub(crate) mod tests {
             let leader = nodes.remove(leader);
             let begun = tokio::time::Instant::now();
             leader.close().await;
-            // The next one can serve where it has a majority with it.
+            // Only two remaining nodes still form a majority.
             if let [next, _] = &*nodes {
                 next.perform(2).await.expect("a majority is there");
             }
@@ -476,7 +481,7 @@ pub(crate) mod tests {
             assert!(node.perform(n).await.expect("it serves").action.is_none());
         }
         assert_eq!(node.state().index(), Index(0));
-        // Compaction runs beside; the clock is simulated, so looking again costs nothing.
+        // Compaction runs in the background. Polling is free, because the clock is simulated.
         while disk.log_length() > 16 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }

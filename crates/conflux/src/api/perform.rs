@@ -1,4 +1,4 @@
-//! The future that performs a method, and the handle of one that has begun.
+//! The future that performs a method, and the handle of a started call.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -15,8 +15,10 @@ use crate::api::thread_handle::ThreadHandle;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Done, Forgotten, Heard, Numbers, PerformError, Performed, Prediction};
 
-/// A method to be performed: a future that does nothing until it is polled or [`start`](Perform::start)ed. From then on
-/// it has its place in the order of this node's calls, and dropping it only stops listening.
+/// A future that performs a method.
+///
+/// It does nothing until it is polled or [`start`](Perform::start)ed, which queues the call in this node's call order.
+/// Dropping it after that does not cancel the call.
 #[must_use = "a perform does nothing until it is awaited or started"]
 pub struct Perform<C: Container> {
     state: State<C>,
@@ -28,7 +30,7 @@ enum State<C: Container> {
     Over,
 }
 
-/// A call that has not been given its place yet.
+/// A call that is not queued yet.
 struct CallRequest<C: Container> {
     node: ThreadHandle<C>,
     method: C::Method,
@@ -51,40 +53,40 @@ impl<C: Container> Perform<C> {
         }
     }
 
-    /// How long to wait for the outcome, instead of the node's default deadline.
+    /// Sets how long to wait for the outcome, instead of the node's default deadline.
     ///
     /// # Panics
-    /// When the future was polled already.
+    /// Panics if the future was already polled.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.request().timeout = Some(timeout);
         self
     }
 
-    /// Names the call: the same id with the same method is performed once, from whichever node and however often.
-    /// Remembered for as long as the cluster's [`Retention`](conflux_core::Retention) says after it was decided: five
-    /// minutes unless told otherwise.
+    /// Sets a request id. Calls with the same id and method are performed once, however often and on whichever nodes
+    /// they are made. After the decision, the id is remembered for the cluster's
+    /// [`Retention`](conflux_core::Retention), five minutes by default.
     ///
     /// # Panics
-    /// When the future was polled already.
+    /// Panics if the future was already polled.
     pub fn request_id(mut self, id: impl Into<Arc<str>>) -> Self {
         self.request().request_id = Some(id.into());
         self
     }
 
-    /// Says when the call with this [`request_id`](Perform::request_id) was tried first: what [`Node::time`](crate::Node::time) told
-    /// before that, on any node. The same is said with every further try.
+    /// Sets when the call with this [`request_id`](Perform::request_id) was first tried. Read
+    /// [`Node::time`](crate::Node::time) on any node before the first try, and pass that value with every try.
     ///
-    /// Then it takes effect at most once, however late it is tried again, and whatever the clocks of the caller say: where the
-    /// cluster may have forgotten the id since, the answer is [`Unknown`](PerformError::Unknown), and this try takes no effect.
+    /// The call then takes effect at most once, however late the retry and regardless of the caller's clocks. If the
+    /// cluster may have forgotten the id since, this try has no effect and returns [`Unknown`](PerformError::Unknown).
     ///
     /// # Panics
-    /// When the future was polled already.
+    /// Panics if the future was already polled.
     pub fn first_tried(mut self, time: ClusterTime) -> Self {
         self.request().first_try = Some(time);
         self
     }
 
-    /// Gives the call its place now, and lets it run whether or not the answer is waited for.
+    /// Queues the call now. It runs whether or not the handle is awaited.
     pub fn start(self) -> PerformHandle<C> {
         match self.state {
             State::Waiting(request) => begin(request, None),
@@ -93,11 +95,11 @@ impl<C: Container> Perform<C> {
         }
     }
 
-    /// Answers as soon as the leader has decided, with a handle to await the commit: for optimistic user interfaces.
-    /// The prediction may not come true; the handle's outcome is what counts.
+    /// Resolves as soon as the leader has decided, with a prediction and a handle to await the commit. Intended for
+    /// optimistic user interfaces. The prediction may be wrong; the handle's outcome is authoritative.
     ///
     /// # Errors
-    /// When the call came to nothing before the leader decided it.
+    /// Fails if the call ends without a decision from the leader.
     pub async fn proposed(self) -> Result<(Prediction<C>, PerformHandle<C>), PerformError<C::Rejection>> {
         let State::Waiting(request) = self.state else { panic!("a perform that was polled has its place already") };
         let (sender, predicted) = oneshot::channel();
@@ -106,7 +108,7 @@ impl<C: Container> Perform<C> {
             biased;
             Ok(prediction) = predicted => Ok((prediction, started)),
             done = &mut started => {
-                // Decided and committed before the prediction came: then it is no prediction any more.
+                // The outcome arrived first, so derive the prediction from it.
                 let prediction = match &done {
                     Ok(Done { action: Some(action), .. }) => Prediction::Action(action.clone()),
                     Ok(Done { action: None, .. }) => Prediction::Nothing,
@@ -121,13 +123,13 @@ impl<C: Container> Perform<C> {
     }
 }
 
-/// What tells a call from others that have the same request id.
+/// Returns the digest that distinguishes calls with the same request id.
 fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Result<Digest, PayloadError> {
-    // The container is behind the lock that reducers hold, and only one with two versions has something to say.
+    // Avoid the store lock, which reducers hold. Only a container with two versions has its own fingerprint.
     if node.core.other.is_none() { method.digest() } else { node.local.container().fingerprint(method) }
 }
 
-/// Gives a call its place.
+/// Validates a call and queues it.
 fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<Prediction<C>>>) -> PerformHandle<C> {
     let CallRequest { node, method, timeout, request_id, first_try } = request;
     let refuse = |reason: String| PerformHandle::refused(PerformError::NeverProposed { reason });
@@ -142,14 +144,15 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
         }
         id => id,
     };
-    // A program with two versions may know calls that its cluster does not: an earlier program that leads would misread them.
+    // A program with two versions may know calls that its cluster does not. A leader that runs the earlier program
+    // would misread them.
     let has_fingerprint = chosen.is_some() || node.core.other.is_some();
     let call = match has_fingerprint.then(|| fingerprint(&node, &method)).transpose() {
         Ok(call) => call,
         Err(error) => return refuse(format!("the call cannot be sent: {error}")),
     };
     let chosen = chosen.zip(call).map(|(id, call)| Box::new(ChosenId { id, call }));
-    // A deadline must be over before the session that carries the call can expire.
+    // The deadline must pass before the call's session can expire.
     let longest = node.core.options.retention.session / 4;
     let deadline = Instant::now() + timeout.unwrap_or(node.core.options.deadline).min(longest);
     let id = chosen.as_ref().map(|chosen| chosen.id.clone());
@@ -180,13 +183,13 @@ impl<C: Container> Future for Perform<C> {
     }
 }
 
-// No field is pinned in place: all are moved freely.
+// No field is structurally pinned.
 impl<C: Container> Unpin for Perform<C> {}
 
-/// A call that has its place. Dropping it only stops listening.
+/// A future for the outcome of a queued call. Dropping it does not cancel the call.
 pub struct PerformHandle<C: Container> {
-    /// What the caller chose, or what `numbers` are made into when it is asked for. Most never are, and one more to count the node's
-    /// name is one more that all threads count on.
+    /// The caller's id, or one built from `numbers` on demand. Most ids are never requested, and building one updates
+    /// the reference count of the node's name, which all threads share.
     request_id: OnceLock<RequestId>,
     numbers: Option<(ThreadHandle<C>, Numbers)>,
     answer: oneshot::Receiver<Heard<C>>,
@@ -199,15 +202,16 @@ fn answered<C: Container>(performed: Performed<C>) -> oneshot::Receiver<Heard<C>
 }
 
 impl<C: Container> PerformHandle<C> {
-    /// One that never got a place.
+    /// Returns the handle of a call that was never queued.
     fn refused(error: PerformError<C::Rejection>) -> Self {
         PerformHandle { request_id: OnceLock::new(), numbers: None, answer: answered::<C>(Err(error)) }
     }
 
-    /// What the call can be asked for again by; `None` when it never got a place.
+    /// Returns the id for querying the call's outcome, or `None` if the call was never queued.
     ///
-    /// A node that is cut off for longer than a session lives gets a new session, where its calls would go by other ids. One
-    /// whose id was asked for here is answered [`NeverProposed`](PerformError::NeverProposed) then; the others go on.
+    /// A node that is disconnected for longer than the session lifetime starts a new session, which changes the
+    /// generated ids of its pending calls. A call whose id was read here then fails with
+    /// [`NeverProposed`](PerformError::NeverProposed); the other calls continue.
     #[must_use]
     pub fn request_id(&self) -> Option<&RequestId> {
         match &self.numbers {
@@ -222,7 +226,7 @@ impl<C: Container> PerformHandle<C> {
         })
     }
 
-    /// Waits for the answer, and tells one that is forgotten from one that is not known yet.
+    /// Waits for the outcome. Unlike awaiting the handle, this distinguishes `Forgotten` from `Unknown`.
     pub(crate) async fn heard(mut self) -> Heard<C> {
         poll_fn(|context| self.poll_heard(context)).await
     }
@@ -243,6 +247,6 @@ impl<C: Container> Future for PerformHandle<C> {
 
 impl<C: Container> Unpin for PerformHandle<C> {}
 
-/// Another name of the same.
+/// Deprecated alias of `PerformHandle`.
 #[deprecated(note = "it is called `PerformHandle`")]
 pub type Started<C> = PerformHandle<C>;

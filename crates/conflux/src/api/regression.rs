@@ -1,13 +1,14 @@
-//! What an incident has to come to, action by action: a test that is kept beside it.
+//! Regression tests made from incidents. A test file, kept beside the incident, lists the expected state after each
+//! action.
 //!
 //! ```text
 //! {"replay":"monday.incident","index":2,"digest":"8c0e...","state":["one","two"]}      what it begins with
 //! {"index":3,"action":{"type":"APPEND","word":"three"},"digest":"41b7...","state":["one","two","three"]}
 //! ```
 //!
-//! `conflux replay monday.incident app.js --test tests` writes the incident and such a file, `monday.replay.jsonl`, into
-//! a directory; so does `replay` of a program around a Rust container. Both belong into the repository.
-//! `conflux check app.js tests/monday.replay.jsonl` goes through it again, and in Rust [`assert_replays`] does:
+//! `conflux replay monday.incident app.js --test tests` writes the incident and the test file `monday.replay.jsonl` to
+//! a directory. The `replay` command of a program with a Rust container does the same. Commit both files. Run the test
+//! with `conflux check app.js tests/monday.replay.jsonl`, or in Rust with [`assert_replays`]:
 //!
 //! ```
 //! # use conflux::{Container, Context, MemoryChannel, Never, Node};
@@ -36,9 +37,9 @@
 //! # }
 //! ```
 //!
-//! A state is what is expected if it has the digest of its line; or is the `state` of it, on a line that has no digest
-//! (written by hand, say). On a line that has neither, the action only has to be reduced. The container's invariant is
-//! asked everywhere. Where the container was changed, its code is not compared with what the node ran.
+//! A state must match the `digest` of its line. On a line without a digest, such as a handwritten one, it must equal
+//! `state`. On a line with neither, the reducer only has to succeed. The container's invariant is checked at every
+//! step. The container's code may differ from the code that the node ran.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -57,17 +58,17 @@ use crate::disk::EntryId;
 
 const TEST_BYTES_MAX: u64 = 4 << 30;
 
-/// The longest state, as JSON, that is written out. Of a longer one there is the digest.
+/// Maximum JSON size of a state in the test file. For a larger state, only the digest is written.
 const STATE_BYTES_MAX: usize = 4_096;
 
 const SHOWN_CHARS: usize = 300;
 
 const PATHS_MAX: usize = 5;
 
-/// Goes through the regression test in a file, and panics where something is not as it says: for a `#[test]`.
+/// Runs the regression test in `file`. For use in a `#[test]`.
 ///
 /// # Panics
-/// When the test does not pass, or cannot be read.
+/// Panics if the test fails or cannot be read.
 #[track_caller]
 pub fn assert_replays<C: Container>(container: C, file: impl AsRef<Path>) {
     let file = file.as_ref();
@@ -77,147 +78,148 @@ pub fn assert_replays<C: Container>(container: C, file: impl AsRef<Path>) {
     }
 }
 
-/// An incident, and what each of its actions has to come to.
+/// An incident, and the expected result of each of its actions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Regression {
     incident: Incident,
-    /// The file of the incident, seen from that of the test.
+    /// The path of the incident, relative to the test file.
     replay: String,
     begin: Expected,
     steps: Vec<Expected>,
     broken: Option<String>,
 }
 
-/// How much of an incident a test is about.
+/// The part of an incident that a test covers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Scope {
-    /// The last action; by default, the last one that was committed.
+    /// The last action to include. Defaults to the last committed action.
     pub to: Option<Index>,
-    /// Go on through what was not known to be committed.
+    /// Whether to include actions that were not known to be committed.
     pub uncommitted: bool,
-    /// Whose code the container is. With the node's own, it has to come to the digest that the incident recorded.
+    /// Whether the container has the code that the node ran. If so, it must reach the digest that the incident
+    /// recorded.
     pub code: Code,
 }
 
-/// What is expected at a place.
+/// The expectation at one index.
 #[derive(Clone, Debug, PartialEq)]
 struct Expected {
     index: Index,
-    /// The action that leads there; none for the beginning.
+    /// The action at this index; `None` for the starting state.
     action: Option<Value>,
     digest: Option<Digest>,
     state: Option<Value>,
 }
 
-/// Why there is no regression test.
+/// An error from creating or reading a regression test.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegressionError {
-    /// The file, or that of its incident, cannot be read.
+    /// The test file or its incident cannot be read.
     #[error("{}: {error}", path.display())]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The reason.
         error: String,
     },
-    /// A line is not what is written into such a file.
+    /// A line of the test file is malformed.
     #[error("{}:{line}: {error}", path.display())]
     Line {
         /// The file.
         path: PathBuf,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong with it.
+        /// The reason.
         error: String,
     },
-    /// It cannot be gone through.
+    /// The incident cannot be replayed.
     #[error(transparent)]
     Replay(#[from] ReplayError),
-    /// There is nothing to be tested.
+    /// The incident has no action to test.
     #[error(
         "it holds no action {}, so there is nothing to test: \
          take an incident before the node makes a snapshot, as snapshots cut the log",
         match index { Index(0) => "that is committed".to_owned(), index => format!("behind its snapshot at index {index}") }
     )]
     Empty {
-        /// Where it begins.
+        /// The index at which the incident begins.
         index: Index,
     },
-    /// The action that it was to end with is not in it.
+    /// The requested last action is not in the incident.
     #[error("index {to} is not in the incident: it goes from {begin} to {end}")]
     Outside {
-        /// The action that was named.
+        /// The requested index.
         to: Index,
-        /// Where it begins.
+        /// The index at which the incident begins.
         begin: Index,
-        /// Where it ends.
+        /// The index at which the incident ends.
         end: Index,
     },
-    /// The node's own container comes to another state than the node.
+    /// Replaying with the node's own code gives a different state than the node had.
     #[error(
         "at index {index} the state has digest {is}, and the incident recorded {recorded}: the container is not \
          deterministic, or what the node held in memory was damaged; a test of it would pass by chance"
     )]
     Diverged {
-        /// The place.
+        /// The index of the state.
         index: Index,
-        /// What it came to.
+        /// The digest of the replayed state.
         is: Digest,
-        /// What the node had.
+        /// The digest that the node recorded.
         recorded: Digest,
     },
-    /// A state that cannot be written has no digest.
+    /// A state cannot be serialized, so it has no digest.
     #[error("the state at index {index} cannot be written: {error}")]
     Unwritten {
-        /// The place.
+        /// The index of the state.
         index: Index,
-        /// Why.
+        /// The reason.
         error: String,
     },
 }
 
-/// Where a test fails.
+/// The first failed expectation of a test.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unmet {
-    /// The line of the test's file.
+    /// The line number in the test file.
     pub line: usize,
-    /// The place.
+    /// The index of the state.
     pub index: Index,
-    /// The action that led there, as JSON; none at the beginning.
+    /// The action at that index, as JSON; `None` for the starting state.
     pub action: Option<Value>,
-    /// What is wrong.
+    /// The kind of failure.
     pub what: Wrong,
 }
 
-/// What is wrong at a place of a test.
+/// The ways in which a step of a test can fail.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Wrong {
-    /// The incident cannot be gone through.
+    /// The incident cannot be replayed.
     Replay(ReplayError),
-    /// Another action, or none, is at this place.
+    /// The incident has a different action, or none, at this index.
     Action(Option<Value>),
     /// The reducer fails on the action.
     Reducer(Failure),
-    /// The state is another one.
+    /// The state differs from the expected one.
     State {
-        /// Where, and what was expected there; empty where that is not known.
+        /// The differing paths with their expected values; empty if unknown.
         paths: Vec<String>,
         /// The state's digest, or why it has none.
         is: Result<Digest, String>,
     },
-    /// The invariant does not hold; what it says.
+    /// The invariant does not hold. Holds its message.
     Invariant(String),
 }
 
 impl Regression {
-    /// Has a container go through an incident, and takes what it comes to for what is expected. `replay` is how the
-    /// incident's file is found from that of the test.
+    /// Replays an incident with `container`, and records the results as the expectations. `replay` is the path of the
+    /// incident, relative to the test file.
     ///
-    /// From the action on at which the reducer fails or the invariant breaks, no state is expected: the test fails there
-    /// until the container is corrected.
+    /// No states are recorded from the first action at which the reducer fails or the invariant breaks. The test fails
+    /// there until the container is fixed.
     ///
     /// # Errors
-    /// When there is nothing in it to be tested, or it cannot be gone through.
+    /// Fails if the incident has nothing to test or cannot be replayed.
     pub fn of<C: Container>(
         incident: &Incident,
         replay: &str,
@@ -289,7 +291,7 @@ impl Regression {
     /// Reads a test, and the incident beside it.
     ///
     /// # Errors
-    /// When a file is missing or not such a file.
+    /// Fails if either file is missing or malformed.
     pub fn read(path: &Path) -> Result<Regression, RegressionError> {
         let of_file = |path: &Path, error: &dyn fmt::Display| RegressionError::File {
             path: path.to_owned(),
@@ -315,7 +317,7 @@ impl Regression {
         Ok(Regression { incident, replay, begin, steps, broken: None })
     }
 
-    /// The test's file.
+    /// Returns the contents of the test file.
     #[must_use]
     pub fn text(&self) -> String {
         let head = [("replay".to_owned(), Value::from(&*self.replay))].into_iter().collect();
@@ -326,40 +328,41 @@ impl Regression {
         text
     }
 
-    /// The file of the incident, seen from that of the test.
+    /// Returns the path of the incident, relative to the test file.
     #[must_use]
     pub fn replay(&self) -> &str {
         &self.replay
     }
 
-    /// Where it begins.
+    /// Returns the index of the starting state.
     #[must_use]
     pub fn begin(&self) -> Index {
         self.begin.index
     }
 
-    /// How many actions it has.
+    /// Returns the number of actions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.steps.len()
     }
 
-    /// Whether it has none.
+    /// Returns whether the test has no actions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// Where the container that it was [made of](Self::of) went wrong, in words: there it fails.
+    /// Describes where the container that [created](Self::of) this test failed, if it did. The test fails at that
+    /// point.
     #[must_use]
     pub fn broken(&self) -> Option<&str> {
         self.broken.as_deref()
     }
 
-    /// Has a container go through it, and gives the state that it ends with.
+    /// Runs the test with `container`, and returns the final state.
     ///
     /// # Errors
-    /// Where something is first not as it is expected.
+    /// Returns the first failed expectation.
     pub fn run<C: Container>(&self, container: &Arc<C>) -> Result<C::State, Box<Unmet>> {
         let unmet = |nth: usize, expected: &Expected, what| {
             let Expected { index, action, .. } = expected;
@@ -426,7 +429,7 @@ impl Expected {
         Ok(Expected { index, action, digest: Some(digest), state: json })
     }
 
-    /// What is wrong with a state that ought to be this one.
+    /// Checks `state` against this expectation and the invariant.
     fn judge<C: Container>(&self, container: &C, state: &C::State) -> Result<(), Wrong> {
         let is = state.digest().map_err(|error| error.to_string());
         let json = || self.state.as_ref().and_then(|expected| Some((expected, state.to_json().ok()?)));
@@ -478,7 +481,7 @@ impl Expected {
         })
     }
 
-    /// The line, with what it begins with.
+    /// Appends the fields of this expectation to `line`.
     fn onto(&self, mut line: Map<String, Value>) -> Map<String, Value> {
         line.insert("index".to_owned(), self.index.0.into());
         let rest = [
@@ -497,7 +500,7 @@ struct Step<'a, C: Container> {
     reduced: Result<&'a C::State, &'a Failure>,
 }
 
-/// Goes through the actions of an incident, one by one, until it is told to stop or the reducer fails.
+/// Replays an incident action by action, until `see` breaks or the reducer fails.
 fn walk<C: Container, B>(
     incident: &Incident,
     mut store: Store<C>,
@@ -526,7 +529,7 @@ fn walk<C: Container, B>(
 }
 
 impl fmt::Display for Unmet {
-    /// Begins with the line: `4: at index 3 ...`.
+    /// Starts with the line number: `4: at index 3 ...`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Unmet { line, index, action, what } = self;
         write!(f, "{line}: at index {index}")?;
@@ -553,7 +556,7 @@ impl fmt::Display for Unmet {
 
 impl std::error::Error for Unmet {}
 
-/// A value on one line, and not too long.
+/// Formats a value on one line, truncated to `SHOWN_CHARS`.
 fn shown(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(SHOWN_CHARS) {

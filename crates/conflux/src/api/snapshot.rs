@@ -1,4 +1,4 @@
-//! A committed state, and a stream of them.
+//! Immutable views of the committed state, and a stream of them.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -13,7 +13,7 @@ use crate::base::watch;
 use crate::replica::local::{Local, Present};
 use crate::replica::published::StateInfo;
 
-/// A committed state: a snapshot that stays as it is, and knows its place.
+/// An immutable view of the state at one index.
 #[derive(Debug)]
 pub struct Snapshot<S> {
     state: Arc<S>,
@@ -31,13 +31,13 @@ impl<S> Snapshot<S> {
         Snapshot { state, index }
     }
 
-    /// The place of the state.
+    /// Returns the index of the state.
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
     }
 
-    /// The state itself.
+    /// Returns the state without its index.
     #[must_use]
     pub fn into_inner(self) -> Arc<S> {
         self.state
@@ -52,8 +52,10 @@ impl<S> std::ops::Deref for Snapshot<S> {
     }
 }
 
-/// A stream of the committed state: the present one, and then the latest whenever it has changed. A slow reader misses states in
-/// between; a [`Subscription`](crate::Subscription) has every action. Ends when the node is closed.
+/// A stream that yields the current committed state, then the latest one after each change. It ends when the node is
+/// closed.
+///
+/// A slow reader skips intermediate states. Use a [`Subscription`](crate::Subscription) to see every action.
 pub struct StateWatch<C: Container> {
     local: Arc<Local<C>>,
     news: watch::Receiver<StateInfo>,
@@ -65,7 +67,7 @@ impl<C: Container> StateWatch<C> {
         StateWatch { news: local.published.news(), local, is_first: true }
     }
 
-    /// The next one; `None` once the node is closed.
+    /// Returns the next state, or `None` once the node is closed.
     pub async fn next(&mut self) -> Option<Snapshot<C::State>> {
         poll_fn(|context| self.poll_state(context)).await
     }
@@ -95,7 +97,7 @@ impl<C: Container> Stream for StateWatch<C> {
 
 impl<C: Container> Unpin for StateWatch<C> {}
 
-// By hand: the container itself need not be printable.
+// Not derived, because the container need not implement `Debug`.
 impl<C: Container> fmt::Debug for StateWatch<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StateWatch").finish_non_exhaustive()

@@ -1,4 +1,4 @@
-//! How callers hold on to a node: those of each thread by a count of their own.
+//! Per-thread handles to a node, so that callers do not contend on one reference count.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use conflux_core::Container;
 
 use crate::node::instance::Instance;
 
-/// Few machines have more threads than that at work; those beyond share.
+/// The number of handles. Few machines run more threads at once; further threads share handles.
 const THREADS: usize = 16;
 
-/// A way to a node, as an `Arc` of it is. Every perform takes one and lets go of it: if all threads counted that on one
-/// `Arc`, its count would go from core to core at each call.
+/// A reference-counted handle to a node. Every perform clones and drops one. With a single `Arc`, the count's cache
+/// line would move between cores on every call.
 pub(crate) struct ThreadHandle<C: Container>(Arc<Apart<C>>);
 
-/// Not on a line of the cache with anybody else's count.
+/// Aligned so that no two reference counts share a cache line.
 #[repr(align(64))]
 struct Apart<C: Container>(Instance<C>);
 
@@ -33,7 +33,7 @@ impl<C: Container> Deref for ThreadHandle<C> {
     }
 }
 
-/// Some for all threads: each uses the same one each time.
+/// A pool of handles. Each thread always uses the same one.
 pub(crate) struct ThreadHandles<C: Container>([ThreadHandle<C>; THREADS]);
 
 impl<C: Container> ThreadHandles<C> {

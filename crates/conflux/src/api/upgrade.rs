@@ -1,4 +1,4 @@
-//! How applications ask for another edition.
+//! The API for upgrading a running cluster to another edition of its container.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::node::upgrades::UpgradeError;
 use crate::node::upgrading::UpgradeWanted;
 use crate::replica::fit;
 
-/// Another edition that a cluster is to go on with, for [`Node::upgrade`].
+/// The edition to upgrade to, and the options for [`Node::upgrade`].
 #[derive(Clone, Debug)]
 pub struct NewEdition {
     what: What,
@@ -40,48 +40,49 @@ impl NewEdition {
         NewEdition { what, tested_on: None, since: None, by: String::new(), note: String::new(), without: Vec::new() }
     }
 
-    /// Of this code, as [`Container::edition`] gives it.
+    /// Selects the given code, in the form that [`Container::edition`] returns.
     #[must_use]
     pub fn new(code: Arc<[u8]>) -> NewEdition {
         NewEdition::of(What::Code(code))
     }
 
-    /// The one before the present one.
+    /// Selects the edition before the current one.
     #[must_use]
     pub fn former() -> NewEdition {
         NewEdition::of(What::Former)
     }
 
-    /// The one that the node was started with which is asked: after a deploy that the cluster does not go on with by itself.
+    /// Selects the edition that the called node was started with. Use it after a deploy that did not upgrade the
+    /// cluster automatically.
     #[must_use]
     pub fn started_with() -> NewEdition {
         NewEdition::of(What::StartedWith)
     }
 
-    /// Refuses to upgrade a cluster that runs other code than this by then.
+    /// Refuses the upgrade unless the cluster still runs `code`.
     #[must_use]
     pub fn tested_on(mut self, code: Digest) -> NewEdition {
         self.tested_on = Some(code);
         self
     }
 
-    /// Names the [index](Edition::index) of the edition that it replaces. Then a request that is sent again does nothing, even if its
-    /// upgrade was taken back meanwhile.
+    /// Sets the [index](Edition::index) of the edition to replace. A repeated request then does nothing, even if its
+    /// upgrade has since been rolled back.
     #[must_use]
     pub fn since(mut self, index: Index) -> NewEdition {
         self.since = Some(index);
         self
     }
 
-    /// Who asks for it, and why: [`Node::editions`] tells it. At most 1,024 bytes each.
+    /// Records who requests the upgrade and why, for [`Node::editions`]. Each text may have at most 1,024 bytes.
     #[must_use]
     pub fn note(mut self, by: &str, note: &str) -> NewEdition {
         (self.by, self.note) = (by.into(), note.into());
         self
     }
 
-    /// Does not wait for these members. One whose program knows no editions stops at the upgrade. A majority of the voters
-    /// must be left.
+    /// Upgrades without waiting for these members. One whose program does not support editions stops at the upgrade. A
+    /// majority of the voters must remain.
     #[must_use]
     pub fn without(mut self, members: impl IntoIterator<Item = NodeName>) -> NewEdition {
         self.without = members.into_iter().collect();
@@ -95,52 +96,56 @@ impl NewEdition {
 pub struct UpgradeTrial {
     /// The digest of the new code.
     pub code: Digest,
-    /// What it says its version is.
+    /// The version that the new code declares.
     pub version: u32,
-    /// About how long calls would wait at most: while the leader converts the state, and then while their own node does.
+    /// An estimate of the longest wait for calls, while first the leader and then their own node convert the state.
     pub took: Duration,
-    /// The methods that would come.
+    /// The methods that would be added.
     pub new_methods: Vec<String>,
-    /// The methods that would go.
+    /// The methods that would be removed.
     pub gone_methods: Vec<String>,
-    /// Where the state would be another one: the first hundred places.
+    /// The first hundred paths at which the state would change.
     pub differences: Vec<Difference>,
-    /// How many recent actions were tried that have an effect by the code that runs. A node holds none from before the last upgrade, nor from
-    /// before the snapshot that it started with.
+    /// The number of recent actions that were tried and have an effect under the current code. A node holds no actions
+    /// from before the last upgrade, or from before the snapshot that it started from.
     pub tried: u64,
-    /// The kinds of recent actions that have an effect by the code that runs and none by the new one, and how many there are of each.
+    /// The types and counts of recent actions that have an effect under the current code, but none under the new code.
     pub ignored: Vec<(String, u64)>,
-    /// The types of recent actions of which none could be tried: time ran out, or `migrate` fails on the state before them.
+    /// The types and counts of recent actions that could not be tried at all, because time ran out or `migrate` fails
+    /// on the state before them.
     pub untried: Vec<(String, u64)>,
     /// Why the new code's invariant does not hold on the state, if so.
     pub broken: Option<String>,
     /// Why the new code's `wake` fails on the state, if so.
     pub wake_failure: Option<String>,
-    /// Why the members could not upgrade now, if so: one of them is down, say.
+    /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
     /// Other problems: `version` and `migrate` are inconsistent, or the state would lack new fields.
     pub warnings: Vec<String>,
 }
 
 impl<C: Container> Node<C> {
-    /// The editions that this history ran, as far as this node knows, the present one last.
+    /// Returns the editions that the cluster has run, as far as this node knows. The current one is last.
     #[must_use]
     pub fn editions(&self) -> Vec<Edition> {
         self.core().published.running().editions.clone()
     }
 
-    /// The code that the history runs, where it carries it: see [`Container::edition`].
+    /// Returns the running code, if the history carries it. See [`Container::edition`].
     #[must_use]
     pub fn edition(&self) -> Option<Arc<[u8]>> {
         self.core().published.running().carried.clone()
     }
 
-    /// Has the cluster go on with another edition, and waits until this node does. No perform fails for it: calls wait while the new
-    /// code takes up the state. Subscribers get a reset. Once the cluster runs the code already, nothing happens.
+    /// Upgrades the cluster to another edition, and waits until this node runs it. Does nothing if the cluster already
+    /// runs that code.
+    ///
+    /// No perform fails because of the upgrade: calls wait while the new code converts the state. Subscribers get a
+    /// reset.
     ///
     /// # Errors
-    /// When the code does not load or does not take up the state, or the program of a member cannot follow: then nothing has
-    /// changed. Or when no leader did it in time.
+    /// Fails without any change if the code does not load, it cannot convert the state, or a member's program cannot
+    /// run it. Also fails if no leader completes the upgrade in time.
     pub async fn upgrade(&self, edition: NewEdition) -> Result<Edition, UpgradeError> {
         self.catch_up().await?;
         let running = self.core().published.running();
@@ -148,7 +153,7 @@ impl<C: Container> Node<C> {
             && edition.tested_on == Some(left.code)
             && (before.version, before.code) == (present.version, present.code)
         {
-            // The answer to the first asking was lost.
+            // This repeats a rollback whose answer was lost.
             return Ok(present.clone());
         }
         let code = self.code_of(&edition)?;
@@ -164,10 +169,10 @@ impl<C: Container> Node<C> {
         self.core().upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without }).await
     }
 
-    /// Says what an upgrade would change. Nothing does: it is tried on what this node holds.
+    /// Reports what an upgrade would change, by trying it on a copy of this node's state.
     ///
     /// # Errors
-    /// When the code does not load, or does not take up the state. Or when no leader answers in time.
+    /// Fails if the code does not load, it cannot convert the state, or no leader answers in time.
     pub async fn try_upgrade(&self, edition: NewEdition) -> Result<UpgradeTrial, UpgradeError> {
         self.catch_up().await?;
         let (code, node) = (self.code_of(&edition)?, self.clone());
@@ -177,25 +182,28 @@ impl<C: Container> Node<C> {
         Ok(UpgradeTrial { obstacle: self.core().upgrade_obstacle(to, &edition.without).await, ..trial })
     }
 
-    /// The [format level](crate::level) of the history, as far as this node knows. `None` before its first batch.
+    /// Returns the [format level](crate::level) of the history as far as this node knows, or `None` before the first
+    /// batch.
     #[must_use]
     pub fn format_level(&self) -> Option<u8> {
         self.core().published.news_now().level
     }
 
-    /// Raises the history to [`FORMAT_LEVEL`](crate::FORMAT_LEVEL) now. Earlier releases of conflux cannot run the cluster after that.
+    /// Raises the history to [`FORMAT_LEVEL`](crate::FORMAT_LEVEL) now. Earlier releases of conflux cannot run the
+    /// cluster after that.
     ///
-    /// A new cluster starts at that level. Others get there a day after all members run this release, or with an upgrade by command.
+    /// A new cluster starts at that level. An older cluster reaches it a day after all members run this release, or
+    /// with an explicit upgrade.
     ///
     /// # Errors
-    /// When a member is down or runs an earlier release, or no leader answers in time.
+    /// Fails if a member is down or runs an earlier release, or no leader answers in time.
     pub async fn raise_format_level(&self) -> Result<(), UpgradeError> {
         self.catch_up().await?;
         self.core().request_level().await?;
         self.catch_up().await
     }
 
-    /// A late node would take an earlier edition for the present one.
+    /// Waits for a read barrier. A lagging node would mistake an earlier edition for the current one.
     async fn catch_up(&self) -> Result<(), UpgradeError> {
         let patience = self.core().options.deadline;
         self.core().read_barrier(patience).await.map_err(|error| match error {
@@ -232,7 +240,8 @@ impl<C: Container> Node<C> {
         let loading = begun.elapsed();
         let taken_up = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
         let converting = begun.elapsed().saturating_sub(loading);
-        // The leader loads the code ahead, and converts the state. Then the others do both, and their callers wait for that, too.
+        // The leader loads the code in advance, then converts the state. Followers then do both, and their callers wait
+        // for that too.
         let took = if self.members().len() > 1 { loading + 2 * converting } else { converting };
         let (before, after) = (running.methods(), new.methods());
         let without = |of: &[String], others: &[String]| {
@@ -258,7 +267,7 @@ impl<C: Container> Node<C> {
     }
 }
 
-/// The container of an edition, if that is of the same application.
+/// Loads the container of an edition. Fails if it appears to belong to a different application.
 fn load<C: Container>(running: &C, code: &[u8]) -> Result<C, String> {
     let new = running.of_edition(code)?;
     let (before, after) = (running.methods(), new.methods());
