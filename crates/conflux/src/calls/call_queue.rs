@@ -1,4 +1,5 @@
-//! Sends the calls of this node to the leader, again if need be, and answers their callers when the log says what became of them.
+//! The queue of this node's calls. It keeps each call for sending and resending to the leader, and answers the caller
+//! once the log has the outcome.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,41 +22,41 @@ use crate::message::Calls;
 
 const MESSAGE_CALLS_MAX: usize = 256;
 
-/// The calls of a node as the rest of it sees them, which is compiled once and not for each container.
+/// The call queue without its container type, so that the rest of the node is compiled only once.
 pub(crate) trait AnyCalls: Send + Sync {
-    /// Notified when a deadline is earlier than the one being waited for.
+    /// Notified when a new call has the earliest deadline.
     fn sooner(&self) -> &Notify;
 
-    /// The leader says what it made of a call, in the words of the container.
+    /// Delivers the leader's uncommitted decision on a call. `verdict` is still encoded.
     fn predicted(&self, session: &SessionId, number: CallNumber, verdict: &[u8]);
 
     fn metrics(&self) -> (Answers, usize);
 
-    /// The earliest deadline of a call that somebody waits for.
+    /// Returns the earliest deadline of the unanswered calls.
     fn earliest(&self) -> Option<Instant>;
 
-    /// Gives up the calls whose deadline has passed. `waiting_for` says what a call that never left waited for.
+    /// Abandons the calls whose deadline has passed. `waiting_for` explains why a call was never sent.
     fn expire(&self, now: Instant, waiting_for: &dyn Fn() -> String);
 
-    /// Sends again from `next`, or from the oldest call that has no outcome here.
+    /// Resends from `next`, or from the oldest call without an outcome.
     fn rewind(&self, session: Option<&SessionId>, next: Option<CallNumber>);
 
     fn is_waiting(&self) -> bool;
 
-    /// The oldest call without an outcome.
+    /// Returns the number of the oldest call without an outcome.
     fn first(&self) -> CallNumber;
 
-    /// The next calls as a message for a leader elsewhere, in this cluster. `None` when there are none.
+    /// Returns the next calls as a message for a remote leader, or `None` if there are none.
     fn take_remote(&self, as_of: Duration, cluster: u64) -> Option<Calls>;
 
-    /// Gives up what has left this node, and puts it behind all else as other calls.
+    /// Planted bug: abandons the calls already sent, and queues them again as new calls.
     #[cfg(feature = "bugs")]
     fn send_anew(&self);
 
-    /// The leader says that these calls are committed, and where they were judged.
+    /// Records the leader's report that these calls are committed, with their indexes.
     fn decided(&self, session: &SessionId, first: CallNumber, places: &[Option<Index>]);
 
-    /// No call can come any more; those on their way are told.
+    /// Refuses new calls, and fails the pending ones with `Closed`.
     fn close(&self);
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct CallQueue<C: Container> {
     node: NodeName,
     /// Notified when there is something to send.
     wake: Arc<Notify>,
-    /// Notified when a deadline is earlier than the one being waited for.
+    /// Notified when a new call has the earliest deadline.
     sooner: Notify,
     in_flight_max: usize,
 }
@@ -74,12 +75,12 @@ struct Queued<C: Container> {
     window: Window<C>,
     earliest: Option<Instant>,
     closed: bool,
-    /// The call that makes so many wait rings; `None` once one has. Whoever is rung for looks at all that wait, and says then when to
-    /// ring again.
+    /// The number of waiting calls at which `wake` is notified; `None` after the notification. The woken task checks
+    /// all waiting calls, then sets this again.
     wake_at: Option<usize>,
 }
 
-/// The numbers that a call was given, and who hears what comes of it.
+/// The numbers assigned to a call, and the receiver of its outcome.
 pub(crate) type Begun<C> = (Numbers, oneshot::Receiver<Heard<C>>);
 
 impl<C: Container> CallQueue<C> {
@@ -103,7 +104,7 @@ impl<C: Container> CallQueue<C> {
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives a call its place, and says who will hear what comes of it.
+    /// Assigns the call its number and queues it.
     pub(crate) fn begin(
         &self,
         method: C::Method,
@@ -155,13 +156,14 @@ impl<C: Container> CallQueue<C> {
         Ok((numbers, receiver))
     }
 
-    /// The log says what became of calls of this session, in order; and which chosen ids may be forgotten.
+    /// Answers this session's calls from their outcomes, which must be in order. Chosen ids decided up to
+    /// `chosen_forgotten` may have been forgotten.
     pub(crate) fn resolve(&self, outcomes: Vec<(CallNumber, Outcome<C>)>, chosen_forgotten: Duration) {
         if outcomes.is_empty() {
             return;
         }
         let mut queued = self.lock();
-        // Those who waited were told that the node is closed; the log may go on for a moment.
+        // The callers already got `Closed`, but the log may still advance briefly.
         if queued.closed {
             return;
         }
@@ -171,20 +173,21 @@ impl<C: Container> CallQueue<C> {
                 .into_iter()
                 .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten)),
         );
-        // Whoever is woken performs again, which takes the lock.
+        // Unlock first: a woken caller often performs again, which takes the lock.
         drop(queued);
         told.into_iter().for_each(send::<C>);
     }
 
-    /// Looks what the store says of this session: after a batch that opened it or let it expire, and after a
-    /// snapshot, which may have skipped over both.
+    /// Synchronizes this session with the store. Called after a batch that opened or expired the session, and after a
+    /// snapshot, which may have skipped both.
     pub(crate) fn reconcile(&self, store: &Store<C>, after_snapshot: bool) {
         if self.lock().window.reconcile(store, after_snapshot) {
             self.wake.notify_one();
         }
     }
 
-    /// The cluster runs another version than the one that calls were checked by as they began. None of them has left yet.
+    /// Checks the unsent calls again, because the cluster runs a different version than the one that first checked
+    /// them.
     pub(crate) fn check_unsent(&self, running: &C) {
         let Window { pending, answers, .. } = &mut self.lock().window;
         for call in pending.iter_mut().filter(|call| !call.left) {
@@ -200,12 +203,12 @@ impl<C: Container> CallQueue<C> {
         }
     }
 
-    /// The key of this session, if the store has it open.
+    /// Returns the key of this session, if it is open in the store.
     pub(crate) fn key(&self, store: &Store<C>) -> Option<SessionKey> {
         store.sessions().key(&self.lock().window.session)
     }
 
-    /// What a call is asked for by. Of one that is under way, that is so for good from now on.
+    /// Returns the request id of a call. If the call is pending, its id can no longer change.
     pub(crate) fn name(&self, numbers: Numbers) -> RequestId {
         let window = &mut self.lock().window;
         if let Some((number, pending)) = window.began_with(&numbers) {
@@ -216,14 +219,14 @@ impl<C: Container> CallQueue<C> {
         RequestId::Call(SessionId { node: self.node.clone(), incarnation, number: session }, number)
     }
 
-    /// What became of a call that was answered "unknown" before.
+    /// Returns the late outcome of a call whose caller got `Unknown`.
     pub(crate) fn late(&self, session: &SessionId, number: CallNumber) -> Option<Outcome<C>> {
         let window = &self.lock().window;
         if window.session == *session { window.late.get(&number).cloned() } else { None }
     }
 
-    /// Whether so many calls wait to be taken. If not, it rings once they do, or at the next [`rewind`](AnyCalls::rewind); if they do,
-    /// at the next call.
+    /// Returns whether at least `calls` calls are waiting. If so, `wake` is notified at the next call. Otherwise it is
+    /// notified once enough are waiting, or at the next [`rewind`](AnyCalls::rewind).
     pub(crate) fn has(&self, calls: usize) -> bool {
         let mut queued = self.lock();
         let has = queued.window.waiting() >= calls;
@@ -231,26 +234,26 @@ impl<C: Container> CallQueue<C> {
         has
     }
 
-    /// The next calls for this node's own sequencer, in this cluster. `None` when there are none.
+    /// Returns the next calls for this node's own sequencer, or `None` if there are none.
     pub(crate) fn take_local(&self, max: usize, as_of: Duration, cluster: u64) -> Option<Calls<C::Method>> {
         let mut queued = self.lock();
         queued.wake_at = Some(0);
         queued.window.take(max, as_of, cluster, |method| Ok((method.clone(), 0)))
     }
 
-    /// The leader says what it made of a call.
+    /// Delivers the leader's uncommitted decision on a call.
     pub(crate) fn predict(&self, session: &SessionId, number: CallNumber, verdict: &Verdict<C>) {
         let window = &mut self.lock().window;
         if window.session == *session
             && let Some(prediction) = prediction(verdict)
             && let Some(sender) = window.call(number).and_then(|pending| pending.predict.take())
         {
-            // Nobody may listen any more.
+            // The receiver may have been dropped.
             let _ = sender.send(prediction);
         }
     }
 
-    /// Tells a caller before the log says so.
+    /// Planted bug: answers a caller before the log has the outcome.
     #[cfg(feature = "bugs")]
     pub(crate) fn tell_early(&self, session: &SessionId, number: CallNumber, outcome: Outcome<C>) {
         let window = &mut self.lock().window;
@@ -361,7 +364,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
     }
 }
 
-/// A method as bytes, if it is no larger than the action that may come of it.
+/// Encodes a method. Fails if it exceeds the size limit for actions.
 fn encode(method: &impl Payload) -> Result<Bytes, String> {
     let mut bytes = Vec::with_capacity(32);
     encode_foreign(method, &mut bytes).map_err(|error| format!("the method cannot be written: {error}"))?;

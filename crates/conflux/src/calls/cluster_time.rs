@@ -1,12 +1,14 @@
-//! The cluster's own time: what callers say by when they tried a call first.
+//! Cluster time, with which a caller states when it first tried a call.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// An instant of a cluster's own time, which no clock of a caller moves: [`Node::time`](crate::Node::time) tells it.
+/// An instant on a cluster's own clock, independent of any caller's clock. [`Node::time`](crate::Node::time) returns
+/// it.
 ///
-/// As text, the cluster in hexadecimal digits and nanoseconds: `3f9a-1234567890`; `0-0` of a node without a cluster.
+/// The text form is the cluster id in hexadecimal, then nanoseconds: `3f9a-1234567890`. A node without a cluster
+/// returns `0-0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterTime {
     cluster: u64,
@@ -18,13 +20,13 @@ impl ClusterTime {
         ClusterTime { cluster, elapsed }
     }
 
-    /// For how long the cluster had served.
+    /// Returns how long the cluster had served at this instant.
     #[must_use]
     pub fn elapsed(self) -> Duration {
         self.elapsed
     }
 
-    /// The same instant for a cluster: of the time of another one, it is only known that it was not before the beginning.
+    /// Converts the instant to the clock of `cluster`. Another cluster's time is not comparable, so it becomes zero.
     pub(crate) fn seen_from(self, cluster: u64) -> ClusterTime {
         let elapsed = if cluster == self.cluster { self.elapsed } else { Duration::ZERO };
         ClusterTime { cluster, elapsed }
@@ -37,7 +39,7 @@ impl fmt::Display for ClusterTime {
     }
 }
 
-/// A text that is no [`ClusterTime`].
+/// An error from parsing a [`ClusterTime`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no time of a cluster: such a time is as 3f9a-1234567890, and a node tells it")]
 pub struct ClusterTimeError(String);
@@ -50,7 +52,7 @@ impl FromStr for ClusterTime {
     fn from_str(text: &str) -> Result<ClusterTime, ClusterTimeError> {
         let read = || {
             let (cluster, nanos) = text.split_once('-')?;
-            // The library would take a sign, and capital letters.
+            // The standard parsers would also accept a sign and uppercase digits.
             let is_plain = cluster.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
                 && nanos.bytes().all(|byte| byte.is_ascii_digit());
             let elapsed = is_plain.then(|| nanos.parse().ok()).flatten().map(Duration::from_nanos)?;

@@ -1,4 +1,4 @@
-//! A node's own calls: numbered, on their way, and what became of them.
+//! This node's own calls: numbering, retries and outcomes.
 
 pub(crate) mod call_queue;
 pub(crate) mod cluster_time;

@@ -1,4 +1,4 @@
-//! What a perform comes to, and what its leader makes of it before that.
+//! The outcome of a perform, and the leader's prediction of it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use conflux_core::{
 /// A perform that succeeded: it is committed, durable, and visible on this node.
 #[derive(Debug)]
 pub struct Done<A> {
-    /// The place of the action; for nothing to do, the place at which that was judged.
+    /// The index of the action or, without one, of the state that the method ran on.
     pub index: Index,
     /// The action; `None` when there was nothing to do.
     pub action: Option<SharedAction<A>>,
@@ -22,61 +22,61 @@ impl<A> Clone for Done<A> {
     }
 }
 
-/// Why a perform did not succeed. [`Unknown`](PerformError::Unknown) leaves open whether it takes effect, and so does
-/// [`Closed`](PerformError::Closed) with a request id.
+/// An error from a perform. After [`Unknown`](PerformError::Unknown), or [`Closed`](PerformError::Closed) with a
+/// request id, the call may or may not take effect.
 #[derive(Debug, thiserror::Error)]
 pub enum PerformError<R: fmt::Debug + fmt::Display> {
-    /// The method refused, judged on a state that is committed.
+    /// The method rejected the call, based on a committed state.
     #[error("rejected: {rejection}")]
     Rejected {
-        /// Why.
+        /// The method's reason.
         rejection: Arc<R>,
-        /// The place of the state it was judged on.
+        /// The index of the state that the method ran on.
         index: Index,
     },
-    /// The method or reducer broke: a bug in the container, or a limit.
+    /// The method or reducer failed, because of a bug in the container or an exceeded limit.
     #[error("failed: {failure}")]
     Failed {
-        /// How.
+        /// The cause.
         failure: Arc<Failure>,
-        /// The place of the state it was run on.
+        /// The index of the state that the method ran on.
         index: Index,
     },
-    /// It has not taken effect and never will.
+    /// The call did not take effect and never will.
     #[error("never proposed: {reason}")]
     NeverProposed {
-        /// What it waited for, or what was full.
+        /// The reason, such as what the call waited for or which limit it hit.
         reason: String,
     },
-    /// The deadline passed while it was on its way: it may or may not take effect. Ask again with
+    /// The deadline passed while the call was in flight, so it may or may not take effect. Query it with
     /// [`Node::outcome`](crate::Node::outcome).
     ///
-    /// Of a call that was [tried before](crate::Perform::first_tried), it may also be that its request id was forgotten since: then this
-    /// try took no effect, and whether an earlier one did is not known any more.
+    /// For a [retry](crate::Perform::first_tried), this can also mean that the request id may have been forgotten. This
+    /// try then had no effect, and the cluster no longer knows whether an earlier one did.
     #[error("unknown: no answer before the deadline; ask again by request id {request_id}")]
     Unknown {
-        /// What to ask again by.
+        /// The id for querying the outcome.
         request_id: RequestId,
     },
-    /// It is committed, but the deadline passed before this node's own state had come so far: it is behind. What it came
-    /// to is told by [`Node::outcome`](crate::Node::outcome), here later or on any other node now.
+    /// The call is committed, but this node is behind and did not apply it before the deadline.
+    /// [`Node::outcome`](crate::Node::outcome) returns the outcome, later on this node or now on another.
     #[error("committed, judged at {index}, but not yet visible on this node; ask again by request id {request_id}")]
     NotVisible {
-        /// What to ask by.
+        /// The id for querying the outcome.
         request_id: RequestId,
-        /// The place of its action; of what made none, the place it was judged at.
+        /// The index of the action or, without one, of the state that the method ran on.
         index: Index,
     },
-    /// The request id was used before, for another method or other arguments.
+    /// The request id was already used for a different method or different arguments.
     #[error("request id {request_id} was used for another call")]
     Conflict {
-        /// That id.
+        /// The reused id.
         request_id: RequestId,
     },
-    /// The node is closed. What was on its way may or may not take effect.
+    /// The node is closed. A call in flight may or may not take effect.
     #[error("the node is closed")]
     Closed {
-        /// What to ask another node by, if the call had left this one.
+        /// The id for querying another node, if the call had left this one.
         request_id: Option<RequestId>,
     },
 }
@@ -99,40 +99,40 @@ impl<R: fmt::Debug + fmt::Display> Clone for PerformError<R> {
     }
 }
 
-/// What a perform of a container's method comes to.
+/// The result of performing a method of container `C`.
 pub type Performed<C> = Result<Done<<C as Container>::Action>, PerformError<<C as Container>::Rejection>>;
 
-/// A call was tried first so long ago that the cluster may have forgotten what became of it: this try took no effect.
+/// The first try was so long ago that the cluster may have forgotten its outcome. This try had no effect.
 pub(crate) struct Forgotten;
 
-/// What a caller hears of its call.
+/// The answer delivered to a caller.
 pub(crate) type Heard<C> = Result<Performed<C>, Forgotten>;
 
-/// How many performs of a node were answered, by what they were told.
+/// Counts of a node's answered performs, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Answers {
     /// Committed, with an action.
     pub committed: u64,
     /// There was nothing to do.
     pub nothing: u64,
-    /// The method refused.
+    /// The method rejected the call.
     pub rejected: u64,
-    /// The method or the reducer broke.
+    /// The method or the reducer failed.
     pub failed: u64,
-    /// It never left the node before its deadline, or the node was overloaded.
+    /// The call was not sent before its deadline, or the node was overloaded.
     pub never_proposed: u64,
-    /// Its deadline passed, and it may have taken effect.
+    /// The deadline passed, and the call may have taken effect.
     pub unknown: u64,
-    /// It is committed, and this node had not come so far at its deadline.
+    /// The call is committed, but this node had not applied it by the deadline.
     pub not_visible: u64,
-    /// Its request id was used for another call.
+    /// The request id was already used for a different call.
     pub conflict: u64,
     /// The node was closed.
     pub closed: u64,
 }
 
 impl Answers {
-    /// Counts an answer, and gives it in a word.
+    /// Counts an answer, and returns its label for tracing.
     pub(super) fn count<C: Container>(&mut self, heard: &Heard<C>) -> &'static str {
         let (count, word) = match heard {
             Err(Forgotten) => (&mut self.unknown, "forgotten"),
@@ -151,7 +151,7 @@ impl Answers {
     }
 }
 
-/// What a call is asked for by.
+/// Returns the caller's chosen id, or else the id generated from session and number.
 pub(super) fn request_id(session: &SessionId, number: CallNumber, chosen: Option<&ChosenId>) -> RequestId {
     match chosen {
         Some(chosen) => RequestId::Chosen(chosen.id.clone()),
@@ -159,7 +159,7 @@ pub(super) fn request_id(session: &SessionId, number: CallNumber, chosen: Option
     }
 }
 
-/// The answer to a call, from what the log says became of it.
+/// Converts an outcome from the log into the result of a perform.
 pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce() -> RequestId) -> Performed<C> {
     match outcome {
         outcome if outcome.is_forgotten() => Err(PerformError::Unknown { request_id: request_id() }),
@@ -172,19 +172,19 @@ pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce(
     }
 }
 
-/// What the leader made of a call, before it is committed.
+/// The leader's decision on a call, not yet committed.
 pub enum Prediction<C: Container> {
-    /// It makes this action.
+    /// The call produces this action.
     Action(SharedAction<C::Action>),
     /// There is nothing to do.
     Nothing,
-    /// It is refused.
+    /// The method rejected the call.
     Rejected(Arc<C::Rejection>),
-    /// The method or reducer broke.
+    /// The method or reducer failed.
     Failed(Arc<Failure>),
 }
 
-// By hand: the container itself need not be printable.
+// Not derived, because the container need not implement `Debug`.
 impl<C: Container> fmt::Debug for Prediction<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -196,7 +196,7 @@ impl<C: Container> fmt::Debug for Prediction<C> {
     }
 }
 
-/// What a verdict says of a call before it is committed; `None` where only the log knows.
+/// Converts a verdict into a prediction. Returns `None` if only the log has the outcome.
 pub(crate) fn prediction<C: Container>(verdict: &Verdict<C>) -> Option<Prediction<C>> {
     Some(match verdict {
         Verdict::Action(action) => Prediction::Action(action.clone()),
@@ -208,7 +208,7 @@ pub(crate) fn prediction<C: Container>(verdict: &Verdict<C>) -> Option<Predictio
     })
 }
 
-/// What a call is named by on its node as it begins.
+/// The numbers that identify a call on its node when it is first queued.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Numbers {
     pub(crate) incarnation: Incarnation,

@@ -1,6 +1,6 @@
-//! A perform on its way through the nodes, for whoever subscribes to tracing: one id, the request id, in all of them.
+//! `tracing` spans and events that follow a perform across nodes by its request id.
 //!
-//! Everything is of the target `conflux::perform` and of the level `DEBUG`:
+//! All have the target `conflux::perform` and the level `DEBUG`:
 //!
 //! | | where | span or event | fields |
 //! |-|-------|---------------|--------|
@@ -10,9 +10,8 @@
 //! | 4 | every node | event `applied` | `request_id`, `node`, `verdict`, `index` (of the state afterwards) |
 //! | 5 | origin, in the span `perform` | event `answered` | `outcome` |
 //!
-//! While nobody subscribes to that, it costs a look at statics: once for a whole batch or message, and once a call, whose
-//! span is none then. That was 1.3 ns without a subscriber, and 1.5 ns with one that wants warnings only, of about 4 us
-//! that a perform takes.
+//! While disabled, tracing creates no spans and costs one check of statics per batch, message and call. The check takes
+//! 1.3 ns without a subscriber and 1.5 ns with one for warnings only; a perform takes about 4 us.
 
 use conflux_core::{Batch, CallNumber, Container, NodeName, Record, RequestId, SessionKey, Store, Verdict};
 use tracing::{Level, Span};
@@ -22,25 +21,25 @@ use crate::message::{Calls, SentCall};
 
 const TARGET: &str = "conflux::perform";
 
-/// Whether anybody wants to know.
+/// Returns whether a subscriber wants these spans and events.
 pub(crate) fn is_on() -> bool {
     tracing::enabled!(target: TARGET, Level::DEBUG)
 }
 
-/// The way of one call, from here on; `None` while nobody wants to know.
+/// Starts the span of a call. Returns `None` if tracing is disabled.
 pub(crate) fn perform(node: &NodeName, id: impl FnOnce() -> RequestId) -> Option<Box<Span>> {
     let span = || tracing::debug_span!(target: TARGET, "perform", request_id = %id(), node = &**node);
     is_on().then(|| Box::new(span()))
 }
 
-/// The end of the way of a call.
+/// Emits `answered`, and ends the span of a call.
 pub(crate) fn answered(span: Option<Box<Span>>, outcome: &'static str) {
     if let Some(span) = span {
         span.in_scope(|| tracing::debug!(target: TARGET, outcome, "answered"));
     }
 }
 
-/// Calls leave for a leader elsewhere.
+/// Emits `sent` for each call that is forwarded to a remote leader.
 pub(crate) fn sent(node: &NodeName, leader: &NodeName, calls: &Calls) {
     if !is_on() {
         return;
@@ -52,7 +51,7 @@ pub(crate) fn sent(node: &NodeName, leader: &NodeName, calls: &Calls) {
     }
 }
 
-/// The calls of a batch, with their ids and what became of them.
+/// Returns the request id and verdict of each call in a batch.
 fn calls<'a, C: Container>(
     batch: &'a Batch<C>,
     store: &'a Store<C>,
@@ -78,7 +77,7 @@ fn word<C: Container>(verdict: &Verdict<C>) -> &'static str {
     }
 }
 
-/// The calls of a batch that was made here, until it is known what becomes of it.
+/// The `decide` spans of a batch proposed here. They stay open until the batch's result is known.
 #[derive(Default)]
 pub(crate) struct Decided(Vec<Span>);
 
@@ -103,7 +102,7 @@ impl Decided {
     }
 }
 
-/// A batch took effect on a node, whose store is `store` now.
+/// Emits `applied` for each call in a batch. `store` must already include the batch.
 pub(crate) fn applied<C: Container>(node: &NodeName, batch: &Batch<C>, store: &Store<C>) {
     if is_on() {
         let index = store.index().0;

@@ -1,4 +1,4 @@
-//! The calls of one session that have no outcome yet, in the order of their numbers.
+//! The pending calls of one session, ordered by call number.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,80 +15,81 @@ use crate::calls::outcome::{
 use crate::calls::trace;
 use crate::message::{Calls, SentCall};
 
-/// How many outcomes of calls that were answered "unknown" are kept for `outcome`.
+/// Maximum number of late outcomes kept for `outcome`, for calls whose callers got `Unknown`.
 const LATE_MAX: usize = 4096;
-/// About the most bytes in one message.
+/// Approximate size limit of one message.
 const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
-/// Why a leader passes over a call that has a chosen id. (That it could not read the method cannot be within a cluster.)
+/// The reason why a leader voids a call with a chosen id. The other cause of a void, an undecodable method, cannot
+/// occur within a cluster.
 const NO_ROOM_FOR_IDS: &str = "the cluster remembers as many chosen request ids as it may (`Retention::chosen_ids_max`, --request-ids-max), and \
      forgets none before its time (`Retention::chosen_id`): perform it later, or without an id of your own";
 
-/// The same, where a caller says when the call was tried first. A leader that began with a snapshot may take an id for forgotten that
-/// never was, and this node knows better.
+/// Like `NO_ROOM_FOR_IDS`, for a call with a first-try time. A leader that started from a snapshot may wrongly treat
+/// the id as forgotten, while this node knows that it is not.
 const NOT_TAKEN: &str = "the leader passed its request id over, and the call never took effect: the cluster remembers as many chosen \
      ids as it may (`Retention::chosen_ids_max`), or that leader cannot tell whether it has forgotten this one since the first try. \
      Perform it as a new call, or later";
 
-/// Why a call ends with its session.
+/// The reason given to a call that ends because its session expired.
 const SESSION_OVER: &str = "this node was cut off for so long that its session expired, and the call's request id with it: \
      perform it again";
 
-/// Whom to tell of a call, and what.
+/// An answer, and the sender that delivers it to the caller.
 pub(super) type Told<C> = (oneshot::Sender<Heard<C>>, Heard<C>);
 
-/// Calls `first..first + pending.len()`, in order. The log decides them in this order too, so answers come from the
+/// The calls numbered `first..first + pending.len()`. The log decides them in this order, so they are answered from the
 /// front.
 pub(super) struct Window<C: Container> {
     pub(super) session: SessionId,
     /// This node's store has seen the session open.
     opened: bool,
-    /// How far this node's store was when it first asked for the session to be opened.
+    /// The store's elapsed time when this node first asked to open the session.
     asked: Option<Duration>,
     pub(super) first: CallNumber,
     pub(super) pending: VecDeque<PendingCall<C>>,
-    /// The call to be handed to the present leader next.
+    /// The next call to send to the current leader.
     cursor: CallNumber,
     pub(super) late: BTreeMap<CallNumber, Outcome<C>>,
     pub(super) answers: Answers,
 }
 
 pub(super) struct PendingCall<C: Container> {
-    /// `None` once it is given up: then it is sent as a void.
+    /// `None` once the call is abandoned. It is then sent as a void.
     pub(super) method: Option<C::Method>,
     pub(super) chosen: Option<Box<ChosenId>>,
     pub(super) first_try: Option<Box<ClusterTime>>,
     pub(super) answer: Option<oneshot::Sender<Heard<C>>>,
     pub(super) predict: Option<oneshot::Sender<Prediction<C>>>,
     pub(super) deadline: Instant,
-    /// It was handed to a leader: from then on only the log knows whether it takes effect.
+    /// Whether the call was sent to a leader. After that, only the log determines whether it takes effect.
     pub(super) left: bool,
-    /// A leader says that it is committed, judged at this place, though this node's log has not come so far.
+    /// The index at which a leader reports the call as committed, while this node's log is still behind.
     pub(super) decided: Option<Index>,
-    /// Somebody knows the id that its numbers make: it keeps them, or it is over.
+    /// Whether the generated request id was read. If so, the call must fail rather than be renumbered.
     pub(super) is_named: bool,
-    /// What its numbers were when it began, if its session was renewed since.
+    /// The call's original numbers, if its session has been renewed since.
     pub(super) first_numbers: Option<Box<Numbers>>,
-    /// Where somebody follows it; gone once it is answered.
+    /// The tracing span, if enabled. Taken when the call is answered.
     pub(super) span: Option<Box<Span>>,
 }
 
 impl<C: Container> PendingCall<C> {
-    /// When its caller tried it first, by the clock of this cluster's history.
+    /// Returns the time of the first try on the clock of `cluster`.
     fn first_tried(&mut self, cluster: u64) -> Option<Duration> {
         let time = self.first_try.as_deref_mut()?;
         *time = time.seen_from(cluster);
         Some(time.elapsed())
     }
 
-    /// Whether a call that was handed to a leader never took effect, and never will once its session is over: its id is not remembered,
-    /// and cannot have been forgotten.
+    /// Returns whether a sent call is known to have had no effect: its chosen id is not in `sessions`, and is too
+    /// recent to have been forgotten. Once its session is over, it cannot take effect either.
     fn never_took_effect(&self, sessions: &Sessions<C>) -> bool {
         let (Some(chosen), Some(first_try)) = (&self.chosen, &self.first_try) else { return false };
         first_try.elapsed() >= sessions.chosen_forgotten() && sessions.find_chosen(&chosen.id).is_none()
     }
 
-    /// Answers its caller, if that still waits.
+    /// Answers the caller, unless it already has an answer.
     pub(super) fn tell(&mut self, answers: &mut Answers, performed: Performed<C>) {
         if let Some(sender) = self.answer.take() {
             let heard = Ok(performed);
@@ -99,7 +100,7 @@ impl<C: Container> PendingCall<C> {
 }
 
 pub(super) fn send<C: Container>((sender, heard): Told<C>) {
-    // The listener may be gone: what became of the call is so all the same.
+    // The receiver may have been dropped, which does not affect the outcome.
     let _ = sender.send(heard);
 }
 
@@ -121,7 +122,7 @@ impl<C: Container> Window<C> {
         CallNumber(self.first.0 + self.pending.len() as u64)
     }
 
-    /// How many calls no leader was handed yet.
+    /// Returns the number of calls still to be sent to the current leader.
     pub(super) fn waiting(&self) -> usize {
         self.end().0.saturating_sub(self.cursor.0) as usize
     }
@@ -135,7 +136,7 @@ impl<C: Container> Window<C> {
         self.position(number).map(|at| &mut self.pending[at])
     }
 
-    /// The call that began with these numbers, and the number that it has now.
+    /// Finds a call by its original numbers, and returns it with its current number.
     pub(super) fn began_with(&mut self, numbers: &Numbers) -> Option<(CallNumber, &mut PendingCall<C>)> {
         let at = match numbers.session == self.session.number {
             true => self.position(numbers.number),
@@ -144,12 +145,13 @@ impl<C: Container> Window<C> {
         Some((CallNumber(self.first.0 + at as u64), &mut self.pending[at]))
     }
 
-    /// The next leader, or this one, begins again at `next`, or at the oldest call.
+    /// Resumes sending from `next`, or from the oldest call.
     pub(super) fn rewind(&mut self, next: Option<CallNumber>) {
         self.cursor = next.unwrap_or(self.first).clamp(self.first, self.end());
     }
 
-    /// The next calls for a leader, `max` at most. `prepare` gives a method as that leader takes it, with its bytes in a message.
+    /// Takes up to `max` calls to send. `prepare` converts a method for the leader, and returns its size in the
+    /// message.
     pub(super) fn take<M>(
         &mut self,
         max: usize,
@@ -169,7 +171,7 @@ impl<C: Container> Window<C> {
                     let (chosen, predict) = (pending.chosen.clone(), pending.predict.is_some());
                     SentCall::Run { method, chosen, first_try: pending.first_tried(cluster), predict }
                 }
-                // It can never be sent, so it never takes effect: a void keeps the numbers contiguous.
+                // The call cannot be encoded, so it never takes effect. A void keeps the numbers contiguous.
                 Some(Err(reason)) => {
                     pending.tell(&mut self.answers, Err(PerformError::NeverProposed { reason }));
                     pending.method = None;
@@ -187,7 +189,8 @@ impl<C: Container> Window<C> {
         Some(Calls { session: self.session.clone(), open, floor: self.first, first, calls })
     }
 
-    /// The next call is decided. Whom to tell of it, and what. No chosen id that was decided after `chosen_forgotten` is forgotten.
+    /// Removes the oldest call, now decided, and returns the answer to deliver. Chosen ids decided after
+    /// `chosen_forgotten` are still remembered.
     pub(super) fn resolve(
         &mut self,
         number: CallNumber,
@@ -195,7 +198,8 @@ impl<C: Container> Window<C> {
         chosen_forgotten: Duration,
     ) -> Option<Told<C>> {
         if number != self.first {
-            // Below: it was told from a snapshot before. Above cannot be: the log decides in order.
+            // A lower number was already answered from a snapshot. A higher one is impossible, because the log decides
+            // in order.
             debug_assert!(number < self.first, "call {number:?} was decided before {:?}", self.first);
             return None;
         }
@@ -211,8 +215,8 @@ impl<C: Container> Window<C> {
         };
         let heard = match (outcome, &pending.chosen) {
             (outcome, _) if outcome.is_forgotten() => Err(Forgotten),
-            // Not given up here, for somebody still waits: the leader passed it over. This try took no effect. Whether an
-            // earlier one did is known, unless it may have been forgotten.
+            // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
+            // any earlier try is known, unless the id may have been forgotten.
             (Outcome::Void, Some(_)) => match pending.first_try.as_deref() {
                 Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
                 Some(_) => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN.into() })),
@@ -224,15 +228,15 @@ impl<C: Container> Window<C> {
         Some((sender, heard))
     }
 
-    /// Looks what the store says of this session. `true` when it is over, and the next one begins.
+    /// Synchronizes this session with the store. Returns `true` if it has expired and a new session was started.
     pub(super) fn reconcile(&mut self, store: &Store<C>, after_snapshot: bool) -> bool {
         let sessions = store.sessions();
         let Some(key) = sessions.key(&self.session) else {
             let sent = self.first > CallNumber::FIRST || self.pending.iter().any(|pending| pending.left);
-            // A session is seen last when it is opened, or later: while none that was seen since this node asked has
-            // expired, this one is open, or yet to be opened, after what the snapshot holds.
+            // A session's last activity is no earlier than its opening. If the sweep has not passed the time when this
+            // node asked to open it, it cannot have expired, and will be opened after the snapshot.
             let swept = self.asked.is_none_or(|asked| asked < sessions.swept_before());
-            // A session that was open once must not be opened again: its calls may have been decided.
+            // Never reopen a session that was open before: its calls may have been decided.
             let is_over = self.opened || (after_snapshot && sent && swept);
             if is_over {
                 self.renew(after_snapshot.then_some(sessions));
@@ -242,7 +246,7 @@ impl<C: Container> Window<C> {
         self.opened = true;
         let session = sessions.get(key).expect("a key leads to its session");
         while self.first < session.next() && !self.pending.is_empty() {
-            // What is not decided was forgotten because a later call of ours said that we have it; so this cannot be.
+            // Unreachable: an outcome is dropped only after a later call from this node has acknowledged it.
             let Found::Decided(outcome) = session.find(self.first) else { break };
             if let Some(told) = self.resolve(self.first, outcome, sessions.chosen_forgotten()) {
                 send::<C>(told);
@@ -251,15 +255,16 @@ impl<C: Container> Window<C> {
         false
     }
 
-    /// Starts the next session: the log has forgotten this one, so nothing of it can be decided any more.
+    /// Starts the next session. The log has forgotten this one, so none of its calls can be decided any more.
     ///
-    /// What never took effect goes on in the next session, in order. Without a snapshot this node has seen all that the session came to:
-    /// that is all that has no outcome here. With one, it is what never left this node, and what would be remembered.
+    /// Calls known to have had no effect move to the next session, in order. Without a snapshot, this node has seen all
+    /// of the session's outcomes, so every pending call qualifies. After a snapshot, only unsent calls qualify, and
+    /// calls whose chosen id would still be remembered.
     ///
-    /// Of the rest nobody knows. It is not [`Forgotten`], which says that this try took no effect.
+    /// The other calls fail with `Unknown`. [`Forgotten`] would wrongly claim that this try had no effect.
     ///
-    /// There a call has another id. Whoever knows the one it had is told that it is forgotten, and may perform it again: so that
-    /// one ends here.
+    /// Moving a call changes its generated id. A caller that knows the old id would find it forgotten and might perform
+    /// the call again, so such a call fails instead of moving.
     fn renew(&mut self, snapshot: Option<&Sessions<C>>) {
         let numbers = (self.first.0..).map(CallNumber);
         for (number, mut pending) in numbers.zip(std::mem::take(&mut self.pending)) {
@@ -270,7 +275,7 @@ impl<C: Container> Window<C> {
             } else if pending.is_named && pending.chosen.is_none() {
                 pending.tell(&mut self.answers, Err(PerformError::NeverProposed { reason: SESSION_OVER.into() }));
             } else if pending.method.is_some() {
-                // What was given up needs no void any more.
+                // Abandoned calls are dropped, because the new session needs no void for them.
                 pending.left = false;
                 let (incarnation, session) = (self.session.incarnation, self.session.number);
                 pending.first_numbers.get_or_insert_with(|| Numbers { incarnation, session, number }.into());
@@ -285,7 +290,7 @@ impl<C: Container> Window<C> {
         self.cursor = CallNumber::FIRST;
     }
 
-    /// Gives up the calls whose deadline has passed, and gives the earliest one of the others.
+    /// Abandons the calls whose deadline has passed, and returns the earliest remaining deadline.
     pub(super) fn expire(&mut self, now: Instant, waiting_for: &dyn Fn() -> String) -> Option<Instant> {
         let mut earliest: Option<Instant> = None;
         let numbers = (self.first.0..).map(CallNumber);
@@ -298,7 +303,7 @@ impl<C: Container> Window<C> {
             let error = if let Some(index) = pending.decided {
                 PerformError::NotVisible { request_id: request_id(), index }
             } else if pending.left {
-                // It is named again as a void: if it was not decided yet, it never will be.
+                // Resend the call as a void: if it is not decided yet, it never will be.
                 self.cursor = self.cursor.min(number);
                 PerformError::Unknown { request_id: request_id() }
             } else {

@@ -1,4 +1,4 @@
-//! A replica as the rest of its node sees it, which is compiled once and not for each container.
+//! The replica without its container type, so that the rest of the node is compiled only once.
 
 use std::time::Duration;
 
@@ -9,56 +9,57 @@ use crate::base::offload::Offload;
 use crate::message::{Place, Source};
 use crate::raft::Ignored;
 
-/// What a node asks of its replica, whatever the container.
+/// The operations on a replica that do not depend on the container type.
 pub(crate) trait AnyReplica: Send + Sync {
-    /// How often the state was replaced by another one, not by what an action led to.
+    /// Returns how often the state was replaced other than by applying actions.
     fn resets(&self) -> u64;
 
-    /// The digest of the state that is to be compared next; `None` where there is none, or it was replaced since.
+    /// Computes the digest of the state sampled for comparison. Returns `None` if there is no sample, or the state was
+    /// replaced since.
     fn digest_sample(&self, comparing: &Offload) -> Option<SampleDigest>;
 
-    /// The digest of the state as it was at a place; `None` when that past is not held.
+    /// Returns the digest of the state at `index`, or `None` if that state is not held.
     fn digest_at(&self, index: Index, comparing: &Offload) -> Option<Result<Digest, PayloadError>>;
 
-    /// The action that led to a place, as JSON; `None` when it is not held.
+    /// Returns the action at `index` as JSON, or `None` if it is not held.
     fn action_at(&self, index: Index, comparing: &Offload) -> Option<String>;
 
-    /// The first place whose state is still held.
+    /// Returns the lowest index whose state is still held.
     fn history_begins(&self) -> Index;
 
-    /// Has a replica without any batch run the code of its cluster. `false` when the program lacks that code.
+    /// Switches a replica without any batch to its cluster's code. Returns `false` if the program lacks that code.
     fn begin_as(&self, source: Source) -> bool;
 
-    /// Loads the code of an upgrade, so that calls need not wait for that. Takes long.
+    /// Loads the code of an upgrade in advance, so that calls need not wait for it. Slow.
     fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
 
-    /// Tries an upgrade on a copy. Gives the kinds of recent actions that would have no effect. Takes long.
+    /// Tries an upgrade on a copy, and returns the types of recent actions that would have no effect. Slow.
     ///
     /// Fails if the state would lack fields.
     fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String>;
 
     fn settled_files(&self) -> SettledFiles;
 
-    /// Everything applied, as it is now.
+    /// Returns an immutable copy of the store.
     fn freeze(&self) -> Box<dyn Frozen>;
 }
 
-/// The digest of a state that is compared with those of others.
+/// The digest of a state sampled for comparison with other replicas.
 pub(crate) struct SampleDigest {
     pub(crate) place: Place,
-    /// How often the state had been replaced by another one before.
+    /// The replica's reset count when the sample was taken.
     pub(crate) resets: u64,
     pub(crate) digest: Result<Digest, PayloadError>,
     pub(crate) took: Duration,
 }
 
-/// A store that nothing changes any more.
+/// An immutable copy of a store.
 pub(crate) trait Frozen: Send {
     fn generation(&self) -> u64;
     fn index(&self) -> Index;
     fn digest(&self) -> Result<Digest, Halt>;
     fn save(&self) -> Result<Vec<u8>, PayloadError>;
-    /// The store that the history began with, where it carries the code of that one.
+    /// Serializes the initial store, if the history carries its code and was never upgraded.
     fn save_beginning(&self) -> Option<Result<Vec<u8>, PayloadError>>;
 }
 

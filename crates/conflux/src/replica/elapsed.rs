@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Continues the time of the last batch while the node has a leader. A new leader starts from it, and so keeps the time for which its
-/// predecessor served without a batch.
+/// Extrapolates from the time of the last batch while the node has a leader. A new leader starts from this reading,
+/// which preserves the time that its predecessor served after the last batch.
 ///
 /// It is never ahead of real time, because a batch is stamped before it is applied.
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl ElapsedClock {
             .saturating_add(self.running_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since)))
     }
 
-    /// Takes the time of a batch that was just applied.
+    /// Sets the clock to the time of a batch that was just applied.
     pub(crate) fn set(&mut self, stamp: Duration, now: Instant) {
         if stamp != self.stamp {
             *self = ElapsedClock { stamp, base: stamp, running_since: Some(now), floor: self.read(now) };

@@ -8,7 +8,7 @@ fn text(state: &impl Payload) -> String {
     state.write_json(&mut text).ok().and_then(|()| String::from_utf8(text).ok()).unwrap_or_else(|| "null".into())
 }
 
-/// Returns the first places at which two states differ.
+/// Returns the first paths at which two states differ.
 pub(crate) fn differences<S: Payload>(before: &S, after: &S) -> Vec<Difference> {
     match after.patch_from(before) {
         Some(patch) if patch == b"[]" => Vec::new(),

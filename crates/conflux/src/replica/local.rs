@@ -1,4 +1,4 @@
-//! What a node holds: the store, its recent past, and whoever waits for news of it.
+//! The local replica: applies committed batches to the store, keeps recent history, and publishes the results.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -25,46 +25,46 @@ use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
 use crate::stop::Stop;
 
-/// A state of the past, the container that takes it further, and the action that led to it.
+/// A past state, the container that reduces the actions after it, and the action that produced it.
 pub(crate) struct Past<C: Container> {
     pub(crate) container: Arc<C>,
     pub(crate) state: Arc<C::State>,
     action: Option<Committed<C>>,
 }
 
-/// The state as it is now.
+/// The current state.
 pub(crate) struct Present<C: Container> {
     pub(crate) container: Arc<C>,
     pub(crate) state: Arc<C::State>,
     pub(crate) index: Index,
-    /// How often the history was reset before.
+    /// The reset count of the history.
     pub(crate) resets: u64,
 }
 
-/// Actions of so many bytes are held for subscribers, and for those who ask for the past.
+/// Maximum size of the actions kept for subscribers and for reading past states.
 const HISTORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A copy of the state that takes so long is told: that much nobody is answered.
+/// A state copy that takes this long is logged, because no caller is answered meanwhile.
 const COPY_TOLD: Duration = Duration::from_millis(50);
 
-/// Readers wait for reducers about so long.
+/// Approximate limit on holding the store's write lock, which blocks readers.
 const HOLD_MAX: Duration = Duration::from_millis(5);
 
-/// Recent actions are tried with new code for so long at most.
+/// Time limit for trying recent actions with new code.
 const REHEARSAL_MAX: Duration = Duration::from_secs(10);
 
-/// What a batch leads to that was made here.
+/// The precomputed state after a batch.
 pub(crate) struct Made<C: Container> {
     pub(crate) batch: BatchId,
     pub(crate) state: Arc<C::State>,
-    /// How often this replica's state had been replaced when it was forked: it leads to nothing from another one.
+    /// The replica's reset count at the fork. `state` is invalid once the count has changed.
     pub(crate) resets: u64,
 }
 
 pub(crate) struct Sample<C: Container> {
     pub(crate) place: Place,
     pub(crate) state: Arc<C::State>,
-    /// How often this replica's state had been replaced by another one: what is known of one says nothing of the next.
+    /// The replica's reset count. The sample is invalid once the count has changed.
     pub(crate) resets: u64,
 }
 
@@ -75,9 +75,9 @@ pub(crate) struct Local<C: Container> {
     calls: Arc<CallQueue<C>>,
     pub(crate) published: Arc<Published>,
     applying: Offload,
-    /// What the batches led to that this leader made, and that are not applied yet.
+    /// The precomputed states of batches that are not applied yet.
     made: Mutex<VecDeque<Made<C>>>,
-    /// The latest state that is to be compared with those of others.
+    /// The latest state sampled for comparison with other replicas.
     sample: Mutex<Option<Sample<C>>>,
     #[cfg(feature = "bugs")]
     opened: Instant,
@@ -105,17 +105,17 @@ impl<C: Container> Local<C> {
         self.store.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A batch that was made here is on its way, and it is known what it leads to.
+    /// Registers the resulting state of a batch in flight, so that applying it need not run the reducer.
     pub(crate) fn expect(&self, made: Made<C>) {
         self.made.lock().unwrap_or_else(PoisonError::into_inner).push_back(made);
     }
 
-    /// This node does not lead any more, or from another state. What is still on its way is reduced.
+    /// Discards the precomputed states when a fork ends. Batches still in flight are then reduced normally.
     pub(crate) fn expect_nothing(&self) {
         self.made.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// What a batch leads to, if that is known.
+    /// Takes the precomputed state of a batch, if there is a valid one.
     fn take_made(&self, batch: BatchId) -> Option<Arc<C::State>> {
         let made = {
             let mut all = self.made.lock().unwrap_or_else(PoisonError::into_inner);
@@ -125,7 +125,7 @@ impl<C: Container> Local<C> {
         (made.resets == self.resets()).then_some(made.state)
     }
 
-    /// From now on the engine's tasks apply, and nobody else.
+    /// Declares that only the engine's tasks apply batches from now on.
     pub(crate) fn let_go_aside(&self) {
         self.applying.let_go();
     }
@@ -134,10 +134,10 @@ impl<C: Container> Local<C> {
         self.store().container().clone()
     }
 
-    /// The state as it was at a place, and the action that led there; `None` when that past is not held, or has not come.
+    /// Rebuilds the state at `index`. Returns `None` if the history no longer or not yet includes it.
     pub(crate) fn state_at(&self, index: Index) -> Option<Past<C>> {
         let (container, mut state, path) = {
-            // Together: an upgrade changes both.
+            // Read container and history under the store lock, because an upgrade changes both.
             let store = self.store();
             let (state, path) = self.history(|history| history.path_to(index))?;
             (store.container().clone(), state, path)
@@ -152,8 +152,11 @@ impl<C: Container> Local<C> {
         look(&self.history.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What comes after an index that a subscriber was told, after so many resets of the history if it was told here; and
-    /// how many there are now, if that index has come: only then is it the index of this history.
+    /// Returns what a subscriber must receive after `last`. `resets` is the reset count at which this node delivered
+    /// `last`, if it did.
+    ///
+    /// Also returns the current reset count, but only once the history has reached `last`. Until then, `last` does not
+    /// refer to this history.
     pub(crate) fn since(&self, last: Index, resets: Option<u64>, max: usize) -> (Owed<C>, Option<u64>) {
         self.history(|history| {
             let now = history.resets();
@@ -163,7 +166,7 @@ impl<C: Container> Local<C> {
         })
     }
 
-    /// How often the state was replaced by another one, not by what an action led to.
+    /// Returns how often the state was replaced other than by applying actions.
     pub(crate) fn resets(&self) -> u64 {
         self.history(History::resets)
     }
@@ -174,7 +177,7 @@ impl<C: Container> Local<C> {
         Present { container, state, index: store.index(), resets: self.history(History::resets) }
     }
 
-    /// The kinds of recent actions that do nothing any more, as far as they are held.
+    /// Replays the held actions with `new`, and returns the types that no longer have an effect.
     pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Ignored {
         let running = &**store.container();
         let (begins, actions) = self.history(|history| {
@@ -205,11 +208,11 @@ impl<C: Container> Local<C> {
         effects.ignored()
     }
 
-    /// The state with everything on top that fits the chain.
+    /// Returns a copy of the store with all uncommitted batches applied that extend the chain.
     pub(crate) fn ahead(&self, uncommitted: &[Proposal]) -> Store<C> {
         let mut store = self.store().clone();
         for proposal in uncommitted {
-            // What cannot be read or applied stops the node when it is committed; here it only is not shown.
+            // An invalid batch stops the node only when it is committed. Here it just ends the preview.
             let Ok(batch) = batch::<C>(proposal, Proposal::made) else { break };
             if store.apply(&batch, |_, _, _| {}).is_err() {
                 break;
@@ -219,7 +222,7 @@ impl<C: Container> Local<C> {
     }
 }
 
-/// The batch of a proposal: as it was made here, or decoded.
+/// Returns the batch of a proposal: the original if it was made here, or else a decoded one.
 fn batch<C: Container>(
     proposal: &Proposal,
     made: impl FnOnce(&Proposal) -> Option<Arc<dyn Any + Send + Sync>>,
@@ -238,7 +241,7 @@ impl<C: Container> Replica for Local<C> {
 
     fn can_run(&self, first: &Proposal) -> bool {
         let store = self.store();
-        // A node that joined gets the log from its beginning, which an earlier version may have made.
+        // A new member gets the log from the beginning, which an earlier version may have written.
         store.head() != BatchId::ROOT
             || Batch::<C>::peek(&first.bytes)
                 .is_ok_and(|header| Halt::check_code(&**store.container(), header.version, header.code).is_ok())
@@ -265,7 +268,7 @@ impl<C: Container> Replica for Local<C> {
 
 impl<C: Container> Local<C> {
     fn try_apply(&self, proposals: &[Proposal]) -> Result<Vec<Verdict>, Stop> {
-        // Decoded before the lock is taken: readers wait for reducers only.
+        // Decode before locking, so that readers wait only for reducers.
         let mut batches = Vec::with_capacity(proposals.len());
         let decoded = proposals.iter().try_for_each(|proposal| {
             batch::<C>(proposal, Proposal::take_made).map(|batch| batches.push((batch, proposal.bytes.len())))
@@ -280,27 +283,28 @@ impl<C: Container> Local<C> {
             let next = &left[..until.map_or(left.len(), |until| until + 1)];
             self.published.watchdog.over(|| self.apply_some(next, &mut verdicts))?;
         }
-        // Only now: an upgrade before an unreadable batch names the program that can read it.
+        // Report a decoding error last: an upgrade before the unreadable batch names the program that can read it.
         decoded.map(|()| verdicts)
     }
 
-    /// Takes up the state by the next edition, ahead of its batch: that may take long, and readers would wait for the lock.
+    /// Converts the state for an upgrade batch in advance. This may be slow, and would otherwise block readers on the
+    /// lock.
     fn convert(&self, batch: &Batch<C>) {
         if self.made.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|made| made.batch == batch.header.id) {
-            // This leader made it, and knows.
+            // This node made the batch as leader, and already has the result.
             return;
         }
         let (mut next, resets) = {
             let store = self.store();
             (store.clone(), self.resets())
         };
-        // What fails here does so again below, where it is told.
+        // Ignore errors: they recur and are reported when the batch is applied.
         if let Ok(Applied::Changes(_)) = next.apply(batch, |_, _, _| {}) {
             self.expect(Made { batch: batch.header.id, state: next.state().clone(), resets });
         }
     }
 
-    /// Applies some of these, one at least, and publishes the result once.
+    /// Applies a prefix of `batches`, at least one, and publishes the result once.
     fn apply_some(&self, batches: &[(Arc<Batch<C>>, usize)], verdicts: &mut Vec<Verdict>) -> Result<(), Stop> {
         let begun = Instant::now();
         let mut resolved = Vec::new();
@@ -319,7 +323,8 @@ impl<C: Container> Local<C> {
                 self.published.sampled.notify_one();
             }
             let made = self.take_made(batch.header.id);
-            // It is held by somebody, the sample just made included. It would be copied by the first action.
+            // If the state is shared, even with the sample above, the first action would copy it. Copy it here to
+            // measure the time.
             let is_held = made.is_none() && Arc::strong_count(store.state()) > 1;
             if is_held && batch.header.prev == store.head() && batch.actions() > 0 {
                 let copying = Instant::now();
@@ -333,7 +338,7 @@ impl<C: Container> Local<C> {
             let applied = applied.inspect_err(|_| {
                 self.put_back(&mut store);
             })?;
-            // Of calls that came to nothing, little is written, and a record held.
+            // A call without an action takes few encoded bytes, but a whole record in memory.
             bytes += batch.held_bytes().max(*length);
             verdicts.push(match applied {
                 Applied::Skipped => Verdict::Skipped,
@@ -342,8 +347,8 @@ impl<C: Container> Local<C> {
                     is_upgraded = new.is_upgrade();
                     changes.push(new);
                     if self.calls.key(&store) != mine {
-                        // First what the session came to: a run that decides its last calls may also let it expire,
-                        // and then the numbers begin anew.
+                        // Resolve the old session's calls first. The same run may decide its last calls and expire it,
+                        // which restarts the numbering.
                         self.calls.resolve(std::mem::take(&mut resolved), store.sessions().chosen_forgotten());
                         self.calls.reconcile(&store, false);
                     }
@@ -366,7 +371,7 @@ impl<C: Container> Local<C> {
                 );
                 // Each node converted the state for itself.
                 self.published.set_reshaped(true);
-                // No action leads from the state before to this one.
+                // No action leads from the old state to the converted one.
                 history.reset(store.index(), store.state().clone());
             } else {
                 history.extend(changes, bytes, store.state());
@@ -378,10 +383,10 @@ impl<C: Container> Local<C> {
         self.published.publish(StateInfo::of(&store), is_upgraded);
         let chosen_forgotten = store.sessions().chosen_forgotten();
         drop(store);
-        // Only now: whoever is told of a success sees it in the state.
+        // Answer only after publishing, so that a caller sees its own effect in the state.
         self.calls.resolve(resolved, chosen_forgotten);
         self.published.applied.notify_one();
-        // A large one takes long to drop, and the next batch waits for this task.
+        // Dropping a large state is slow, and would delay the next batch.
         if let Some(state) = left
             && process::has_threads()
         {
@@ -401,8 +406,7 @@ impl<C: Container> Local<C> {
         }
     }
 
-    /// A batch could not be applied, and may have left half of what it does. Nobody is to see that: the last state that was
-    /// published is made again.
+    /// Restores the last published state after a batch failed, so that readers never see a partly applied batch.
     fn put_back(&self, store: &mut Store<C>) {
         let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         let last = history.last();
@@ -413,7 +417,7 @@ impl<C: Container> Local<C> {
         }
     }
 
-    /// Reduces the last action once more.
+    /// Planted bug: reduces the last action a second time.
     #[cfg(feature = "bugs")]
     pub(crate) fn apply_again(&self) {
         let Some(last) = self.history(|history| history.tail(1).next()) else { return };

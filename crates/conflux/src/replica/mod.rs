@@ -1,4 +1,4 @@
-//! The state on this node, what led to it, and who listens to that.
+//! This node's copy of the state, its recent history and its subscribers.
 
 pub(crate) mod any;
 pub(crate) mod elapsed;

@@ -1,4 +1,4 @@
-//! How far a replica is, for all who do not know its container. Known without a wait for reducers.
+//! The replica's progress, readable without knowing the container type and without waiting for reducers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -15,16 +15,16 @@ use crate::replica::elapsed::ElapsedClock;
 use crate::replica::watchdog::Watchdog;
 use crate::stop::Stop;
 
-/// How far the published state is.
+/// The position and clocks of the published state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StateInfo {
     pub(crate) index: Index,
     pub(crate) generation: u64,
     /// The replicated clock.
     pub(crate) elapsed: Duration,
-    /// When this node had come so far.
+    /// When this node reached this state.
     pub(crate) at: Instant,
-    /// The time of the history, in milliseconds since 1970.
+    /// The history's wall-clock time, in milliseconds since the Unix epoch.
     pub(crate) time_ms: u64,
     /// The format level; `None` before the first batch.
     pub(crate) level: Option<u8>,
@@ -40,20 +40,20 @@ impl StateInfo {
     }
 }
 
-/// What the history runs.
+/// The code that the history currently runs.
 pub(crate) struct Running {
     pub(crate) source: Source,
-    /// The code, where the history carries it.
+    /// The code, if the history carries it.
     pub(crate) carried: Option<Arc<[u8]>>,
-    /// The code of the edition before.
+    /// The code of the previous edition.
     pub(crate) former: Option<Arc<[u8]>>,
-    /// All that it ran, the present one last.
+    /// All editions so far. The current one is last.
     pub(crate) editions: Vec<Edition>,
     pub(crate) methods: Vec<String>,
 }
 
 impl Running {
-    /// The index of the last upgrade; 0 where there was none.
+    /// Returns the index of the last upgrade, or 0 if there was none.
     pub(crate) fn since(&self) -> Index {
         self.editions.last().map_or(Index(0), |edition| edition.index)
     }
@@ -75,19 +75,18 @@ pub(crate) struct Published {
     saved: Mutex<Option<Index>>,
     news: watch::Sender<StateInfo>,
     clock: Mutex<ElapsedClock>,
-    /// Who is meant to vote.
+    /// The intended voters.
     roster: watch::Sender<Roster>,
     stopped: OnceLock<Stop>,
-    /// The state was read into another shape: see [`Store::is_reshaped`].
-    /// Or it was converted by an upgrade.
+    /// Whether the state was read into another shape (see [`Store::is_reshaped`]) or converted by an upgrade.
     reshaped: AtomicBool,
-    /// Looks at each batch, or run of short ones.
+    /// Times each batch, or each run of short batches.
     pub(crate) watchdog: Watchdog,
-    /// Notified when a state is to be compared with those of others.
+    /// Notified when a state was sampled for comparison.
     pub(crate) sampled: Notify,
     /// Notified whenever batches were applied, whether or not they changed the state: the log has grown.
     pub(crate) applied: Notify,
-    /// How long it took to copy the state, whenever somebody held it.
+    /// The time spent on each copy of a shared state.
     pub(crate) state_copy_time: Histogram,
 }
 
@@ -112,7 +111,7 @@ impl Published {
         self.stopped.get().cloned()
     }
 
-    /// Keeps why nothing more is applied. Whatever follows the first one is because of it.
+    /// Records why applying stopped. Only the first error is kept, because later ones follow from it.
     pub(super) fn stop(&self, stop: &Stop) {
         let _ = self.stopped.set(stop.clone());
     }
@@ -149,12 +148,11 @@ impl Published {
         self.roster.subscribe()
     }
 
-    /// What the history runs.
     pub(crate) fn running(&self) -> Arc<Running> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What the history runs, if it carries that code and no snapshot here holds it yet.
+    /// Returns the running code, if the history carries it and no local snapshot contains it yet.
     pub(crate) fn unsaved(&self) -> Option<Arc<Running>> {
         let (running, saved) = (self.running(), *self.saved.lock().unwrap_or_else(PoisonError::into_inner));
         (running.carried.is_some() && saved < Some(running.since())).then_some(running)
@@ -164,7 +162,7 @@ impl Published {
         *self.saved.lock().unwrap_or_else(PoisonError::into_inner) = Some(running.since());
     }
 
-    /// This node belongs to a cluster that runs this. Its state is yet to come.
+    /// Records the source of the cluster that this node joined, before its state arrives.
     pub(crate) fn join(&self, source: Source) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if running.source != source {
@@ -173,7 +171,7 @@ impl Published {
         }
     }
 
-    /// `another`, when the state took the place of the one before.
+    /// Publishes the running code. `another` means that the state was replaced.
     pub(super) fn publish_running<C: Container>(&self, store: &Store<C>, another: bool) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let runs = Source { version: store.container().version(), code: store.code() };
@@ -192,7 +190,7 @@ impl Published {
         });
     }
 
-    /// Tells how far the state is; `another`, when it took the place of the one before.
+    /// Publishes the state's position. `another` means that the state was replaced.
     pub(super) fn publish(&self, present: StateInfo, another: bool) {
         self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {
@@ -202,7 +200,7 @@ impl Published {
         });
     }
 
-    /// Nothing will change any more.
+    /// Notifies watchers that the state will not change again.
     pub(crate) fn close(&self) {
         self.news.modify(|news| !std::mem::replace(&mut news.closed, true));
     }

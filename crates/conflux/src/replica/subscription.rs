@@ -1,4 +1,4 @@
-//! Committed actions in order, without holes.
+//! Subscriptions, which deliver committed actions in order and without gaps.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,33 +19,33 @@ use crate::replica::published::StateInfo;
 pub struct Change<C: Container> {
     /// The state after the action. Keeping it makes the subscription copy the state for the next one.
     pub state: Arc<C::State>,
-    /// The place before it.
+    /// The index before the action.
     pub previous: Index,
     /// The action.
     pub action: SharedAction<C::Action>,
-    /// Its place: always the one after `previous`.
+    /// The index of the action, always `previous` plus one.
     pub index: Index,
-    /// Who performed it.
+    /// The origin of the call.
     pub origin: Origin,
     /// The clocks of its batch.
     pub stamps: Stamps,
 }
 
-/// What a subscriber hears.
+/// An event delivered to a subscriber.
 pub enum Event<C: Container> {
     /// The next action.
     Change(Change<C>),
-    /// The actions since the last event are not held any more (a snapshot came, or the subscriber was too slow): start
-    /// again from this state. What follows goes on from `index`.
+    /// The actions since the last event are no longer held, for example because a snapshot was installed or the
+    /// subscriber was too slow. Restart from this state. Later events continue from `index`.
     Reset {
         /// The committed state.
         state: Arc<C::State>,
-        /// Its place.
+        /// The index of the state.
         index: Index,
     },
 }
 
-// By hand: the container itself need not be printable, nor its state.
+// Not derived, because the container and its state need not implement `Debug`.
 impl<C: Container> fmt::Debug for Change<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Change { index, action, origin, stamps, .. } = self;
@@ -66,14 +66,13 @@ impl<C: Container> fmt::Debug for Event<C> {
 
 const FETCH: usize = 256;
 
-/// The committed actions in order, or the present where they are not held any more.
+/// Yields committed actions in order, or the current state if they are no longer held.
 pub(crate) struct Actions<C: Container> {
     local: Arc<Local<C>>,
     news: watch::Receiver<StateInfo>,
-    /// The last place told.
+    /// The last index delivered.
     last: Index,
-    /// How often the history had been reset when it was. None while this node has told nothing yet: the place is from
-    /// elsewhere.
+    /// The history's reset count when `last` was delivered. `None` while `last` still comes from outside this node.
     resets: Option<u64>,
     fetched: VecDeque<Committed<C>>,
 }
@@ -83,33 +82,33 @@ pub(crate) enum Next<C: Container> {
     Reset { held: Held<C>, index: Index },
 }
 
-/// A state, and the container that takes it further: after an upgrade, actions from before may still be to be told.
+/// A state and its container. After an upgrade, undelivered earlier actions still need the old container.
 pub(crate) struct Held<C: Container> {
     container: Arc<C>,
     state: Arc<C::State>,
 }
 
 impl<C: Container> Actions<C> {
-    /// From the action after `last` on.
+    /// Starts after `last`.
     pub(crate) fn from(local: Arc<Local<C>>, last: Index) -> Self {
         Actions { news: local.published.news(), local, last, resets: None, fetched: VecDeque::new() }
     }
 
-    /// From the present on, which is given, too.
+    /// Starts at the current state, and returns that state too.
     pub(crate) fn from_now(local: Arc<Local<C>>) -> (Self, Held<C>) {
         let news = local.published.news();
         let Present { container, state, index: last, resets } = local.present();
         (Actions { local, news, last, resets: Some(resets), fetched: VecDeque::new() }, Held { container, state })
     }
 
-    /// The next one; `None` once the node is closed.
+    /// Polls for the next item. Returns `None` once the node is closed.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Next<C>>> {
         loop {
             if let Some(next) = self.ready() {
                 return Poll::Ready(Some(next));
             }
             let closed = self.news.borrow().closed;
-            // Looked at again after the last wake-up, so nothing that was published before the end is missed.
+            // The loop checks again after the last wake-up, so it misses nothing that was published before the close.
             match self.news.poll_changed(context) {
                 Poll::Ready(Ok(())) => {}
                 Poll::Pending if closed => return Poll::Ready(None),
@@ -123,7 +122,8 @@ impl<C: Container> Actions<C> {
         if self.fetched.is_empty() {
             let (owed, resets) = self.local.since(self.last, self.resets, FETCH);
             match owed {
-                // From here on it was told here: another state at that place has to be said.
+                // Once this history reaches `last`, track its resets: a replaced state at the same index must be
+                // reported.
                 Owed::Nothing => {
                     self.resets = self.resets.or(resets);
                     return None;
@@ -140,7 +140,7 @@ impl<C: Container> Actions<C> {
         Some(Next::Action(action))
     }
 
-    /// Goes on from the present.
+    /// Skips to the current state.
     fn reset(&mut self) -> (Held<C>, Index) {
         self.fetched.clear();
         let Present { container, state, index, resets } = self.local.present();
@@ -149,29 +149,29 @@ impl<C: Container> Actions<C> {
     }
 }
 
-/// A stream of events; ends when the node is closed.
+/// A stream of events that ends when the node is closed.
 ///
-/// It keeps a state of its own and takes it through each action when that is asked for, so every event shows exactly
-/// the state that its action led to, however far behind the subscriber is.
+/// It keeps its own state and reduces each action on demand. Every event therefore has exactly the state after its
+/// action, however far behind the subscriber is.
 pub struct Subscription<C: Container> {
     actions: Actions<C>,
-    /// The state at the last place told, once it is known.
+    /// The state at the last delivered index, once it is known.
     held: Option<Held<C>>,
 }
 
 impl<C: Container> Subscription<C> {
-    /// From the present on.
+    /// Starts at the current state.
     pub(crate) fn from_now(local: Arc<Local<C>>) -> Self {
         let (actions, held) = Actions::from_now(local);
         Subscription { actions, held: Some(held) }
     }
 
-    /// From the action after `last` on.
+    /// Starts after `last`.
     pub(crate) fn from(local: Arc<Local<C>>, last: Index) -> Self {
         Subscription { actions: Actions::from(local, last), held: None }
     }
 
-    /// The next event; `None` once the node is closed.
+    /// Returns the next event, or `None` once the node is closed.
     pub async fn next(&mut self) -> Option<Event<C>> {
         poll_fn(|context| self.poll_event(context)).await
     }
@@ -192,14 +192,14 @@ impl<C: Container> Subscription<C> {
         })
     }
 
-    /// What an action led to; `None` when that cannot be told any more.
+    /// Reduces `action` into a change. Returns `None` if the resulting state cannot be rebuilt.
     fn change(&mut self, previous: Index, action: Committed<C>) -> Option<Change<C>> {
         let local = &self.actions.local;
         let Held { container, mut state } = match self.held.take() {
             Some(held) => held,
             None => local.state_at(previous).map(|Past { container, state, .. }| Held { container, state })?,
         };
-        // What passed in the store may fail here: then the reducer is not deterministic, and the store's state is the truth.
+        // A nondeterministic reducer can fail here after it succeeded in the store. The store's state is authoritative.
         action.reduce(&container, Arc::make_mut(&mut state)).ok()?;
         self.held = Some(Held { container, state: state.clone() });
         Some(Change {
@@ -237,7 +237,7 @@ impl Guard {
         let task = crate::base::process::spawn(async move {
             while let Some(event) = subscription.next().await {
                 if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(event))) {
-                    // Half-done, it cannot be called again; and its task alone would end without a word.
+                    // A callback that panicked cannot be called again. Log it, or the task would end silently.
                     let failure = Failure::of_panic("a subscriber's callback", &*panic);
                     tracing::error!("{failure}; it is unsubscribed");
                     return;

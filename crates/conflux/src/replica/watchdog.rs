@@ -1,4 +1,4 @@
-//! Whether what is being applied comes to its end. Nothing may stop it there, for the nodes would differ; but it is told.
+//! Reports a batch that takes too long to apply. Applying cannot be interrupted, because the nodes would diverge.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::base::notice::Notice;
 use crate::base::options::Timing;
 
-/// When it was begun, and what is to be said about it.
+/// The start time of the current apply, and the notice about it.
 #[derive(Default)]
 pub(crate) struct Watchdog {
     begun: Mutex<Option<Instant>>,
@@ -33,8 +33,8 @@ impl Watchdog {
         begun.is_some_and(|begun| begun.elapsed() > patience)
     }
 
-    /// Looks whether a batch has been applied for long, and says so when that changes. Where a node has one thread only, that is the
-    /// one that applies, and nobody calls this until it has.
+    /// Updates the notice about a slow batch, and logs changes. On a single-threaded node, this cannot run until the
+    /// batch is applied.
     pub(crate) fn look(&self, node: &str, timing: &Timing, index: impl FnOnce() -> Index) {
         let patience = timing.election_timeout_max * 10;
         let news = self.notice.say_while(self.is_late(patience), || {
