@@ -1,4 +1,4 @@
-//! What the voters say of their states, and what comes of that.
+//! Tallies the state digests that voters report, to determine whether a replica has diverged.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,78 +14,77 @@ use crate::base::notice::Notice;
 use crate::member::Member;
 use crate::message::Place;
 
-/// How many places are kept in mind of each member.
+/// The number of comparison points kept per member.
 const PLACES_MAX: usize = 4;
 
-/// A comparison may take this share of the time.
+/// Comparisons may take at most `1 / SHARE` of the time.
 const SHARE: u32 = 250;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// How long voters that do not tell their states are waited for before the leader's state counts.
+/// How long to wait for silent voters before the leader's state wins.
 pub(super) const SILENT_TIME: Duration = Duration::from_secs(5);
 
-/// Waited for, too, are as many times what a digest takes here: other machines may be slower.
+/// The wait also lasts at least this many local digest times, because other machines may be slower.
 const SILENT_DIGESTS: u32 = 4;
 
 #[derive(Default)]
 pub(crate) struct Comparison {
     known: Mutex<Known>,
     pub(crate) notice: Notice,
-    /// Notified when a member told what it has.
+    /// Notified when a member reports a digest.
     pub(super) wake: Notify,
-    /// An earlier state is being made for a member that asks: one at a time.
+    /// Set while a past state is rebuilt for another member. Only one such request runs at a time.
     pub(super) answering: AtomicBool,
-    /// States are to be compared soon, however few actions there were.
+    /// Whether to compare soon, regardless of the number of actions.
     wanted: AtomicBool,
-    /// This replica's state was read into another shape, or taken up because of that.
+    /// Whether this replica's state was read into another shape, or was copied from another member for that reason.
     pub(super) reshaped: AtomicBool,
 }
 
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) mine: VecDeque<(Place, Digest)>,
-    /// Of which of this replica's states those are: see [`Sample::resets`].
+    /// The reset count that `mine` belongs to: see [`Sample::resets`].
     pub(super) resets: u64,
-    /// Of voters only, so that there is an end to it.
+    /// Holds only voters, which bounds its size.
     pub(super) others: LiteMap<Member, VecDeque<(Place, Digest)>>,
-    /// The last place at which most voters had the same state as this replica.
+    /// The last index at which a majority of the voters had the same state as this replica.
     pub(super) agreed: Option<Index>,
-    /// The last place whose state was taken for a comparison here.
+    /// The last index that this replica sampled.
     pub(super) last: Option<Index>,
-    /// How often this replica's state was another than that of most voters.
+    /// How often this replica's state diverged from the majority's.
     pub(super) parted: u64,
     pub(super) mended_in_a_row: u32,
-    /// Whose states were read into another shape and not compared since, and when each said so last.
+    /// The members whose states changed shape and await comparison, with the time of their last report.
     pub(super) reshaped: LiteMap<Member, Instant>,
-    /// Since when the leader's state is another one, and too few voters have told theirs.
+    /// Since when the leader's state has differed while too few voters have reported.
     pub(super) undecided: Option<Instant>,
-    /// Whose state was said to be another one.
+    /// The members already reported as diverged.
     accused: BTreeSet<(Place, Member)>,
     pub(super) cost: Duration,
 }
 
-/// What a comparison comes to.
+/// The result of a comparison.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Finding {
-    /// Too few have told.
+    /// Too few voters have reported.
     Open,
-    /// Most voters have what this replica has.
+    /// A majority has the same state as this replica.
     Agreed,
-    /// Most voters, this one among them, have another state. This replica's is not theirs.
+    /// This replica diverged. The correct digest is `ought`, which `witness` has.
     Parted { ought: Digest, witness: Member },
-    /// All have told, and no state is that of most.
+    /// All voters have reported, and no state has a majority.
     Divided,
 }
 
 impl Comparison {
-    /// How long after a comparison the next one may come.
+    /// Returns the minimum time between two comparisons.
     pub(crate) fn pause(&self) -> Duration {
         (self.lock().cost * SHARE).max(PAUSE_MIN)
     }
 
-    /// Whether states are to be compared soon.
-    /// The states are to be compared soon.
+    /// Requests a comparison soon.
     pub(crate) fn want(&self) {
         self.wanted.store(true, Ordering::Relaxed);
     }
@@ -94,7 +93,7 @@ impl Comparison {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// They are about to be.
+    /// Clears the request when a comparison starts.
     pub(crate) fn begin(&self) {
         self.wanted.store(false, Ordering::Relaxed);
     }
@@ -112,7 +111,7 @@ impl Known {
         }
     }
 
-    /// What the digests say of a place; `me` has `mine` there.
+    /// Evaluates the digests at `place`, where `me` has the digest `mine`.
     pub(crate) fn judge(&self, place: Place, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
         let mut told: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
         for voter in voters {
@@ -125,13 +124,13 @@ impl Known {
         match told.iter().find(|(_, members)| members.len() >= majority) {
             Some((digest, _)) if *digest == mine => Finding::Agreed,
             Some((digest, members)) => Finding::Parted { ought: *digest, witness: members[0].clone() },
-            // Who is not let in yet knows of no voters.
+            // A node that is not admitted yet knows no voters.
             None if voters.is_empty() || told.values().map(Vec::len).sum::<usize>() < voters.len() => Finding::Open,
             None => Finding::Divided,
         }
     }
 
-    /// The same where some were read into another shape: if most voters have no state in common, the leader's counts.
+    /// Like `judge`, after a change of shape. If no state has a majority, the leader's wins.
     pub(crate) fn judge_reshaped(
         &mut self,
         place: Place,
@@ -156,7 +155,7 @@ impl Known {
         Finding::Parted { ought, witness: witness.clone() }
     }
 
-    /// Those who have another state than most, of whom it was not said yet.
+    /// Returns the members whose digest differs from `ought`, except those already reported for `place`.
     pub(crate) fn accuse(&mut self, place: Place, ought: Digest) -> Vec<Member> {
         let odd: Vec<Member> = self
             .others
@@ -194,7 +193,7 @@ mod tests {
         Place { batch: BatchId { term: 1, incarnation: Incarnation(1), counter }, index: Index(counter * 10) }
     }
 
-    /// What `a` makes of its own 1 and what the others told.
+    /// Returns the finding of `a`, whose digest is 1, given the others' digests.
     fn judged(told: &[(&str, u128)], voters: &[&str]) -> Finding {
         let mut known = Known::default();
         for (name, digest) in told {
@@ -217,7 +216,7 @@ mod tests {
         assert_eq!(judged(&[("b", 2)], &["a", "b"]), Finding::Divided);
         assert_eq!(judged(&[], &["a"]), Finding::Agreed);
         assert_eq!(judged(&[("b", 2)], &[]), Finding::Open);
-        // It only learns: two of two others.
+        // `a` is a learner, so the majority is both other nodes.
         assert_eq!(judged(&[("b", 2)], &["b", "c"]), Finding::Open);
         assert_eq!(judged(&[("b", 2), ("c", 2)], &["b", "c"]), parted(2, "b"));
         assert_eq!(judged(&[("b", 2), ("d", 2)], &voters), Finding::Open);
@@ -230,7 +229,7 @@ mod tests {
         let tell = |known: &mut Known, from: &Member, digest| {
             keep(known.others.entry(from.clone()).or_default(), place(1), Digest(digest));
         };
-        // This one is `a`, has 1, and hears of the leader first.
+        // This node is `a` with digest 1, and hears from the leader first.
         let judge = |known: &mut Known| known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&b));
         let leaders = || Finding::Parted { ought: Digest(2), witness: b.clone() };
         let begin = || {

@@ -1,12 +1,12 @@
-//! Whether the replicas hold the same state, looked at while the cluster runs.
+//! Detects and repairs diverged replicas while the cluster runs.
 //!
-//! Now and then the leader marks a batch. Each replica computes the digest of the state before it, beside its other work, and
-//! sends it to the others. The majority's state is taken as correct. A replica that diverged logs the first differing action,
-//! if it can be determined, applies nothing more, and copies the state of one that did not.
+//! The leader periodically marks a batch. Each replica computes the digest of the state before that batch in the
+//! background, and broadcasts it. The majority's state is taken as correct. A diverged replica stops applying, logs the
+//! first differing action if it can be determined, and copies the state of a correct replica.
 //!
-//! After a change of their program, replicas may differ without a fault: each read its own snapshot into the new shape, and
-//! reduced later actions with the new code. The leader compares them at once. If no state has a majority, the leader's counts.
-//! It waits for voters that have not sent theirs, as they may complete a majority.
+//! After a program change, replicas may differ without a fault: each read its own snapshot into the new shape, and
+//! reduced later actions with the new code. The leader compares them at once. If no state has a majority, the leader's
+//! wins. Replicas first wait for silent voters, which may complete a majority.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,13 +26,13 @@ use crate::replica::any::SampleDigest;
 use crate::stop::Stop;
 use crate::wire::{Arrival, kind};
 
-/// After so many states of others in a row, without one comparison that came out equal, there is no sense in another.
+/// Maximum number of repairs in a row without a successful comparison. After that, the node stops.
 const MENDED_MAX: u32 = 3;
 
-/// How long a member may take to tell the digest of an earlier state.
+/// Timeout for requesting the digest of a past state.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// How long a member is known to have a state that was read into another shape. It says so twice a second.
+/// How long a member's report of a changed shape stays valid. The member repeats it twice a second.
 const RESHAPED_TIME: Duration = Duration::from_secs(5);
 
 const LACKS_CODE: &str = "this node lacks the code that its log begins with, and waits for the leader's state. If all nodes wait, \
@@ -77,7 +77,7 @@ impl Core {
         let digest = match digest {
             Ok(digest) => digest,
             Err(error) => {
-                // To compare is a service: what serves well without a snapshot goes on without this.
+                // Comparison is optional: a node that can serve without snapshots continues without digests too.
                 tracing::warn!(node = &*self.me().name, "the state at {} is not compared: {error}", place.index);
                 return;
             }
@@ -92,8 +92,8 @@ impl Core {
         self.broadcast(kind::COMPARED, compared.encode());
     }
 
-    /// Whether this replica's state was read into another shape, or converted by an upgrade, and agreed with that of most voters never
-    /// since.
+    /// Returns whether this replica's state was read into another shape or converted by an upgrade, and has not matched
+    /// the majority's since.
     fn is_reshaped(&self) -> bool {
         let upgraded = self.published.running().since();
         if self.comparison.lock().agreed.is_some_and(|agreed| agreed >= upgraded) {
@@ -105,7 +105,7 @@ impl Core {
         self.comparison.reshaped.load(Ordering::Relaxed)
     }
 
-    /// Has the states compared, if this one was read into another shape. Called now and then.
+    /// Requests a comparison if this replica's state changed shape. Called periodically.
     pub(crate) fn tell_reshaped(&self) {
         if self.is_reshaped() {
             self.comparison.want();
@@ -136,7 +136,7 @@ impl Core {
         self.comparison.wake.notify_one();
     }
 
-    /// Looks at what everybody told, the latest first.
+    /// Evaluates the reported digests, newest first.
     async fn judge(self: &Arc<Self>) -> Result<(), Stop> {
         let View { voters, leader, .. } = self.engine.view();
         let resets = self.replica.resets();
@@ -167,7 +167,7 @@ impl Core {
                         let mut known = self.comparison.lock();
                         known.agreed = known.agreed.max(Some(place.index));
                         known.mended_in_a_row = 0;
-                        // Earlier places say nothing more.
+                        // Earlier comparison points no longer matter.
                         known.mine.retain(|(of, _)| of.index >= place.index);
                         if reshaped { Vec::new() } else { known.accuse(place, digest) }
                     };
@@ -181,14 +181,14 @@ impl Core {
                     break;
                 }
                 Finding::Parted { ought, witness } => {
-                    // It may have been replaced a moment ago, by a snapshot that the engine installed.
+                    // The engine may have just replaced the state by installing a snapshot.
                     if self.engine.diverge(|| self.replica.resets() == resets) {
                         self.mend(place, digest, ought, &witness, reshaped).await?;
                     }
                     return Ok(());
                 }
                 Finding::Divided => return Err(Halt::Divided { index: place.index, is: digest }.into()),
-                // The others take up the leader's, or more voters will tell.
+                // The others will copy the leader's state, or more voters will report.
                 Finding::Open if reshaped => {}
                 Finding::Open => {
                     let known = self.comparison.lock();
@@ -207,7 +207,7 @@ impl Core {
         Ok(())
     }
 
-    /// Takes up the state of another member; this replica is parted.
+    /// Repairs this diverged replica by copying another member's state.
     async fn mend(
         self: &Arc<Self>,
         place: Place,
@@ -240,7 +240,7 @@ impl Core {
                 "{parted}: at {index} its digest is {is}, the majority's is {ought}. A reducer is not deterministic, or memory is damaged"
             );
         }
-        // Methods must not be judged on this state, nor callers wait until the action is found.
+        // Hand over first: methods must not run on this state, and callers must not wait for the search below.
         if self.engine.view().leader.as_ref() == Some(self.me()) {
             self.offer_leadership().await;
         }
@@ -259,7 +259,7 @@ impl Core {
         Ok(())
     }
 
-    /// Has the leader send its state, until it took the place of the one here.
+    /// Requests the leader's state until it has replaced the local one.
     async fn await_state(&self) -> Result<(), Stop> {
         let mut parted = self.engine.watch_diverged();
         let mut watcher = self.engine.watch();
@@ -269,7 +269,7 @@ impl Core {
                 Some(leader) if leader == *self.me() => {
                     self.offer_leadership().await;
                 }
-                // To a member without a log, the leader sends entries or a snapshot unasked.
+                // A member without a log need not ask: the leader sends it entries or a snapshot anyway.
                 Some(leader) if self.engine.extent().last.is_some() => {
                     let wanted = StateWanted { incarnation: self.me().incarnation };
                     self.post(&leader.name, kind::STATE_WANTED, wanted.encode());
@@ -291,7 +291,8 @@ impl Core {
         Ok(())
     }
 
-    /// The first action after which the state here is another than there, as both make it again. In words why not.
+    /// Bisects the history for the first action after which the rebuilt states here and on `there` differ. The error
+    /// explains why none was found.
     async fn first_parted(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
         let (mut same, mut differs) = (agreed.max(self.replica.history_begins()), index);
         if !self.differs(differs, there).await? {
@@ -311,7 +312,7 @@ impl Core {
         action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is not held any more"))
     }
 
-    /// Whether the states here and there differ at a place.
+    /// Returns whether the states at `index` differ here and on `there`.
     async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, String> {
         let here = self.replica.digest_at(index, &self.comparing);
         let here = here.ok_or_else(|| format!("the state at {index} is not held any more"))?;
@@ -322,7 +323,7 @@ impl Core {
         Ok(Digest::decode(&answer).map_err(|error| error.to_string())? != here)
     }
 
-    /// A member asks for the digest of an earlier state.
+    /// Answers a member's request for the digest of a past state.
     pub(crate) fn answer_digest(self: &Arc<Self>, arrival: Arrival) {
         let Some(reply) = arrival.reply else { return };
         let Ok(index) = <[u8; 8]>::try_from(&*arrival.body).map(|bytes| Index(u64::from_le_bytes(bytes))) else {
@@ -341,7 +342,7 @@ impl Core {
         });
     }
 
-    /// A member parted and asks for this node's state.
+    /// Sends this node's state to a diverged member that requested it.
     pub(crate) fn give_state(self: &Arc<Self>, from: NodeName, wanted: StateWanted) {
         let member = Member { name: from, incarnation: wanted.incarnation };
         let View { voters, learners, .. } = self.engine.view();
@@ -357,11 +358,11 @@ impl Core {
     }
 }
 
-/// An earlier state is being made, until this goes.
+/// A guard that is held while a past state is rebuilt.
 struct Answering(Arc<Core>);
 
 impl Answering {
-    /// `None` while another one is made.
+    /// Returns `None` if another request holds the guard.
     fn begin(core: &Arc<Core>) -> Option<Self> {
         (!core.comparison.answering.swap(true, Ordering::AcqRel)).then(|| Answering(core.clone()))
     }

@@ -1,4 +1,4 @@
-//! How the node is, put together from what its parts say.
+//! Assembles the node's status and notices from its components.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ use crate::raft::{Role, View};
 use crate::replica::published::StateInfo;
 
 impl Core {
-    /// What stands in the way, in words, and who cannot be reached.
+    /// Describes the main obstacle to serving calls, and any unreachable nodes.
     fn obstacle(&self) -> Option<String> {
         let first = self
             .meeting
@@ -31,7 +31,7 @@ impl Core {
         (!notices.is_empty()).then(|| notices.join(NOTICES))
     }
 
-    /// That, and what holds up no call: a deploy under way, and trouble with `wake`.
+    /// Returns the obstacle, plus notices that block no calls: problems with `wake`, and a deploy in progress.
     fn notice(&self) -> Option<String> {
         let notices = [self.obstacle(), self.waking_notice.get(), self.upgrading.notice.get()];
         notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)
@@ -45,7 +45,7 @@ impl Core {
         if stopped.is_some() {
             role = Role::Stopped;
         } else if role == Role::Stopped || self.halting.load(Ordering::Acquire) {
-            // It serves no more, and is about to say why.
+            // The node no longer serves, but has not published the reason yet.
             (role, leader) = (Role::Follower, None);
         }
         let cluster = self.cluster();
@@ -82,7 +82,7 @@ impl Core {
         StatusWatch::new(move || core.status(), engine, published, notices)
     }
 
-    /// What a call that is not served waits for, in words.
+    /// Describes what an unserved call is waiting for.
     pub(crate) fn waiting_for(&self) -> String {
         if let Some(notice) = self.obstacle() {
             return notice;
@@ -95,7 +95,8 @@ impl Core {
         }
     }
 
-    /// Looks at what may stand in the way, and says so when that changes. Called now and then.
+    /// Updates the notices about quorum, slow reducers and clock skew, and pauses or resumes the elapsed clock. Called
+    /// periodically.
     pub(crate) fn look_around(&self) {
         let (node, timing) = (&*self.me().name, &self.options.timing);
         self.quorum.look(&self.engine.view(), self.me(), timing, |patience| self.meeting.elsewhere(patience));
@@ -106,7 +107,7 @@ impl Core {
         clock::look(&self.clock_notice, node, Duration::from_millis(ahead), self.engine.leading().is_some());
     }
 
-    /// Looks which nodes the channel cannot reach. Called now and then, also where there is no cluster yet.
+    /// Updates the notice about unreachable nodes. Called periodically, even before the node has a cluster.
     pub(crate) fn look_for_unreachable(&self) {
         self.unreachable.look(self.wire.troubles(), &self.options.timing, || {
             let View { voters, learners, .. } = self.engine.view();

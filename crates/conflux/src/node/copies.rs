@@ -1,4 +1,4 @@
-//! Copies that are taken of a running node: backups, snapshots and incidents.
+//! Taking backups, snapshots and incidents of a running node.
 
 use std::path::PathBuf;
 use std::sync::PoisonError;
@@ -17,34 +17,34 @@ use crate::node::core::Core;
 use crate::node::reads::ReadError;
 use crate::raft::{Recorded, off_task};
 
-/// The largest incident that a node which stops writes by itself.
+/// Maximum size of the incident that a node writes automatically when it stops.
 const LEFT_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
-/// A backup that could not be taken.
+/// An error from taking a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TakeError {
-    /// No leader said how far the cluster is.
+    /// No leader confirmed the commit index.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The state cannot be written.
+    /// The state cannot be serialized.
     #[error("the state cannot be written: {0}")]
     Save(String),
 }
 
-/// What a snapshot that was asked for came to.
+/// The result of a requested snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compacted {
-    /// The place up to which the snapshot holds everything, at least.
+    /// The snapshot includes all actions up to at least this index.
     pub index: Index,
-    /// Its bytes.
+    /// The size of the snapshot.
     pub bytes: u64,
-    /// How many entries the log has now. A tail stays, for followers that are only a little late.
+    /// The number of entries left in the log. A tail is kept for followers that are slightly behind.
     pub log_entries: usize,
-    /// How long it took.
+    /// The time that the compaction took.
     pub took: Duration,
 }
 
-/// A snapshot that could not be taken.
+/// An error from taking a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompactError {
     /// The node is closed, or has stopped.
@@ -53,19 +53,19 @@ pub enum CompactError {
 }
 
 impl Core {
-    /// Takes a copy of everything that was committed when this was called, at least.
+    /// Takes a backup that includes everything committed before this call.
     pub(crate) async fn back_up(&self) -> Result<Backup, TakeError> {
         self.read_barrier(self.options.deadline).await?;
         let store = self.replica.freeze();
         let (cluster, generation, index) = (self.cluster(), store.generation(), store.index());
-        // It may be large: not on a thread that carries messages.
+        // The state may be large, so serialize it off the threads that handle messages.
         let saved = crate::base::process::off_task(move || store.save());
         let saved = saved.await.map_err(|error| TakeError::Save(error.to_string()))?;
         let store = saved.map_err(|error| TakeError::Save(Halt::Digest { index, error }.to_string()))?;
         Ok(Backup { cluster, generation, index, store })
     }
 
-    /// Takes a snapshot of everything that is applied when this is called, and cuts the log down.
+    /// Takes a snapshot of everything applied so far, and trims the log.
     pub(crate) async fn compact_now(&self) -> Result<Compacted, CompactError> {
         if let Some(stopped) = self.stopped.borrow().clone() {
             return Err(CompactError::Stopped(stopped));
@@ -77,12 +77,12 @@ impl Core {
         Ok(Compacted { index, bytes, log_entries, took: begun.elapsed() })
     }
 
-    /// Records everything that this node holds. Asks nobody else, and works on a node that has stopped, too.
+    /// Records everything that this node holds. Contacts no other node, and also works after the node has stopped.
     pub(crate) async fn record_incident(&self) -> Result<Incident, RecordError> {
         self.record_within(u64::MAX, None).await
     }
 
-    /// The same, into a file beside the data, as a node that stops does; with where that is, or in words why not.
+    /// Writes an incident file beside the data when the node stops. Returns its path.
     pub(crate) async fn leave_incident(&self, why: &str) -> Result<PathBuf, String> {
         let incident = self.record_within(LEFT_BYTES_MAX, Some(why)).await.map_err(|error| error.to_string())?;
         let journal = self.keeper.journal().clone();
@@ -93,7 +93,7 @@ impl Core {
         kept.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
-    /// `why` is why the node stops, before it says so.
+    /// `why` is the reason for a stop that the status does not show yet.
     async fn record_within(&self, bytes_max: u64, why: Option<&str>) -> Result<Incident, RecordError> {
         let status = self.status();
         let (recorded, store) = self.engine.record(|| self.replica.freeze());
@@ -113,11 +113,11 @@ impl Core {
             "agreed": status.agreed.map(|index| index.0), "parted": status.parted,
             "notice": status.notice, "stopped": why.or(status.stopped.as_deref()),
         });
-        // Nobody asked for this snapshot: the log before it can be gone through, too.
+        // If the snapshot was taken only to save the code, the log before it can be replayed too.
         let first = *self.first_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
         let is_first = first.is_some() && snapshot.as_ref().is_some_and(|kept| kept.head.last == first);
         let is_whole = is_first && purged.is_none() && entries.first().is_some_and(|first| first.id.index == 0);
-        // It may be large: not on a thread that carries messages.
+        // The state may be large, so process it off the threads that handle messages.
         let work = move || {
             let beginning = if is_whole { store.save_beginning() } else { None };
             let snapshot = match (beginning, snapshot) {
@@ -138,7 +138,7 @@ impl Core {
                 container_version: source.version,
                 code: source.code,
                 index: store.index(),
-                // A state that cannot be written is told of in the log.
+                // A state that cannot be serialized is reported in the log output.
                 digest: if is_older { None } else { store.digest().ok() },
                 applied,
                 committed,

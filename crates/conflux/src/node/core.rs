@@ -1,4 +1,4 @@
-//! What a node is made of.
+//! The components and options that a node's tasks share.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,7 +36,7 @@ use crate::replica::published::Published;
 use crate::stop::Stop;
 use crate::wire::{Head, Kind, Pending, Wire};
 
-/// What a node was told.
+/// The node's configuration.
 pub(crate) struct Options {
     pub(crate) timing: Timing,
     pub(crate) deadline: Duration,
@@ -46,19 +46,19 @@ pub(crate) struct Options {
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,
     pub(crate) wall_clock: WallClock,
-    /// Whether keys follow from the seed of a test, and not from the operating system.
+    /// Whether batch keys derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
     pub(crate) starts_at_lowest_level: bool,
 }
 
-/// Everything a node is made of that is the same for all containers. It is compiled once; what knows the container is in
+/// The parts of a node that do not depend on the container type, and so are compiled only once. The rest is in
 /// [`Instance`](super::instance::Instance).
 pub(crate) struct Core {
     pub(crate) options: Options,
     pub(crate) keeper: Keeper,
     pub(crate) wire: Wire,
     pub(crate) engine: Arc<Engine>,
-    /// How far the replica is.
+    /// The replica's progress.
     pub(crate) published: Arc<Published>,
     pub(crate) replica: Arc<dyn AnyReplica>,
     pub(crate) calls: Arc<dyn AnyCalls>,
@@ -73,36 +73,37 @@ pub(crate) struct Core {
     pub(crate) comparison: Comparison,
     pub(crate) reads: Reads,
     pub(crate) clock_notice: Notice,
-    /// What the state wants done by itself, and cannot be.
+    /// Reports problems with the calls that the container's `wake` requests.
     pub(crate) waking_notice: Notice,
     /// Whether `wake`, or the call that it names, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
     pub(crate) cluster: ClusterId,
-    /// Wakes the sequencer, and the task that forwards calls to a leader elsewhere: only one of them has work.
+    /// Wakes the sequencer or the task that forwards calls to a remote leader. Only one of them has work at a time.
     pub(crate) wake: Arc<Notify>,
-    /// The last entry of the snapshot that was taken for the code in it alone, until another one is asked for.
+    /// The last entry of the snapshot that was taken only to save the code. Cleared when another snapshot is requested.
     pub(super) first_snapshot: Mutex<Option<EntryId>>,
     pub(super) batches: Mutex<(u64, Random)>,
-    /// What this node was started with. Where the history carries its code, the cluster may run other code.
+    /// The container that this node was started with. If the history carries its code, the cluster may run other code.
     pub(crate) started_with: StartedWith,
     /// If the program has earlier versions of its container: returns whether a source is one of them.
     pub(crate) other: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
-    /// The digest of the files that it was started with, as this release has it, and they themselves, where the history can carry them.
+    /// The digest that this release computes for the startup files. `own_edition` holds the files, if the history can
+    /// carry them.
     pub(super) own_code: Digest,
     pub(crate) own_edition: Option<Arc<[u8]>>,
     /// Every digest by which this or an earlier release knows the container's code.
     pub(crate) codes: Vec<Digest>,
-    /// What the values of its container are made of.
+    /// The shapes of the container's types.
     pub(crate) shapes: Shapes,
-    /// The leader runs methods by it.
+    /// Runs methods on the leader.
     pub(crate) deciding: Offload,
-    /// States are looked at by it.
+    /// Runs the work for state comparisons.
     pub(crate) comparing: Offload,
     pub(crate) stopped: watch::Sender<Option<String>>,
     pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
-    /// Its tasks may end: somebody closes it.
+    /// Set when the node is being closed, so its tasks are expected to end.
     pub(super) stopping: AtomicBool,
-    /// It stops by itself, and is about to say why.
+    /// Set when the node stops by itself, before it publishes the reason.
     pub(super) halting: AtomicBool,
     pub(super) closing: tokio::sync::Mutex<bool>,
 }
@@ -112,24 +113,24 @@ impl Core {
         self.engine.me()
     }
 
-    /// The cluster this node belongs to; 0 for none.
+    /// Returns the id of this node's cluster, or 0 for none.
     pub(crate) fn cluster(&self) -> u64 {
         self.cluster.load(Ordering::Relaxed)
     }
 
-    /// Why the disk takes nothing more. The engine tells it in its own words.
+    /// Returns the disk's failure, if any. The engine reports it only as its own error text.
     pub(crate) fn disk_failure(&self) -> Option<Stop> {
         self.keeper.journal().failure().map(Stop::Disk)
     }
 
-    /// The counter and the seed of the next batch.
+    /// Returns the counter and the seed for the next batch.
     pub(crate) fn next_batch(&self) -> (u64, u64) {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
         batches.0 += 1;
         (batches.0, batches.1.next_u64())
     }
 
-    /// Draws the random key of a batch.
+    /// Generates the random key of a batch.
     pub(crate) fn next_key(&self) -> RandomKey {
         let mut key = [0; 32];
         if self.options.is_seeded {

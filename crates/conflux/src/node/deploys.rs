@@ -1,5 +1,5 @@
-//! Deploys: nodes are started again with new files, one after the other. Once all voters were, the cluster goes on with them by
-//! itself, if nothing is lost.
+//! Rolling deploys, in which nodes are restarted one by one with new files. Once all voters have the new files, the
+//! cluster upgrades automatically, provided that nothing would be lost.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::node::upgrading::{DeployNews, UpgradeWanted};
 use crate::node::way_back::WayBack;
 use crate::wire::{Arrival, kind};
 
-/// How often a node looks how far a deploy is. It asks the others only while it is a part of one.
+/// The interval between checks of a deploy's progress. A node queries the others only while it is part of a deploy.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
-/// For how long news of a deploy holds, beside the time that its sender may wait for answers.
+/// How long deploy news stays valid, in addition to the time that its sender may wait for answers.
 const NEWS_TIME: Duration = Duration::from_secs(2);
 
 const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs those of the cluster \
@@ -35,10 +35,10 @@ const SETTLED_FILES: &str = "this node was started with files that the cluster d
                              was refused or superseded, or the cluster was restored or recovered since. Upgrade to them by `conflux \
                              upgrade APP.js`, or put the cluster's files on this machine";
 
-/// What a node knows of the deploy that it is a part of.
+/// A node's state for the deploy that it is part of.
 #[derive(Default)]
 struct Seen {
-    /// Why the cluster does not upgrade by itself. It is not tried again, as each try makes calls wait.
+    /// Why the automatic upgrade was refused. It is not retried, because each try delays calls.
     refused: Option<String>,
     way_back: WayBack,
     level: WayBack,
@@ -53,7 +53,8 @@ impl Core {
                 continue;
             }
             let mut notice = self.look_at_deploy(&mut seen).await;
-            // A history without its script has a notice of its own, and gets the level with the script.
+            // A history that does not carry its script yet has its own notice, and gets the level together with the
+            // script.
             if (!self.started_with.follows || self.published.running().carried.is_some())
                 && let Some(level) = self.look_at_level(&mut seen.level).await
             {
@@ -79,7 +80,7 @@ impl Core {
         (is_recent && news.running == self.source()).then_some(news.text)
     }
 
-    /// Whether this node was started with an edition that the cluster ran, and runs no more.
+    /// Returns whether this node was started with an edition that the cluster ran earlier, but no longer runs.
     pub(crate) fn has_earlier_files(&self) -> bool {
         let is_own =
             |edition: &Edition| edition.version == self.own_source().version && self.codes.contains(&edition.code);
@@ -87,7 +88,7 @@ impl Core {
         editions.iter().any(is_own) && !editions.last().is_some_and(is_own)
     }
 
-    /// Takes the next step of a deploy, where there is one. Gives what the status says of it.
+    /// Advances the deploy, if there is one. Returns the notice for the status.
     async fn look_at_deploy(&self, seen: &mut Seen) -> Option<String> {
         if self.own_edition.is_none() || self.source() == self.own_source() {
             return self.heard_of_deploy();
@@ -103,7 +104,8 @@ impl Core {
         if running.source == self.own_source() {
             return None;
         }
-        // The same files under the rules of an earlier release. Only a deploy or a command changes what they mean.
+        // These are the same files under an earlier release's rules. Only a deploy or a command changes their
+        // semantics.
         if self.started_with.follows && self.codes.contains(&running.source.code) {
             return self.heard_of_deploy();
         }
@@ -120,7 +122,7 @@ impl Core {
         Some(news.text)
     }
 
-    /// This node was started with new code. Gives what keeps the cluster from it, as far as this node knows.
+    /// Advances a deploy of this node's new code. Returns what prevents the upgrade, as far as this node knows.
     async fn advance_deploy(&self, from: Source, seen: &mut Seen) -> Option<String> {
         let (what, command) = match self.started_with.follows {
             true => ("new files", ", or now by `conflux upgrade APP.js`"),
@@ -155,14 +157,16 @@ impl Core {
             && self.published.news_now().level == Some(FORMAT_LEVEL)
             && !self.replica.settled_files().contains(self.own_code)
         {
-            // After a restart the reason may be gone, such as the recent actions that the new code ignores.
+            // Persist the refusal. Its cause, such as recent actions that the new code ignores, may be gone after a
+            // restart.
             let mark = Mark { settled: vec![self.own_code], ..Mark::default() };
             self.commit_mark(term, mark, self.options.timing.election_timeout_max).await;
         }
         seen.refused.as_ref().map(|why| format!("{all}, and the cluster does not upgrade by itself: {why}"))
     }
 
-    /// The cluster writes the formats of an earlier release. It leaves them by an upgrade to the script that it runs already.
+    /// Handles a cluster that still writes an earlier release's formats. It leaves them by upgrading to the script that
+    /// it already runs.
     async fn look_at_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
         let open =
             "the cluster keeps to the formats of the earlier release of conflux, so that release can be started again";
@@ -184,7 +188,7 @@ impl Core {
         Some(format!("{open}. That ends in about {hours} h, or with `conflux upgrade`"))
     }
 
-    /// The upgrade to what this node was started with.
+    /// Builds the request to upgrade to the code that this node was started with.
     fn own_upgrade(&self, from: Source, note: &str) -> Option<UpgradeWanted> {
         let (to, code) = (self.own_source(), Bytes::from_owner(self.own_edition.clone()?));
         Some(UpgradeWanted {

@@ -1,4 +1,4 @@
-//! Carries this node's calls to a leader elsewhere.
+//! Forwards this node's calls to a remote leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,26 +13,27 @@ use crate::node::core::Core;
 use crate::raft::View;
 use crate::wire::kind;
 
-/// How long so many bytes take on a narrow link: half a mebibyte a second. A few take no time.
+/// Returns the transfer time on a slow link of 0.5 MiB/s. Small amounts count as zero.
 fn time_for(bytes: usize) -> Duration {
     if bytes < 1 << 14 { Duration::ZERO } else { Duration::from_secs_f64(bytes as f64 / f64::from(1 << 19)) }
 }
 
 impl Core {
-    /// The task that carries this node's calls to a leader elsewhere, and sends them again when nothing comes of them.
+    /// The task that forwards calls to a remote leader, and resends them if no outcome arrives.
     pub(crate) async fn forward_calls(self: Arc<Self>) {
-        // The leader on its disk may be one of long ago, and its data may be older than what the sessions of others tell.
+        // Wait for the restart check. The leader on disk may be long gone, and the data may be older than the sessions
+        // that other nodes know.
         self.engine.taken_part().await;
         let again = self.options.timing.heartbeat * 4;
         let mut watcher = self.engine.watch();
         let mut leader: Option<Member> = None;
         let mut stuck = (Instant::now(), self.calls.first());
-        // Of large calls, a copy may still be on its way when another one would be sent behind it.
+        // Large calls extend the timeout, so that a resend does not queue behind a copy that is still in transit.
         let (mut sent, mut tries) = (0, 0);
         let mut waits = false;
         loop {
             if !waits {
-                // Nothing was on its way: what is sent now has its time from now on.
+                // Nothing was in flight, so the timeout starts now.
                 (stuck, sent, tries) = ((Instant::now(), self.calls.first()), 0, 0);
             }
             let View { leader: now, voters, .. } = watcher.view();
@@ -44,11 +45,11 @@ impl Core {
                 }
                 self.calls.rewind(None, None);
             }
-            // A node that has not been let in knows nothing of the time: its sessions could not be told from old ones.
+            // A node that is not admitted yet does not know the cluster time, so its sessions would look expired.
             let elsewhere = leader.as_ref().filter(|leader| *leader != self.me() && !voters.is_empty());
-            // Nor does one that waits for its first state.
+            // The same holds for a node that waits for its first state.
             let elsewhere = elsewhere.filter(|_| !(self.engine.is_diverged() && self.published.index().0 == 0));
-            // What it would not take is known to have never been proposed.
+            // A leader with another shape would drop the calls. Unsent calls can still be reported as never proposed.
             let elsewhere = elsewhere.filter(|leader| !self.shapes.is_unlike(&leader.name));
             if let Some(leader) = elsewhere {
                 let as_of = self.published.news_now().elapsed;
@@ -67,7 +68,7 @@ impl Core {
             tokio::select! {
                 biased;
                 changed = watcher.changed() => if changed.is_err() { return },
-                // Where this node leads, it rings for its sequencer.
+                // While this node leads, the notification is for its sequencer.
                 () = self.wake.notified(), if leader.as_ref() != Some(self.me()) => {}
                 () = tokio::time::sleep_until(stuck.0 + patience), if waits => {
                     let first = self.calls.first();

@@ -1,11 +1,11 @@
-//! How nodes that start together become one cluster, and one that comes later finds it.
+//! Founding a cluster from nodes that start together, and joining an existing one.
 //!
-//! A node pledges itself to one founder set, and only the proposer of that set frees it, by saying that the proposal is
-//! gone. The proposer founds only with all pledges, so no node is ever a founder of two clusters. Whoever hears of a
-//! cluster that exists asks its leader to be let in, and founds nothing.
+//! A node pledges itself to one founder set. Only that set's proposer can release it, by reporting that the proposal is
+//! gone. The proposer founds the cluster only when it has all pledges, so no node ever founds two clusters. A node that
+//! hears of an existing cluster asks its leader to join, and founds nothing.
 //!
-//! Every founder writes the founding into its own log before it takes part: a cluster that only one memory knew of would
-//! be lost with it, and the others would belong to it for ever.
+//! Every founder writes the founding to its own log before it takes part. If only one node had the record, it could be
+//! lost with that node, and the others would belong to a dead cluster forever.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,13 +34,14 @@ impl Core {
         hello.encode()
     }
 
-    /// The task that brings this node into a cluster, and after that says hello where it leads.
+    /// The task that founds or joins a cluster. Afterwards it sends the leader's hellos and runs periodic checks.
     pub(crate) async fn found_or_join(self: Arc<Self>) {
         let pause = self.options.timing.heartbeat * 2;
         loop {
             self.meeting.forget_refused(self.options.timing.heartbeat * REFUSED_HEARTBEATS);
             if self.disk_failure().is_some() {
-                // Who waited for the disk may never hear of it, and an idle node writes nothing that would fail.
+                // Ending the task stops the node. Tasks that wait for the disk may never see the failure, and an idle
+                // node makes no write that would fail.
                 return;
             }
             self.look_for_unreachable();
@@ -69,14 +70,14 @@ impl Core {
         }
     }
 
-    /// From now on this node's frames are like those of programs with this version.
+    /// Marks this node's future frames with the shape of the version in `source`.
     fn show_shape_of(&self, source: Source) {
         self.wire.set_group(self.shapes.of_version(source.version).mark);
     }
 
-    /// Asks again to be let in when nobody counts on this node: its request may have been lost with a leader, or its
-    /// seat was given to another incarnation while it was away, of which its own log knows nothing. A leader that does
-    /// count on it is heard by the engine; one that does not only says hello to all.
+    /// Asks to join again if no leader replicates to this node. The first request may have been lost with a leader, or
+    /// the seat may have gone to another incarnation while this node was away, which its own log does not show. A
+    /// leader that has this node as a member reaches its engine; any other leader only broadcasts hellos.
     async fn rejoin(&self, cluster: u64) {
         if self.engine.heard_leader() {
             return;
@@ -90,7 +91,7 @@ impl Core {
         }
     }
 
-    /// Takes a step towards founding: propose, ask for pledges, found; or ask whether the pledge still binds.
+    /// Takes one step towards founding: proposes, collects pledges, founds, or checks whether a pledge still binds.
     async fn try_found(&self) {
         let me = self.me().clone();
         let patience = self.options.timing.election_timeout_max * 2;
@@ -99,7 +100,8 @@ impl Core {
             return self.found(propose).await;
         }
         if self.meeting.lock().formed.is_some() {
-            // A cluster exists: found nothing. A proposal of one's own is over; a pledge to another binds still.
+            // A cluster exists, so do not found another. Drop this node's own proposal; a pledge to another node still
+            // binds.
             self.save(|identity| {
                 let mine = identity.pledge.as_ref().is_some_and(|pledge| pledge.founders.first() == Some(&me));
                 if mine && identity.cluster == 0 {
@@ -115,8 +117,8 @@ impl Core {
                     let now = Instant::now();
                     heard.free.retain(|_, (_, last)| now - *last < patience);
                     let listened = now - *heard.listening_since.get_or_insert(now);
-                    // Who needs nobody else must at least hear whether a cluster answers its hello: others that have to
-                    // connect again first do so within that time, as they miss a node.
+                    // A sole founder must first listen for an existing cluster. Its members may have to reconnect,
+                    // which they do within this time because they are missing a node.
                     if heard.formed.is_some() || (founders.count() == 1 && listened < patience) {
                         return;
                     }
@@ -169,8 +171,8 @@ impl Core {
         }
     }
 
-    /// Asks the founders of this node's proposal for their pledges; founds once all are there; gives up when one is
-    /// silent or pledged elsewhere.
+    /// Requests pledges for this node's proposal, and founds the cluster once all have arrived. Abandons the proposal
+    /// if a founder is silent or pledged elsewhere.
     async fn collect_pledges(&self) {
         let Some(propose) = self.identity().pledge else { return };
         let id = propose.id();
@@ -180,7 +182,7 @@ impl Core {
             let answer = self.request(&founder.name, kind::PROPOSE, propose.encode());
             (founder, timeout(self.options.timing.election_timeout_max, answer))
         });
-        // All are asked before the first answer is waited for.
+        // Send all requests before awaiting the first answer.
         let asked: Vec<_> = asked.collect();
         let mut all = true;
         for (founder, answer) in asked {
@@ -188,7 +190,7 @@ impl Core {
                 Ok(Ok(body)) if u64::decode(&body) == Ok(id) => {
                     self.meeting.lock().pledges.insert(founder);
                 }
-                // Refused, or silent: it may be pledged elsewhere, or be no more.
+                // The founder refused or is silent. It may be pledged elsewhere, or gone.
                 answer => {
                     if let Ok(Err(error)) = answer {
                         self.meeting.note(Some(format!("{} does not pledge itself: {error}", founder.name)));
@@ -197,7 +199,7 @@ impl Core {
                 }
             }
         }
-        // While it asked, a cluster may have been heard of, or a lower node's proposal been preferred.
+        // Meanwhile, this node may have heard of a cluster or accepted a lower node's proposal.
         let mine = self.identity().pledge.is_some_and(|pledge| pledge.id() == id);
         if self.meeting.lock().formed.is_some() || !mine {
             return;
@@ -211,11 +213,11 @@ impl Core {
         self.found(propose).await;
     }
 
-    /// Becomes a founder of the cluster that a proposal has become.
+    /// Makes this node a founder of the proposed cluster.
     async fn found(&self, propose: Propose) {
         let id = propose.id();
-        // Saved first, and taken up again by `finish_founding` if this is as far as it comes: once the proposer has told
-        // anybody, the proposal cannot be given up.
+        // Persist this first, so that `finish_founding` can resume after a crash. Once the proposer has announced the
+        // cluster, the proposal cannot be abandoned.
         let bound = self.save(|identity| {
             let bound = identity.cluster == id || (identity.cluster == 0 && identity.promised(id).is_some());
             if bound {
@@ -226,17 +228,17 @@ impl Core {
             bound
         });
         if bound != Some(true) {
-            // While this was on its way, a lower node's proposal was preferred.
+            // This node accepted a lower node's proposal in the meantime.
             return;
         }
-        // The engine must not vote before it has this in its log: it could not take it any more.
+        // The engine must log the founding before it votes, because it cannot accept it afterwards.
         if let Err(stop) = self.engine.found(&propose.founders).await {
             return self.halt(&stop);
         }
         self.belong(id, propose.source);
     }
 
-    /// Finishes a founding that was interrupted when this node ended: writes it into the log. Before anything is received.
+    /// Writes a founding to the log if a shutdown or crash interrupted it. Must run before any message is received.
     pub(crate) async fn finish_founding(&self) -> Result<(), Stop> {
         let Identity { pledge, cluster, .. } = self.identity();
         if let Some(propose) = pledge.filter(|pledge| pledge.id() == cluster) {
@@ -246,8 +248,8 @@ impl Core {
         Ok(())
     }
 
-    /// A cluster was heard of that runs other code than this node was started with. It is the cluster to join if it is the same
-    /// application.
+    /// Checks a discovered cluster that runs different code than this node was started with. Selects it for joining if
+    /// it runs the same application.
     async fn look_at_other_edition(&self) {
         let Some((cluster, leader, source)) = self.meeting.lock().other_edition.take() else { return };
         match self.is_same_application(cluster, &leader).await {
@@ -279,30 +281,31 @@ impl Core {
             Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::In(cluster)) => self.belong(cluster, source),
             Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::Removed) => self.halt(&Stop::Removed),
             Ok(Err(error)) => {
-                // One that belongs already asks in passing: that leader may have lost its place a moment ago.
+                // For an existing member, a refusal is not worth a notice: the peer may have just lost leadership.
                 if self.cluster() == 0 {
                     self.meeting.hinder(format!("{leader} does not let this node in: {error}"));
                 }
                 self.meeting.lock().leader = None;
             }
-            // No answer, or no leader: wait until one says hello.
+            // There is no answer or no leader. Wait for a leader's hello.
             _ => self.meeting.lock().leader = None,
         }
     }
 
-    /// Whether a cluster that this node may belong to carries its script. One that knows it by an earlier digest does not.
+    /// Returns whether a cluster with this source carries its script. A cluster that knows the script by an earlier
+    /// release's digest does not.
     fn is_carried(&self, source: Source) -> bool {
         self.started_with.follows && (source.code == self.own_code || !self.codes.contains(&source.code))
     }
 
-    /// A replica without any batch runs what its cluster runs, not what the node was started with: it may come to lead. If the
-    /// program lacks that code, the replica waits for the state of another member.
+    /// Switches a replica without any batch from its startup code to the cluster's code, because it may become leader.
+    /// If the program lacks that code, the replica waits for another member's state.
     pub(super) fn begin_as(&self, source: Source) {
         self.engine.diverge(|| !self.replica.begin_as(source));
         self.show_shape_of(self.published.running().source);
     }
 
-    /// From now on this node belongs to that cluster.
+    /// Records that this node now belongs to `cluster`.
     fn belong(&self, cluster: u64, source: Source) {
         if self.cluster() == 0 {
             let saved = self.save(|identity| {
@@ -320,7 +323,7 @@ impl Core {
         self.meeting.note(None);
     }
 
-    /// The first message of the engine's from the cluster that this node's pledge became.
+    /// Notes the first message from the cluster that this node pledged itself to, which shows that it was founded.
     pub(crate) fn welcome(&self, cluster: u64) {
         if cluster != 0 && self.cluster() == 0 && self.promised(cluster).is_some() {
             self.meeting.lock().welcomed = Some(cluster);
@@ -328,12 +331,12 @@ impl Core {
         }
     }
 
-    /// The proposal of that cluster, if this node pledged itself to it and to no other since.
+    /// Returns the proposal for `cluster`, if it is the last one that this node pledged itself to.
     fn promised(&self, cluster: u64) -> Option<Propose> {
         self.identity().promised(cluster).cloned()
     }
 
-    /// Handles the messages of this file.
+    /// Handles the messages for founding and joining.
     pub(crate) fn meet(&self, arrival: Arrival) {
         match arrival.head.kind {
             kind::HELLO => self.hear(&arrival),
@@ -351,7 +354,7 @@ impl Core {
 
     fn hear(&self, arrival: &Arrival) {
         let Ok(hello) = Hello::decode(&arrival.body) else { return };
-        // Members reach an upgrade one after the other, and a new node says the later of its two versions.
+        // Members reach an upgrade at different times, and a new node announces the later of its two versions.
         let has_version = self.other.as_ref().is_some_and(|is_earlier| {
             hello.source == self.started_with.source || (hello.cluster != 0 && is_earlier(hello.source))
         });
@@ -365,7 +368,7 @@ impl Core {
                 drop(heard);
                 return self.meeting.refuse(&arrival.from, refusal);
             }
-            // It may join with other files. Whether it is the same application at all, the one that joins finds out.
+            // A node may join with different files. The joining node checks whether the application is the same.
             if self.cluster() == 0 {
                 if hello.leads {
                     heard.other_edition = Some((hello.cluster, arrival.from.clone(), hello.source));
@@ -383,7 +386,7 @@ impl Core {
         }
         if hello.cluster == 0 {
             if mine != 0 {
-                // Whether it leads or not: the other must know that a cluster exists.
+                // Answer even as a follower: the sender must learn that a cluster exists.
                 self.post(&arrival.from, kind::HELLO, self.hello());
             } else {
                 let mut heard = self.meeting.lock();
@@ -444,7 +447,8 @@ impl Core {
         } else if propose.founders.len() != count {
             Some(format!("the proposal has {} founders, it was told to found with {count}", propose.founders.len()))
         } else {
-            // A proposal of its own is given up for one by a lower node, unless it was founded: that is saved first.
+            // A node abandons its own proposal for a lower node's, unless it is already founded. A founding is
+            // persisted first, so it shows here.
             let saved = self.save(|identity| {
                 let other = identity.pledge.as_ref().filter(|pledge| pledge.id() != id);
                 if identity.cluster != 0 {
@@ -464,7 +468,7 @@ impl Core {
         }
     }
 
-    /// Nodes that run another container are refused at the door: their first batch would stop one side or the other.
+    /// Refuses a node that runs a different container. Its first batch would stop one side or the other.
     pub(crate) fn same_source(&self, from: &NodeName, came: Source) -> Result<(), String> {
         let is = self.source();
         // An earlier release knows the same code by another digest.
@@ -510,8 +514,8 @@ impl Core {
         }
     }
 
-    /// Looks at the identity and changes it in one step: messages and the founding task meet here. `None` when it cannot
-    /// be remembered: then this node stops, and nothing may come of it.
+    /// Reads and updates the identity atomically, because message handlers and the founding task both use it. Returns
+    /// `None` if the change cannot be persisted. The node then stops, and the caller must not act on the change.
     fn save<R>(&self, change: impl FnOnce(&mut Identity) -> R) -> Option<R> {
         self.keeper.change(change).map_err(|error| self.halt(&error.into())).ok()
     }

@@ -1,4 +1,4 @@
-//! Calls from other nodes, on their way to the sequencer.
+//! The queue of calls from other nodes that wait for the sequencer.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use crate::base::histogram::Histogram;
 use crate::message::{Calls, SentCall};
 
-/// The most bytes of calls from elsewhere that wait here; what comes beyond that is dropped, and sent again.
+/// Maximum size of the queued calls. Further messages are dropped, and their origins resend them.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 const WAITING_CHANGES_MAX: usize = 64;
@@ -24,9 +24,9 @@ pub(crate) struct Inbound {
 struct Waiting {
     calls: VecDeque<(Calls, usize)>,
     bytes: usize,
-    /// Messages that found no room.
+    /// The number of messages dropped because the queue was full.
     dropped: u64,
-    /// Changes of who is meant to vote. Whoever asked looks whether they took effect, and asks again.
+    /// Requested roster changes. The requester checks whether they took effect, and retries.
     changes: Vec<RosterChange>,
 }
 
@@ -41,7 +41,7 @@ impl Inbound {
 
     pub(crate) fn push(&self, calls: Calls, bytes: usize) {
         let mut waiting = self.lock();
-        // A void is a byte on its way, and more than that here.
+        // Count the size in memory too: a void takes only one byte on the wire.
         let bytes = bytes + calls.calls.len() * size_of::<SentCall>();
         if waiting.bytes + bytes > WAITING_BYTES_MAX {
             waiting.dropped += 1;
@@ -78,7 +78,7 @@ impl Inbound {
         Some((calls, bytes))
     }
 
-    /// Keeps what did not fit, as the next to be taken.
+    /// Returns calls that did not fit into a batch to the front of the queue.
     pub(crate) fn put_back(&self, rest: Calls, bytes: usize) {
         let mut waiting = self.lock();
         waiting.bytes += bytes;
@@ -90,7 +90,7 @@ impl Inbound {
         *waiting = Waiting { dropped: waiting.dropped, ..Waiting::default() };
     }
 
-    /// How many calls wait, and their bytes, and how many messages found no room.
+    /// Returns the number of queued calls, their size in bytes, and the number of dropped messages.
     pub(crate) fn metrics(&self) -> (usize, usize, u64) {
         let waiting = self.lock();
         (waiting.calls.iter().map(|(calls, _)| calls.calls.len()).sum(), waiting.bytes, waiting.dropped)

@@ -1,4 +1,4 @@
-//! A container on this node: makes it of its options, and begins its tasks.
+//! Builds a node from its container and options, and starts its tasks.
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
@@ -32,7 +32,7 @@ use crate::replica::local::Local;
 use crate::stop::Stop;
 use crate::wire::Wire;
 
-/// The node, with what knows its container.
+/// The node's core, together with the parts that depend on the container type.
 pub(crate) struct Instance<C: Container> {
     pub(crate) core: Arc<Core>,
     pub(crate) local: Arc<Local<C>>,
@@ -68,15 +68,15 @@ impl<C: Container> Instance<C> {
         let wire = Wire::seeded(port, crate::wire::Limits::default(), random.next_u64());
         let shapes = Shapes::of(&*container);
         let wake: Arc<Notify> = Arc::default();
-        // The sessions of earlier openings may still be open under this incarnation: numbers never meet.
-        // Nor do those of an older copy of the data, whose count of starts is an old one.
+        // Sessions from earlier starts may still be open under this incarnation, so the number includes the start
+        // count. The random part separates it from sessions of an older copy of the data, whose count is stale.
         let session = (identity.starts << 32) + 1 + (random.next_u64() >> 34);
         let calls =
             Arc::new(CallQueue::new(me.name.clone(), me.incarnation, session, options.in_flight_max, wake.clone()));
         let begins_with = beginning(container.clone(), &contents);
         let local = Arc::new(Local::new(begins_with, calls.clone(), options.history_max));
         wire.set_group(shapes.of_version(local.published.running().source.version).mark);
-        // What it had promised before its first start was promised by nobody.
+        // On its first start, a node has no earlier promises to verify.
         let resumes = identity.cluster != 0 && identity.starts > 1;
         let engine = Engine::open(
             (me, resumes),
@@ -88,16 +88,16 @@ impl<C: Container> Instance<C> {
             local.clone(),
         )
         .await
-        // The engine tells in its own words what it heard from here.
+        // Prefer the replica's original error to the engine's description of it.
         .map_err(|stop| local.published.stopped().unwrap_or(stop))?;
         #[cfg(feature = "bugs")]
         if bugs::is(Bug::DoubleApplyAfterRestart) {
             local.apply_again();
         }
-        // Asked for at every hello: not behind the lock that reducers hold.
+        // Cached because every hello needs them, and reducers hold the store lock.
         let (source, codes) = {
             let mut codes = container.earlier_codes();
-            // The other nodes of its cluster may know no other digest than the one that it joined with.
+            // The other members may know only the digest that this node joined with.
             let joined = identity.source.map(|source| source.code).filter(|code| codes.contains(code));
             codes.push(container.code());
             (Source { version: container.version(), code: joined.unwrap_or_else(|| container.code()) }, codes)
@@ -146,8 +146,8 @@ impl<C: Container> Instance<C> {
             wake,
             stopped,
         });
-        // A node must still have the source with which it joined: what it writes as leader would stop all others. Its data know better:
-        // the cluster may have upgraded since.
+        // The node must still have the source that it joined with, or its batches as leader would stop all other nodes.
+        // A snapshot takes precedence, because the cluster may have upgraded since.
         if !has_snapshot {
             identity.check_source(&*container)?;
             if let Some(joined) = identity.source.filter(|_| identity.cluster != 0) {

@@ -1,4 +1,4 @@
-//! Who waits to be let in by this leader.
+//! The nodes that wait for this leader to admit them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use crate::member::Member;
 
-/// Those who asked this leader to be let in, and what else is asked of it.
+/// The leader's state for join requests and other membership requests.
 pub(crate) struct Joining {
-    /// A permit for each change or hand-over that another node asked for.
+    /// Limits concurrent membership changes and leadership transfers requested by other nodes.
     pub(super) served: Arc<Semaphore>,
     waiting: Mutex<LiteMap<NodeName, Member>>,
     pub(super) wake: Notify,
@@ -19,7 +19,7 @@ pub(crate) struct Joining {
 }
 
 impl Joining {
-    /// Those who asked to be let in, and are not members yet.
+    /// Returns the nodes that asked to join and are not members yet.
     pub(crate) fn waiting(&self) -> MutexGuard<'_, LiteMap<NodeName, Member>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -36,8 +36,8 @@ impl Default for Joining {
     }
 }
 
-/// The most changes and hand-overs that other nodes ask for at once.
+/// Maximum number of concurrent membership changes and leadership transfers requested by other nodes.
 const SERVED_MAX: usize = 64;
 
-/// The most nodes that may wait to be let in: names come from the network.
+/// Maximum number of nodes waiting to join. Bounded because names come from the network.
 pub(super) const WAITING_MAX: usize = 256;

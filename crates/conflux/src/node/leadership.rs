@@ -1,4 +1,4 @@
-//! What a leadership has, and how its batches reach the engine.
+//! The sequencer's state for one fork, and how it submits batches to the engine.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -29,11 +29,11 @@ use crate::replica::local::{Local, Made};
 use crate::stop::Stop;
 use crate::wire::kind;
 
-/// The most calls in one batch: what waits beyond that goes into the next one.
+/// Maximum number of calls in a batch. Further calls go into the next one.
 const BATCH_CALLS_MAX: usize = 1024;
-/// The fewest, however slow the container is.
+/// The batch size limit never falls below this, however slow the container is.
 const BATCH_CALLS_MIN: usize = 16;
-/// Only where commits are as quick as this, and for no longer.
+/// A small batch is held back only if commits are faster than this, and for at most this long.
 pub(super) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
 /// One run of `wake` counts for at most this in the average: the machine may have stalled.
@@ -46,40 +46,41 @@ pub(super) struct Leadership<'a, C: Container> {
     pub(super) local: &'a Local<C>,
     pub(super) calls: &'a CallQueue<C>,
     pub(super) fork: Fork<C>,
-    /// How often this replica's state had been replaced when it was forked.
+    /// The replica's reset count at the fork.
     pub(super) resets: u64,
     pub(super) since: Instant,
-    /// For how long the cluster had served since the last batch when this was forked.
+    /// The time that the cluster served between the last batch and the fork.
     idle: Duration,
     /// Whether the first batch of the history gets the highest format level.
     pub(super) starts_at_highest_level: bool,
     /// Recent run times of `wake`, as a moving average.
     pub(super) wake_time: Duration,
     pub(super) in_flight: FuturesOrdered<Ticket>,
-    /// After how many more actions states are compared, and not before then.
+    /// The remaining number of actions before the next comparison, and its earliest time.
     pub(super) compare_due: (u64, Instant),
     /// When a batch was last in flight, or a member behind.
     pub(super) quiet_since: Instant,
-    /// The calls of the batch being made whose origins want to hear of them before the commit.
+    /// The calls in the current batch whose origins want a prediction.
     pub(super) wanted: Vec<(SessionId, CallNumber)>,
-    /// When the calls of the batch being made were tried first, where their callers said so.
+    /// The first-try times of the calls in the current batch, if their callers gave one.
     pub(super) first_tries: FirstTries,
-    /// How many calls this container decides in a fraction of a heartbeat: a batch holds up a thread, and heartbeats
-    /// must not wait for it. A leadership begins with few: the one before may have ended by a batch that was too large.
+    /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
+    /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
+    /// leadership.
     pub(super) batch_calls_max: usize,
-    /// Calls of this node were left aside because their session could not be opened yet.
+    /// Whether local calls were set aside because their session could not be opened yet.
     pub(super) parked: bool,
-    /// How many calls each batch in flight has, and when it was made.
+    /// The call count and creation time of each batch in flight.
     pub(super) flights: VecDeque<(usize, Instant)>,
-    /// How long commits take, the last ones mostly.
+    /// Recent commit times, as a moving average.
     pub(super) commit_time: Duration,
     pub(super) waking: &'a mut Waking,
-    /// In which the calls are that the state asks for. No node keeps them: the next leader asks the state again.
+    /// The session for the calls that `wake` requests. No node queues these calls: the next leader runs `wake` again.
     pub(super) own_session: Option<SessionId>,
 }
 
 impl<'a, C: Container> Leadership<'a, C> {
-    /// Forks the state. The first comparison is after so many actions.
+    /// Forks the state. The first comparison is due after `compare_after` actions.
     pub(super) fn new(instance: &'a Instance<C>, term: u64, compare_after: u64, waking: &'a mut Waking) -> Self {
         let Instance { core, local, calls } = instance;
         let (store, resets) = {
@@ -107,7 +108,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             batch_calls_max: BATCH_CALLS_MIN,
             parked: false,
             flights: VecDeque::new(),
-            // Until it is known, nothing waits for it.
+            // Hold back no batch until a commit has been measured.
             commit_time: QUICK_COMMIT,
             waking,
             own_session: None,
@@ -135,7 +136,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         let batch = self.fork.tick(counter, self.stamps(), seed)?;
         let notify = move |proposed| {
             if let Some(done) = done.filter(|_| proposed == Proposed::Applied) {
-                // The task that asked may have given up.
+                // The requesting task may have timed out.
                 let _ = done.send(());
             }
         };
@@ -181,7 +182,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
     }
 
-    /// Hands a batch of so many calls to the engine. `over` is told what becomes of it.
+    /// Submits a batch of `calls` calls to the engine. `over` receives the result.
     pub(super) async fn hand_in(
         &mut self,
         batch: Batch<C>,
@@ -210,7 +211,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         Ok(())
     }
 
-    /// Fits the size of batches to the time they take.
+    /// Adapts the batch size limit to the time that the last batch took.
     fn pace(&mut self, calls: usize, took: Duration) {
         let bound = self.core.options.timing.heartbeat / 4;
         if took > bound {
@@ -221,10 +222,10 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// A container may stop before the end of a batch: the origins of the calls behind send them again.
+    /// Asks origins to resend the calls left undecided because the container ended a batch early.
     fn call_back(&self, asked: &[(SessionKey, CallNumber)]) {
         if self.fork.is_damaged() {
-            // All of them will, at the next fork.
+            // All origins resend at the next fork.
             return;
         }
         for (key, last) in asked {
@@ -234,7 +235,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Tells an origin which call of its session is to come next.
+    /// Notifies an origin of the next call that its session must send.
     pub(super) fn expect(&self, session: &SessionId, next: CallNumber) {
         if session.node == self.core.me().name {
             self.calls.rewind(Some(session), Some(next));
@@ -244,7 +245,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Tells those who asked what was decided, before it is committed.
+    /// Sends uncommitted decisions to the origins that asked for predictions.
     fn tell(&mut self, batch: &Batch<C>) {
         if self.wanted.is_empty() {
             return;
@@ -265,7 +266,7 @@ impl<'a, C: Container> Leadership<'a, C> {
                 self.core.post(&id.node, kind::PREDICTED, predicted.encode());
             }
         }
-        // Some may wait for a later batch; many that nothing came of do not matter any more.
+        // Keep calls that may be in a later batch, but bound the list, because some are never decided.
         wanted.truncate(BATCH_CALLS_MAX);
         self.wanted = wanted;
     }
@@ -273,7 +274,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
 #[cfg(feature = "bugs")]
 impl<C: Container> Leadership<'_, C> {
-    /// Tells this node's own callers of a batch what was rejected, and what came to nothing.
+    /// Planted bug: answers local calls that were rejected or had nothing to do, before their batch is committed.
     fn tell_early(&self, batch: &Batch<C>) {
         use conflux_core::{Outcome, Verdict};
         let mut index = batch.header.base;
@@ -295,7 +296,7 @@ impl<C: Container> Leadership<'_, C> {
     }
 }
 
-/// The last call of each run of calls of one session.
+/// Returns the last call number of each consecutive run of calls from one session.
 fn asked<C: Container>(requests: &[Request<C>]) -> Vec<(SessionKey, CallNumber)> {
     let mut runs: Vec<(SessionKey, CallNumber)> = Vec::new();
     for request in requests {

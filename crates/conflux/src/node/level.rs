@@ -25,7 +25,7 @@ impl Core {
         if self.options.starts_at_lowest_level {
             return false;
         }
-        // A founder does not answer before it knows of the cluster, so the first questions are repeated soon.
+        // A founder does not answer until it knows the cluster, so start with short timeouts.
         let mut patience = self.options.timing.heartbeat;
         loop {
             let offers = self.offers_within(&[], patience).await;

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::node::core::Core;
 
-/// The contents of such a batch, beside the time.
+/// The contents of such a batch, apart from the time.
 #[derive(Clone, Default)]
 pub(crate) struct Mark {
     /// Whether it raises the format level. All members must support that.

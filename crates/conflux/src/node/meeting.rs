@@ -1,4 +1,5 @@
-//! What a node knows of the others before and beside its cluster.
+//! Discovery state: what a node has heard about nodes and clusters on its channel, including ones it does not belong
+//! to.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -15,9 +16,9 @@ use crate::message::Source;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Founders {
-    /// The first so many that find each other.
+    /// The first nodes that find each other, up to this number.
     Size(usize),
-    /// Exactly these.
+    /// Exactly the named nodes.
     Named(BTreeSet<NodeName>),
 }
 
@@ -29,7 +30,7 @@ impl Founders {
         }
     }
 
-    /// The set that `known` should become, if they are enough.
+    /// Chooses the founder set from `known`. Returns `None` if founders are still missing.
     pub(crate) fn choose(&self, known: &BTreeSet<Member>) -> Option<BTreeSet<Member>> {
         let chosen: BTreeSet<Member> = match self {
             Founders::Size(size) => known.iter().take(*size).cloned().collect(),
@@ -42,18 +43,18 @@ impl Founders {
 pub(crate) struct Meeting {
     pub(super) founders: Founders,
     inner: Mutex<Heard>,
-    /// Notified when this node is welcomed.
+    /// Notified when a message arrives from the cluster that this node pledged itself to.
     pub(super) wake: Notify,
     obstacles: Mutex<Obstacles>,
     pub(crate) notice: Notice,
 }
 
-/// What stands in the way. Its lock comes after that of what was heard.
+/// The obstacles to founding or joining. Lock this after `Heard`.
 #[derive(Default)]
 struct Obstacles {
     /// What this node waits for.
     waiting: Option<String>,
-    /// Why others are refused, and when each was refused last: who is heard no more is no obstacle.
+    /// The reason and time of each node's last refusal. Entries expire when the node falls silent.
     refused: LiteMap<NodeName, (String, Instant)>,
 }
 
@@ -68,23 +69,24 @@ impl Obstacles {
 pub(super) struct Heard {
     /// Nodes without a cluster, and when they were last heard.
     pub(super) free: LiteMap<NodeName, (Incarnation, Instant)>,
-    /// A cluster that exists. Whatever becomes of asking it, it is not forgotten: who has heard of one founds none.
+    /// The id of an existing cluster. Never cleared, even if joining fails: a node that has heard of a cluster must not
+    /// found one.
     pub(super) formed: Option<u64>,
-    /// Its leader, when one said hello lately.
+    /// That cluster's leader, if one sent a hello recently.
     pub(super) leader: Option<NodeName>,
-    /// What the leader runs, as it says it: an earlier release knows the same script by another digest.
+    /// The source as the leader announced it. An earlier release knows the same script by another digest.
     pub(super) leader_source: Option<Source>,
-    /// A cluster with other code than this node was started with: its leader, and what it runs.
+    /// The id, leader and source of a cluster that runs different code than this node was started with.
     pub(super) other_edition: Option<(u64, NodeName, Source)>,
-    /// Its name again, where it runs an earlier release.
+    /// The leader's name, if it runs an earlier release.
     pub(super) earlier_leader: Option<NodeName>,
-    /// Pledges that this node's own proposal has.
+    /// The pledges collected for this node's own proposal.
     pub(super) pledges: BTreeSet<Member>,
-    /// A message came from the cluster that this node's pledge became.
+    /// The cluster that this node pledged itself to, once a message from it has arrived.
     pub(super) welcomed: Option<u64>,
-    /// When this node first said hello.
+    /// When this node sent its first hello.
     pub(super) listening_since: Option<Instant>,
-    /// The leader of another cluster, though this node has one, and when it said hello last.
+    /// The leader of a cluster other than this node's, and the time of its last hello.
     pub(super) elsewhere: Option<(NodeName, Instant)>,
     pub(super) random: Random,
 }
@@ -117,12 +119,12 @@ impl Meeting {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this leader runs an earlier release, as its last hello said.
+    /// Returns whether `leader` runs an earlier release, according to its last hello.
     pub(crate) fn is_of_before(&self, leader: &NodeName) -> bool {
         self.lock().earlier_leader.as_ref() == Some(leader)
     }
 
-    /// Who leads another cluster on the channel, if one said so within this time.
+    /// Returns the leader of another cluster on the channel, if it sent a hello within `patience`.
     pub(crate) fn elsewhere(&self, patience: Duration) -> Option<NodeName> {
         let heard = self.lock();
         heard.elsewhere.as_ref().filter(|(_, last)| last.elapsed() < patience).map(|(name, _)| name.clone())
@@ -136,19 +138,19 @@ impl Meeting {
         done
     }
 
-    /// Says what is waited for.
+    /// Sets or clears the notice of what this node waits for.
     pub(crate) fn note(&self, waiting: Option<String>) {
         self.change(|obstacles| obstacles.waiting = waiting);
     }
 
-    /// Says what keeps this node out of its cluster; logs it when it is news.
+    /// Records why this node cannot join, and logs the reason if it changed.
     pub(crate) fn hinder(&self, why: String) {
         if self.change(|obstacles| obstacles.waiting.replace(why.clone()).as_ref() != Some(&why)) {
             tracing::warn!("{why}");
         }
     }
 
-    /// Says why another node is refused; logs it when it is news.
+    /// Records why another node is refused, and logs the reason if it changed.
     pub(crate) fn refuse(&self, name: &NodeName, why: String) {
         let is_news = self.change(|obstacles| {
             if obstacles.refused.len() >= FREE_MAX && !obstacles.refused.contains_key(name) {
@@ -162,27 +164,27 @@ impl Meeting {
         }
     }
 
-    /// The node is refused no longer.
+    /// Clears the refusal of a node.
     pub(crate) fn accept(&self, name: &NodeName) {
         self.change(|obstacles| obstacles.refused.remove(name));
     }
 
-    /// Takes back what was said of nodes that have not been heard for so long.
+    /// Clears the refusals of nodes that have been silent for `patience`.
     pub(crate) fn forget_refused(&self, patience: Duration) {
         let now = Instant::now();
         self.change(|obstacles| obstacles.refused.retain(|_, (_, last)| now - *last < patience));
     }
 }
 
-/// For how many heartbeats a refused node may be silent before the refusal is taken back. It says hello every 2 of them, or
-/// every 10 where it leads a cluster of its own.
+/// The number of heartbeats of silence after which a refusal is cleared. A refused node sends a hello every 2
+/// heartbeats, or every 10 if it leads its own cluster.
 pub(super) const REFUSED_HEARTBEATS: u32 = 60;
 
-/// The most nodes without a cluster that are kept in mind: names come from the network.
+/// Maximum number of tracked nodes without a cluster. Bounded because names come from the network.
 pub(super) const FREE_MAX: usize = 1024;
 
 impl Heard {
-    /// Whether that can be the cluster this node is about to join.
+    /// Returns whether `cluster` can be the one that this node is about to join.
     pub(crate) fn may_be(&self, cluster: u64) -> bool {
         self.formed.is_none_or(|formed| formed == cluster)
     }

@@ -1,8 +1,8 @@
-//! Who votes: what is asked for, and the one task, on the leader, that drives the engine's membership towards it.
+//! Membership: requests for changes, and the leader's task that moves the engine's membership towards them.
 //!
-//! Late comers become learners. A name that has a seat votes once its node has caught up; a node that lost its memory
-//! takes its name's seat over from the one it was. What is meant is written into the history first (see
-//! [`Roster`]), so that the next leader finishes what this one began.
+//! Nodes that join later become learners. A name with a *seat* is meant to vote, and does so once its node has caught
+//! up. A node that lost its data takes over the seat from its previous incarnation. The intended membership is first
+//! written to the history (see [`Roster`]), so that the next leader can finish a change.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -35,22 +35,22 @@ pub struct MemberStatus {
     pub seated: bool,
     /// Whether it leads.
     pub leads: bool,
-    /// Whether it holds all that is committed; `None` where this node cannot tell: only the leader can.
+    /// Whether it has all committed entries. `None` if unknown: only the leader tracks this.
     pub caught_up: Option<bool>,
-    /// For how long the leader has not heard it; `None` where this node cannot tell.
+    /// The time since the leader last heard from it. `None` if this node does not know.
     pub silent: Option<Duration>,
 }
 
-/// Why the members were not changed, or not yet.
+/// An error from a membership change that failed or is not complete yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// The leader refuses.
+    /// The leader refused the change.
     #[error("refused: {0}")]
     Refused(String),
-    /// No leader that a majority hears took it before the deadline: it may still come.
+    /// No leader with a majority accepted the change before the deadline. It may still take effect.
     #[error("no leader took it within {0:?}: {1}")]
     Deadline(Duration, String),
-    /// It is written down and will be done, but was not before the deadline.
+    /// The change is recorded and will be carried out, but did not complete before the deadline.
     #[error("it is written down, but was not done within {0:?}: {1}")]
     Pending(Duration, String),
     /// The node is closed.
@@ -61,11 +61,11 @@ pub enum MemberError {
 pub(super) enum Asked {
     Done,
     Refused(String),
-    /// This node does not lead, or not any more: ask another one.
+    /// This node is not, or no longer, the leader. Ask another node.
     NotLeading(String),
 }
 
-/// Waits until another node leads than this one, or none.
+/// Waits until `leader` is no longer the known leader.
 async fn leads_no_more(watcher: &mut Watcher, leader: &Member) {
     while watcher.view().leader.as_ref() == Some(leader) && watcher.changed().await.is_ok() {}
 }
@@ -74,7 +74,7 @@ const DONE: &[u8] = &[0];
 const REFUSED: u8 = 1;
 
 impl Core {
-    /// The members, and names that have a seat and have not come yet.
+    /// Returns the members, including names that have a seat but have not joined yet.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
         let view = self.engine.view();
         let seats = seats(&self.published.roster(), &view);
@@ -112,20 +112,20 @@ impl Core {
         members
     }
 
-    /// Has the members changed, and waits until they are.
+    /// Requests a membership change, and waits until it is complete.
     pub(crate) async fn change_members(&self, change: RosterChange, patience: Duration) -> Result<(), MemberError> {
         let deadline = Instant::now() + patience;
         let removes_itself = matches!(&change, RosterChange::Remove { name, .. } if *name == self.me().name);
-        // It was this node that had to go, and it has.
+        // Stopping counts as success if this node removed itself.
         let gone = || {
             let removed = self.stopped.borrow().as_ref() == Some(&Stop::Removed.to_string());
             if removes_itself && removed { Ok(()) } else { Err(MemberError::Closed) }
         };
         match self.ask_leader(kind::ROSTER, change.encode().into(), deadline, patience, self.commit_time()).await {
-            // What this node knows must be at least as new as what was written down.
+            // This node's view must include the recorded change.
             Ok(()) => match self.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
                 Ok(()) => {}
-                // One that was parted from the others while it led finds nothing to do, by what it knows.
+                // A leader that is partitioned from the others may have found nothing to do in its stale view.
                 Err(ReadError::Deadline(..)) => return Err(MemberError::Deadline(patience, self.waiting_for())),
                 Err(ReadError::Closed) => return gone(),
             },
@@ -160,11 +160,11 @@ impl Core {
         }
     }
 
-    /// Has another voter lead, the named one or whichever is fit, and waits until one does.
+    /// Transfers leadership to the named voter or any eligible one, and waits until it leads.
     pub(crate) async fn hand_over(&self, to: Option<NodeName>, patience: Duration) -> Result<NodeName, MemberError> {
         let deadline = Instant::now() + patience;
         let mut watcher = self.engine.watch();
-        // Of which leader it is asked.
+        // The term of the leader that is asked.
         let term = loop {
             let view = watcher.view();
             if view.leader.is_some() {
@@ -188,7 +188,8 @@ impl Core {
                 return Ok(leader.name.clone());
             }
             if view.leader.is_some() && view.term > request.term {
-                // Another node won the election: the named one had only just started, say, or missed the message.
+                // Another node won the election, for example because the named one had just started or missed the
+                // message.
                 request.term = view.term;
                 self.ask_leader(kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time()).await?;
                 continue;
@@ -201,12 +202,13 @@ impl Core {
         }
     }
 
-    /// How long a change may take to be committed on the leader.
+    /// Returns the time that the leader may take to commit a change.
     fn commit_time(&self) -> Duration {
         self.options.timing.election_timeout_max * 4
     }
 
-    /// Asks whoever leads until one takes it, which may take that one `answer_time`. All that is asked so may be asked twice.
+    /// Sends a request to the current leader, and retries until a leader handles it. Each try may take `answer_time`.
+    /// The request must be idempotent.
     pub(super) async fn ask_leader(
         &self,
         kind: Kind,
@@ -258,14 +260,14 @@ impl Core {
         Err(MemberError::Deadline(patience, why))
     }
 
-    /// Serves what other nodes ask this one for as their leader.
+    /// Handles a request that another node sent to this node as its leader.
     pub(crate) fn serve_members(self: &Arc<Self>, arrival: Arrival) {
         let Some(reply) = arrival.reply else { return };
         let Ok(permit) = self.joining.served.clone().try_acquire_owned() else {
             return reply.refuse("too many changes of members are under way");
         };
         let core = self.clone();
-        // A change waits for its commit, which messages bring.
+        // Use a separate task: the commit depends on messages that this task must receive.
         process::spawn(async move {
             let _permit = permit;
             match core.answer_members(arrival.head.kind, &arrival.body).await {
@@ -288,7 +290,7 @@ impl Core {
         }
         if kind == kind::HAND_OVER {
             return match HandOver::decode(body) {
-                // The answer to the first asking was lost: another one leads since.
+                // The first request succeeded, but its answer was lost.
                 Ok(HandOver { term, to: None }) if self.engine.leading().is_some_and(|leading| leading > term) => {
                     Asked::Done
                 }
@@ -302,11 +304,11 @@ impl Core {
         }
     }
 
-    /// Writes a change into the history.
+    /// Commits a roster change to the history.
     async fn write_down(&self, change: RosterChange) -> Asked {
         let mut roster = self.published.watch_roster();
         let until = Instant::now() + self.options.timing.election_timeout_max * 3;
-        // A new leader has heard nobody yet.
+        // A new leader has not heard from any member yet.
         let heard_by = Instant::now() + self.options.timing.election_timeout_max;
         let mut asked = false;
         let mut incarnations = BTreeSet::new();
@@ -314,8 +316,8 @@ impl Core {
             let view = self.engine.view();
             let (known, voters) = (roster.borrow_and_update().clone(), names(&view.voters));
             let change = match &change {
-                // Only the leader knows which incarnations there are. One that waits to be let in is on its way to be a
-                // member, and removed with the others; once seen, it is meant wherever it stands by now.
+                // Only the leader knows all incarnations. One that is waiting to join is removed too. Once seen, an
+                // incarnation stays in the set, whatever its later status.
                 RosterChange::Remove { name, .. } => {
                     let all = view.voters.union(&view.learners).filter(|member| member.name == *name);
                     incarnations.extend(all.map(|it| it.incarnation));
@@ -329,8 +331,8 @@ impl Core {
                 && !view.voters.union(&view.learners).any(|member| member.name == *name)
                 && incarnations.is_empty()
             {
-                // A seat that nobody had come to leaves nothing behind when it goes. Or it was asked twice: the answer to the
-                // first one was lost with a leader.
+                // Removing a seat that was never filled leaves no trace. The request may also be a retry whose first
+                // answer was lost with a leader.
                 if asked || matches!(&change, RosterChange::Remove { .. }) && known.has_removed(name) {
                     return Asked::Done;
                 }
@@ -340,7 +342,7 @@ impl Core {
             }
             match known.after(&change, &voters) {
                 Err(error) => return Asked::Refused(error.to_string()),
-                // Once it was written, what there is to be removed may be gone.
+                // Once the change is committed, there may be nothing left to remove.
                 Ok(next) if next == known => return Asked::Done,
                 Ok(next) => {
                     if let Err(why) = self.leaves_a_majority(&next, &view) {
@@ -364,7 +366,8 @@ impl Core {
         }
     }
 
-    /// Of those who will vote a majority must be up: a change that waits for a node that is down stops everything.
+    /// Checks that a majority of the remaining voters is up. A change that waits for a node that is down blocks all
+    /// commits.
     fn leaves_a_majority(&self, next: &Roster, view: &View) -> Result<(), String> {
         let stay = view.voters.iter().filter(|voter| {
             !next.is_removed(&voter.name, voter.incarnation) && seats(next, view).contains(&voter.name)
@@ -397,13 +400,15 @@ impl Core {
                     Err(error) => Asked::NotLeading(error.0),
                 };
             }
-            // Under load a voter is always a little late, and a new leader has heard nobody yet.
+            // Wait for a candidate: under load a voter is always slightly behind, and a new leader has not heard from
+            // any yet.
             let named = view.voters.iter().find(|voter| Some(&*voter.name) == name);
             let may_come = match name {
                 Some(_) => named.is_some(),
                 None => view.voters.iter().any(|voter| voter != self.me() && self.is_there(voter)),
             };
-            // A lost append is sent again only after its timeout, so a voter that answers again needs longer than that to catch up.
+            // A lost append is resent only after its timeout, so a voter that answers again needs longer than that to
+            // catch up.
             let until = asked + if named.is_some_and(|voter| self.is_there(voter)) { timeout * 3 } else { timeout };
             if !may_come || Instant::now() >= until {
                 return Asked::Refused(unfit(&names(&view.voters), name));
@@ -414,19 +419,19 @@ impl Core {
         }
     }
 
-    /// Has any other voter lead; `false` when none can now.
+    /// Transfers leadership to any other voter. Returns `false` if none can lead now.
     pub(crate) async fn offer_leadership(&self) -> bool {
         matches!(self.hand_over_to(None).await, Asked::Done)
     }
 
-    /// One of `voters` that can lead at once, other than this node.
+    /// Returns one of `voters`, other than this node, that can lead immediately.
     fn successor(&self, voters: &BTreeSet<Member>, name: Option<&str>) -> Option<Member> {
         let others = voters.iter().filter(|voter| *voter != self.me() && name.is_none_or(|name| *voter.name == *name));
         let mut fit = others.filter(|voter| self.is_there(voter) && self.has_caught_up(voter));
         fit.next().cloned()
     }
 
-    /// It was heard a moment ago, and has not gone since.
+    /// Returns whether the member was heard recently and is still reachable.
     fn is_there(&self, member: &Member) -> bool {
         self.is_heard(member) && self.wire.reaches(&member.name)
     }
@@ -440,7 +445,7 @@ impl Core {
         *member == *self.me() || self.engine.progress(member).is_some_and(|progress| progress.caught_up)
     }
 
-    /// Takes a node's wish to be let in; `false` when it was removed for good.
+    /// Queues a node's request to join. Returns `false` if the node was permanently removed.
     pub(crate) fn admit(&self, member: Member) -> Result<bool, String> {
         if self.published.roster().is_removed(&member.name, member.incarnation) {
             return Ok(false);
@@ -459,14 +464,14 @@ impl Core {
         Ok(true)
     }
 
-    /// A member of the same name and another incarnation that answered lately, so it cannot have lost its memory.
+    /// Returns another incarnation with the same name that answered recently, and so cannot have lost its data.
     fn running_namesake<'a>(&self, view: &'a View, member: &Member) -> Option<&'a Member> {
         let all = view.voters.iter().chain(&view.learners);
         let mut namesakes = all.filter(|other| other.name == member.name && other.incarnation != member.incarnation);
         let led_for =
             self.joining.leading_since.lock().unwrap_or_else(PoisonError::into_inner).map(|since| since.elapsed());
         namesakes.find(|other| {
-            // One that this leader has never heard is silent for as long as it leads.
+            // A member that this leader has never heard counts as silent since the leadership began.
             let heard = self.engine.progress(other).and_then(|progress| progress.silent);
             let silent = heard.or(led_for).unwrap_or_default();
             *other == self.me() || silent < self.options.timing.silence()
@@ -484,7 +489,7 @@ impl Core {
                 *since = if leads { since.or_else(|| Some(Instant::now())) } else { None };
             }
             let busy = leads && self.step().await;
-            // While something is under way its progress is looked at again; else a change wakes this.
+            // Poll while a change is in progress. Otherwise, wait for an event.
             tokio::select! {
                 biased;
                 changed = watcher.changed() => if changed.is_err() { return },
@@ -495,17 +500,17 @@ impl Core {
         }
     }
 
-    /// One step; `true` when there is more to come.
+    /// Takes one step towards the intended membership. Returns `true` if work remains.
     async fn step(&self) -> bool {
         if !self.engine.leads_with_all() {
-            // What is meant may be another thing than this node knows of: a change by an old roster could take the
-            // majority from those who have it.
+            // The local roster may be stale. A change based on it could take the majority away from the rightful
+            // voters.
             return true;
         }
         let view = self.engine.view();
         let roster = self.published.roster();
         if view.joint {
-            // Begun by an earlier leader, or by this one before it was cut off: finish it.
+            // Finish a joint configuration begun by an earlier leader, or by this one before a partition.
             if view.target_voters.contains(self.me()) {
                 let _ = self.set_voters(&view, &roster, view.target_voters.clone()).await;
             } else if let Some(next) = self.successor(&view.target_voters, None) {
@@ -516,7 +521,8 @@ impl Core {
         if !view.voters.contains(self.me())
             && let Some(next) = self.successor(&view.voters, None)
         {
-            // The engine elects who still votes by what is committed, whatever the end of its log says.
+            // The engine can elect a node that votes in the committed membership, even if a later log entry removes its
+            // vote.
             let _ = self.engine.hand_over(&next).await;
             return true;
         }
@@ -530,13 +536,13 @@ impl Core {
         };
         for member in &joining {
             if self.running_namesake(&view, member).is_none() && self.engine.add_learner(member).await.is_ok() {
-                // Learners that it was before are gone for good.
+                // Remove learners that are earlier incarnations of this node.
                 let earlier: BTreeSet<Member> =
                     view.learners.iter().filter(|other| other.name == member.name).cloned().collect();
                 if !earlier.is_empty() {
                     let _ = self.engine.remove_learners(earlier).await;
                 }
-                // What `view` says is not so any more: look again.
+                // `view` is stale now, so start over.
                 return true;
             }
         }
@@ -550,21 +556,21 @@ impl Core {
         let mut voters = view.voters.clone();
         let mut waits = !joining.is_empty();
         for learner in view.learners.iter().filter(|learner| seats.contains(&learner.name)) {
-            // Whether a namesake runs is seen by its silence, which makes no noise: looked at again.
+            // Keep polling: no event signals that the previous incarnation has fallen silent.
             waits = true;
             if self.running_namesake(&view, learner).is_some() {
                 continue;
             }
             if self.has_caught_up(learner) && self.is_heard(learner) {
-                // One change takes the seat from the one it was and gives it to it: no moment has both or neither.
+                // Swap the incarnations in one change, so that the seat never has both or neither.
                 voters.retain(|voter| voter.name != learner.name);
                 voters.insert(learner.clone());
             }
         }
-        // One at a time, each with a majority of its own: together they could leave none.
+        // Remove one voter at a time, each with its own majority. Removing several at once could leave no majority.
         if voters == view.voters {
             let removed = voters.iter().find(|voter| is_removed(voter));
-            // Who only loses its seat comes after: it stays, in a change of its own.
+            // Demotions come after removals. A demoted voter stays as a learner, which needs a separate change.
             let leaving = removed.or_else(|| voters.iter().find(|voter| !seats.contains(&voter.name))).cloned();
             if let Some(leaving) = leaving {
                 voters.remove(&leaving);
@@ -576,8 +582,8 @@ impl Core {
         waits
     }
 
-    /// Has exactly these vote, once a majority of them can be heard: a change that waits for one that is down stops
-    /// everything. A leader that loses its own vote hands over first.
+    /// Sets the voters once a majority of them is reachable, because a change that waits for a node that is down blocks
+    /// all commits. A leader that would lose its own vote transfers leadership first.
     async fn change_voters(&self, view: &View, roster: &Roster, voters: BTreeSet<Member>) -> bool {
         let heard = voters.iter().filter(|voter| self.is_heard(voter)).count();
         if heard <= voters.len() / 2 {
@@ -594,7 +600,7 @@ impl Core {
     }
 
     async fn set_voters(&self, view: &View, roster: &Roster, voters: BTreeSet<Member>) -> Result<(), NotLeading> {
-        // Who was replaced or removed leaves; who only lost its seat goes on as a learner.
+        // Replaced and removed voters leave the cluster. Demoted voters stay as learners.
         let mut losers = view.voters.difference(&voters);
         let stay = losers.all(|loser| {
             !roster.is_removed(&loser.name, loser.incarnation) && !voters.iter().any(|voter| voter.name == loser.name)
@@ -604,12 +610,12 @@ impl Core {
     }
 }
 
-/// The names that are meant to vote.
+/// Returns the names that are meant to vote.
 fn seats(roster: &Roster, view: &View) -> BTreeSet<NodeName> {
     roster.seats().cloned().unwrap_or_else(|| names(&view.voters))
 }
 
-/// Why nobody can take leadership over, or not the one that is named.
+/// Explains why the named node, or any node, cannot take over leadership.
 fn unfit(voters: &BTreeSet<NodeName>, name: Option<&str>) -> String {
     match name {
         Some(name) if !voters.contains(name) => {
@@ -643,14 +649,14 @@ mod tests {
         node.remove_member("d").await.expect("it waits to be let in");
         assert_eq!(wait("d", Incarnation(7)), Ok(false));
 
-        // A seat that is kept for the name makes no difference.
+        // The same holds if the name has a seat.
         let kept = core.change_members(RosterChange::Seat("e".into()), Duration::from_secs(1)).await;
         assert!(matches!(kept, Err(MemberError::Pending(..))), "{kept:?}");
         assert_eq!(wait("e", Incarnation(8)), Ok(true));
         node.remove_member("e").await.expect("it has a seat, and waits");
         assert_eq!(wait("e", Incarnation(8)), Ok(false));
         assert!(node.members().iter().all(|member| &*member.name == "a"), "{:?}", node.members());
-        // With an empty disk it is another one.
+        // With an empty disk, the node is a new incarnation.
         assert_eq!(wait("d", Incarnation(9)), Ok(true));
         node.close().await;
     }

@@ -1,4 +1,4 @@
-//! Takes in what other nodes send, and passes it to whom it is for.
+//! Receives messages from other nodes, and dispatches them to their handlers.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::raft::Engine;
 use crate::wire::{Arrival, Wire, kind};
 
 impl Core {
-    /// Answers of peers are passed on by whoever delivers them: to wake a task for that takes longer than to do it. Not from
-    /// another process, which there is in a simulation only: this one may stand still.
+    /// Handles peers' responses directly in the delivering task, which is faster than waking another task. Deliveries
+    /// from another simulated process are excluded, because this process may be paused.
     fn handle_inline(self: &Arc<Self>, inbox: &Inbox) {
         let (core, process) = (Arc::downgrade(self), process::current());
         inbox.handle_inline(move |message| {
@@ -28,7 +28,7 @@ impl Core {
         });
     }
 
-    /// The task that takes messages in, in order, and answers them.
+    /// The task that receives messages in order and answers them.
     pub(crate) async fn receive_messages(self: Arc<Self>, mut inbox: Inbox) {
         self.handle_inline(&inbox);
         let engine = self.engine.clone();
@@ -45,7 +45,7 @@ impl Core {
                         Ok(Some(arrival)) if self.is_from_like(&arrival) => arrival,
                         Ok(Some(_)) => continue,
                         Ok(None) => {
-                            // An answer is heard, too: of an idle cluster, a leader hears nothing else.
+                            // Responses count as contact too: in an idle cluster, a leader receives nothing else.
                             self.quorum.hear(&from);
                             if chunk_of.is_some_and(|kind| self.engine.hear_chunk(&from, kind)) {
                                 self.post(&from, kind::RECEIVING, Bytes::new());
@@ -65,7 +65,7 @@ impl Core {
                     } else if answers.has_room(bytes) {
                         answers.begin(bytes, arrival);
                     } else {
-                        // As if it was lost: whoever sent it sends it again.
+                        // The sender treats the message as lost and resends it.
                         tracing::debug!("a message from {from} was dropped: too many wait for their answer");
                     }
                 }
@@ -78,7 +78,7 @@ impl Core {
         let cluster = self.cluster();
         match arrival.head.kind {
             kind::HELLO | kind::PROPOSE | kind::IS_ON | kind::JOIN => self.meet(arrival),
-            // The rest is between members of one cluster.
+            // All other messages are only for members of the same cluster.
             _ if cluster == 0 || arrival.head.cluster != cluster => {}
             kind::EDITION => self.answer_edition(arrival),
             kind::DEPLOY => self.hear_deploy(&arrival),
@@ -89,7 +89,7 @@ impl Core {
             kind::CALLS => {
                 if let Ok(calls) = Calls::decode(&arrival.body)
                     && calls.session.node == arrival.from
-                    // They are sent again to whoever leads; kept here, they would only fill memory.
+                    // The origin resends them to the leader. Queued on a follower, they would only use memory.
                     && self.engine.leading().is_some()
                 {
                     self.inbound.push(calls, arrival.body.len());

@@ -1,7 +1,6 @@
-//! What a node counts and measures, for whoever asks: plain numbers, no recorder.
+//! A node's metrics as plain numbers, with no recorder to set up.
 //!
-//! Everything that happens often is counted once a batch, or under a lock that is held anyhow. Depths of queues are looked
-//! at when somebody asks.
+//! Frequent events are counted once per batch, or under a lock that is held anyway. Queue depths are read on request.
 
 use std::sync::atomic::Ordering;
 
@@ -18,77 +17,75 @@ pub use crate::raft::LogMetrics;
 use crate::raft::Role;
 use crate::wire::Stats;
 
-/// Everything that a node counts and measures, since it was opened. What changes is told by other numbers at the next call:
-/// nothing is reset.
+/// A node's counters, gauges and histograms since it was opened. Reading them resets nothing.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Metrics {
-    /// The node.
+    /// The node's id.
     pub node: NodeName,
-    /// The Raft term that it is in.
+    /// The current Raft term.
     pub term: u64,
-    /// What it is.
+    /// The node's role.
     pub role: Role,
-    /// The leader it knows of.
+    /// The known leader, if any.
     pub leader: Option<NodeName>,
-    /// Whether a majority of the voters is heard, as far as it can tell.
+    /// Whether a majority of the voters is reachable, as far as this node can tell.
     pub has_quorum: bool,
-    /// How many members vote.
+    /// The number of voters.
     pub voters: usize,
-    /// How many members follow without a vote.
+    /// The number of learners, which replicate without voting.
     pub learners: usize,
-    /// The place of its committed state.
+    /// The index of the committed state.
     pub index: Index,
-    /// The last place at which most voters had the same state, as far as it is known here.
+    /// The last index at which a majority of the voters is known to have had the same state as this node.
     pub agreed: Option<Index>,
-    /// How often the node's state was another than that of most voters, and replaced by theirs.
+    /// How often this node's state diverged from the majority's and was replaced.
     pub parted: u64,
     /// The [format level](crate::level) of its history; `None` before the first batch.
     pub format_level: Option<u8>,
     /// Whether it leads and no timer fires, because `wake` or the call that it names fails.
     pub is_wake_failing: bool,
-    /// Its log.
+    /// The metrics of the Raft log.
     pub log: LogMetrics,
-    /// What became of the performs of this node.
+    /// This node's performs, counted by outcome.
     pub answers: Answers,
-    /// Performs of this node on their way.
+    /// The number of this node's performs in flight.
     pub calls_in_flight: usize,
-    /// Calls from other nodes that wait for the sequencer here.
+    /// The number of calls from other nodes that wait for this node's sequencer.
     pub inbound_calls: usize,
-    /// Their bytes.
+    /// The size of those calls, in bytes.
     pub inbound_bytes: usize,
-    /// Messages with calls from other nodes that were dropped because too much waited; they are sent again.
+    /// The number of messages with calls that were dropped because the queue was full. Their origins resend them.
     pub inbound_dropped: u64,
-    /// Batches of this node's sequencer on their way through the log.
+    /// The number of batches in flight from this node's sequencer.
     pub batches_in_flight: usize,
-    /// How many calls there were in each batch that this node proposed: [`COUNT_BOUNDS`].
+    /// The number of calls in each batch that this node proposed. Buckets: [`COUNT_BOUNDS`].
     pub batch_calls: Distribution,
-    /// How long the methods and reducers of each took, in microseconds: [`TIME_BOUNDS_US`].
+    /// The time spent in methods and reducers per batch, in microseconds. Buckets: [`TIME_BOUNDS_US`].
     pub batch_decide_us: Distribution,
-    /// How long it took from then until each was committed and applied here, in microseconds: [`TIME_BOUNDS_US`].
+    /// The time from proposing a batch to applying it here, in microseconds. Buckets: [`TIME_BOUNDS_US`].
     pub batch_commit_us: Distribution,
-    /// How often the sequencer began anew, from the applied state: once a leadership, and once whenever a batch came to
-    /// nothing.
+    /// How often the sequencer forked the applied state: once per leadership, and again after each failed batch.
     pub forks: u64,
-    /// The disk, where there is one that measures.
+    /// The disk's metrics, if it provides any.
     pub disk: Option<DiskMetrics>,
-    /// How long each snapshot took that was built here, in microseconds: [`TIME_BOUNDS_US`].
+    /// The time to build each snapshot on this node, in microseconds. Buckets: [`TIME_BOUNDS_US`].
     pub snapshot_build_us: Distribution,
-    /// How long it took to copy the state, in microseconds, whenever it was to be changed and somebody held it: a snapshot, a
-    /// comparison, a change that was kept. It takes long where a large state is no persistent collection.
+    /// The time for each copy of the state, in microseconds. The state is copied when it must change while a snapshot,
+    /// a comparison or a retained change holds it. This is slow for a large state that is not a persistent collection.
     pub state_copy_us: Distribution,
-    /// How long each took to be taken up that came from the leader, in microseconds: [`TIME_BOUNDS_US`].
+    /// The time to install each snapshot from the leader, in microseconds. Buckets: [`TIME_BOUNDS_US`].
     pub snapshot_install_us: Distribution,
-    /// The bytes of the newest snapshot; 0 where there is none.
+    /// The size of the newest snapshot in bytes, or 0 if there is none.
     pub snapshot_bytes: u64,
     /// The connections to the other nodes.
     pub channel: ChannelMetrics,
-    /// Messages, above the channel.
+    /// Message statistics of the layer above the channel.
     pub wire: Stats,
 }
 
 impl Metrics {
-    /// Those of a node of which nothing is known but its name: for what stands in for a node.
+    /// Returns empty metrics with only the node's name. For stand-ins of a node.
     #[must_use]
     pub fn nothing(node: impl Into<NodeName>) -> Metrics {
         Metrics {

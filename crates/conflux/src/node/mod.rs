@@ -1,4 +1,4 @@
-//! What makes a replica and an engine one node.
+//! The tasks that combine a replica and a Raft engine into a node.
 
 pub(crate) mod agreement;
 pub(crate) mod comparison;

@@ -1,4 +1,4 @@
-//! Refuses what comes from programs of another shape, and says what differs.
+//! Refuses messages from programs whose container types have a different shape, and reports the differences.
 
 use bytes::Bytes;
 use conflux_core::{NodeName, Shape};
@@ -7,22 +7,22 @@ use crate::message::{Hello, Message, TheirShape};
 use crate::node::core::Core;
 use crate::wire::{Arrival, Head, kind};
 
-/// A larger shape is not sent. The mark tells it apart all the same.
+/// Maximum size of a shape that is sent. A larger shape is still distinguished by its mark.
 const SHAPE_BYTES_MAX: usize = 1 << 20;
 
 impl Core {
-    /// Whether a message comes from a program that this one works with. If not, it was dealt with.
+    /// Returns whether a message comes from a compatible program. If not, this function has already handled it.
     pub(crate) fn is_from_like(&self, arrival: &Arrival) -> bool {
         let Arrival { from, head, body, .. } = arrival;
         if head.kind == kind::SHAPE {
             self.hear_shape(from, *head, body);
             return false;
         }
-        // Whether a node's data are whole is no matter of its program.
+        // The check for complete data does not depend on the program.
         if self.shapes.is_like(*head) || head.kind == kind::RESUME {
             return true;
         }
-        // Another version or other code is the better reason.
+        // A different version or code is the more useful reason to report.
         let hello = Hello::decode(body).ok().filter(|_| head.kind == kind::HELLO);
         match hello.map(|hello| self.same_source(from, hello.source)) {
             Some(Err(refusal)) => self.meeting.refuse(from, refusal),
@@ -41,7 +41,7 @@ impl Core {
         }
     }
 
-    /// A node of another shape says what it is made of.
+    /// Handles the shape sent by an incompatible node.
     fn hear_shape(&self, from: &NodeName, head: Head, body: &Bytes) {
         if self.shapes.is_like(head) {
             return;

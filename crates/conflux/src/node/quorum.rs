@@ -1,4 +1,5 @@
-//! Whether enough voters are heard for anything to be committed, for people: the engine finds out by itself.
+//! Reports whether a majority of the voters is reachable. This is only for the status: the engine does not depend on
+//! it.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -13,10 +14,10 @@ use crate::base::options::Timing;
 use crate::member::Member;
 use crate::raft::View;
 
-/// Who was heard, and what is to be said about it.
+/// The last contact with each voter, and the resulting notice.
 #[derive(Default)]
 pub(crate) struct Quorum {
-    /// Members only: names come from the network.
+    /// Holds only members, because names come from the network.
     heard: Mutex<LiteMap<NodeName, Heard>>,
     pub(crate) notice: Notice,
 }
@@ -24,15 +25,15 @@ pub(crate) struct Quorum {
 #[derive(Clone, Copy)]
 struct Heard {
     last: Instant,
-    /// Who it said it is, if it did.
+    /// The incarnation that the node announced, if any.
     incarnation: Option<Incarnation>,
 }
 
-/// The voters that are not there.
+/// The unavailable voters.
 #[derive(Default)]
 struct Missing {
     silent: BTreeSet<NodeName>,
-    /// Others are heard under their names: they came back without their memory.
+    /// Voters that came back without their data, as a different incarnation.
     reborn: BTreeSet<NodeName>,
 }
 
@@ -43,14 +44,15 @@ impl Quorum {
         }
     }
 
-    /// A node says who it is.
+    /// Records the incarnation that a node announced.
     pub(crate) fn meet(&self, from: &NodeName, incarnation: Incarnation) {
         if let Some(heard) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
             heard.incarnation = Some(incarnation);
         }
     }
 
-    /// Keeps in mind the voters and nobody else; those that are silent for longer than `patience`, or are not who they were.
+    /// Returns the voters that have been silent for longer than `patience` or have a new incarnation. Stops tracking
+    /// nodes that are not voters.
     fn missing(&self, voters: &BTreeSet<Member>, me: &Member, patience: Duration) -> Missing {
         let now = Instant::now();
         let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
@@ -67,8 +69,8 @@ impl Quorum {
         missing
     }
 
-    /// Looks whether a majority is heard, and says so when that changes. `elsewhere` tells who leads another cluster, if one said so
-    /// within a time.
+    /// Updates the quorum notice, and logs changes. `elsewhere` returns the leader of another cluster, if one was heard
+    /// within the given time.
     pub(crate) fn look(
         &self,
         view: &View,
@@ -76,7 +78,7 @@ impl Quorum {
         timing: &Timing,
         elsewhere: impl FnOnce(Duration) -> Option<NodeName>,
     ) {
-        // Followers hear of each other only in elections; of a leader that is heard, nothing is missing.
+        // Followers hear each other only during elections, so a reachable leader counts as a quorum.
         let patience = timing.election_timeout_max * 4;
         let (before, now) = (self.notice.get(), self.lost(view, me, patience, elsewhere));
         if self.notice.say(now.clone()) {
@@ -112,7 +114,7 @@ impl Quorum {
             why.push(format!("{} came back without data", names(&reborn)));
         }
         let next = match (elsewhere(patience), count - reborn.len() >= majority) {
-            // A second recovery of this cluster would make two of one.
+            // Do not suggest `recover`: a second recovery would split the cluster in two.
             (Some(leader), _) => {
                 format!(
                     "{leader} leads another cluster now: start this node with an empty data directory to join that one"

@@ -1,4 +1,4 @@
-//! The reads that wait for the next round to the leader.
+//! The queue of reads that wait for the next round trip to the leader.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,12 +13,12 @@ pub(crate) struct Reads {
 #[derive(Default)]
 struct Waiting {
     readers: Vec<oneshot::Sender<u64>>,
-    /// There are no rounds any more.
+    /// Set once no more rounds will run.
     closed: bool,
 }
 
 impl Reads {
-    /// Waits for the read index of a round that begins after this was called; `None` when the node is closed.
+    /// Returns a receiver for the read index of a round that begins after this call. It fails if the node is closed.
     pub(crate) fn join(&self) -> oneshot::Receiver<u64> {
         let (sender, receiver) = oneshot::channel();
         let mut waiting = self.lock();
@@ -30,10 +30,10 @@ impl Reads {
         receiver
     }
 
-    /// Ends all that wait, and all that come.
+    /// Fails all current and future reads.
     pub(crate) fn close(&self) {
         let ended = std::mem::replace(&mut *self.lock(), Waiting { readers: Vec::new(), closed: true });
-        // Whoever is woken may come again at once.
+        // Wake the readers outside the lock, because they may read again at once.
         drop(ended);
     }
 
@@ -41,8 +41,8 @@ impl Reads {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Those who wait for the round that begins when this ends, those of a round that failed included; waits until
-    /// there is one. Those who have given up are not waited for.
+    /// Waits for at least one reader, and returns the readers for the next round. `readers` holds those of a failed
+    /// round. Readers that have given up are dropped.
     pub(crate) async fn next(&self, mut readers: Vec<oneshot::Sender<u64>>) -> Vec<oneshot::Sender<u64>> {
         loop {
             readers.append(&mut self.lock().readers);
@@ -57,7 +57,7 @@ impl Reads {
 
 pub(super) fn answer(readers: Vec<oneshot::Sender<u64>>, index: u64) {
     for reader in readers {
-        // It may have given up meanwhile.
+        // The reader may have given up.
         let _ = reader.send(index);
     }
 }
@@ -73,11 +73,11 @@ mod tests {
         let reads = Reads::default();
         let first = reads.join();
         let round = reads.next(Vec::new()).await;
-        // They come while the first round is under way, whose index may be of before them.
+        // These arrive during the first round, whose index may predate them.
         let others: Vec<_> = (0..100).map(|_| reads.join()).collect();
         answer(round, 1);
         assert_eq!(first.await, Ok(1));
-        // The second round fails, and is run again for the same ones and one more.
+        // The second round fails, and is retried with the same readers plus one.
         let round = reads.next(Vec::new()).await;
         let late = reads.join();
         let round = reads.next(round).await;

@@ -1,7 +1,7 @@
-//! Linearizable reads: those that wait at the same time share a round to the leader.
+//! Linearizable reads. Concurrent reads share one round trip to the leader.
 //!
-//! A read index that was asked for after a read was called tells what the read must see (Ongaro's thesis, 6.4). Reads
-//! that come while a round is under way wait for the next one, which begins after them.
+//! A read must see the state up to a read index that was requested after the read began (Ongaro's thesis, 6.4). Reads
+//! that arrive during a round therefore wait for the next one.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,12 +29,13 @@ pub enum ReadError {
 }
 
 impl Core {
-    /// The task. It ends with the node: for each read to look by itself whether that has stopped would cost as much again.
+    /// The task that serves reads. It watches for the node's stop, because checking that in every read would double the
+    /// cost.
     pub(crate) async fn serve_reads(self: Arc<Self>) {
         let mut stopped = self.stopped.subscribe();
         tokio::select! {
             biased;
-            // Closing ends the tasks that would answer, and a replica that parted and stops is never mended.
+            // Closing ends the tasks that would answer, and a diverged replica that stops is never repaired.
             _ = stopped.find(|stopped| stopped.as_ref().map(drop)) => {}
             () = self.go_round() => {}
         }
@@ -50,7 +51,7 @@ impl Core {
             let index = tokio::select! {
                 biased;
                 index = self.read_index(view) => index,
-                // The one that was asked may be gone.
+                // The leader that was asked may be gone.
                 changed = watcher.changed() => match changed {
                     Ok(()) => Err(NotLeading("another leader may be known".into())),
                     Err(watch::Gone) => return,
@@ -70,12 +71,13 @@ impl Core {
         }
     }
 
-    /// Ends when this node's published state holds everything that was committed anywhere when this began.
+    /// Waits until this node's published state includes everything that was committed anywhere before this call.
     pub(crate) async fn read_barrier(&self, patience: Duration) -> Result<(), ReadError> {
         let deadline = Instant::now() + patience;
         let reached = self.reach_read_index(patience, deadline).await;
         if reached == Err(ReadError::Closed) {
-            // A node that stops says why when it has recorded what it held; whoever is told so here can ask then.
+            // A stopping node publishes its reason after it records an incident. Wait for that, so the caller can read
+            // the reason.
             let mut stopped = self.stopped.subscribe();
             let _ = timeout_at(deadline, stopped.find(|stopped| stopped.as_ref().map(drop))).await;
         }
@@ -89,7 +91,7 @@ impl Core {
             Err(_) => return Err(ReadError::Deadline(patience, self.waiting_for())),
         };
         let mut applied = pin!(self.engine.wait_applied(index));
-        // Mostly it is there.
+        // Fast path: the index is usually applied already.
         if let Some(applied) = (&mut applied).now_or_never() {
             return applied.map_err(|_| ReadError::Closed);
         }
@@ -109,12 +111,12 @@ impl Core {
     }
 
     async fn read_index(&self, view: View) -> Result<u64, NotLeading> {
-        // A leader far away asks others as far from it.
+        // Allow two round trips: a distant leader must in turn ask equally distant voters.
         let patience = self.options.timing.patience();
         let silent = |_| NotLeading("the leader did not answer".into());
         match view.leader {
             None => Err(NotLeading("there is no leader".into())),
-            // With a bound: a leader without a majority waits for one as long as it leads.
+            // The timeout is needed because a leader without a majority would wait for as long as it leads.
             Some(leader) if leader == *self.me() => {
                 timeout(patience, self.engine.read_index()).await.map_err(silent)?
             }

@@ -1,8 +1,8 @@
-//! A node that starts again asks the other voters whether its data are all that it had.
+//! The restart check: a restarted node asks the other voters whether its data are complete.
 //!
-//! An older copy of a data directory has forgotten what the node promised: its votes, and the entries that it acknowledged. With it a
-//! leader could be elected that lacks what is committed. So nothing of the engine's passes before the others have answered. A node
-//! that has less than it had gives its vote up, and joins as a new one. See record 0029.
+//! An older copy of a data directory lacks votes and entries that the node acknowledged. With it, a leader could be
+//! elected that lacks committed entries. The engine therefore exchanges no messages until the others have answered. A
+//! node with incomplete data gives up its vote, and joins as a new incarnation. See record 0029.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::stop::Stop;
 use crate::wire::{Arrival, kind};
 
 impl Core {
-    /// The task that asks, and lets the engine take part.
+    /// The task that runs the check, then lets the engine take part.
     pub(crate) async fn resume(self: Arc<Self>) {
         if !self.engine.takes_part() {
             match self.ask_about_data().await {
@@ -29,15 +29,15 @@ impl Core {
                 Err(why) => self.renounce(&why),
             }
         }
-        // A task of a node ends with it.
+        // A task that returns would stop the node.
         std::future::pending::<()>().await;
     }
 
-    /// Asks until enough of the others have answered, and gives how far their data go together. An error says what this node
-    /// lacks.
+    /// Asks until enough nodes have answered, and returns the maximum of their extents. The error describes what this
+    /// node lacks.
     async fn ask_about_data(&self) -> Result<Extent, String> {
         let timing = &self.options.timing;
-        // Who is there answers within this time. For who is not, the others cannot wait.
+        // Running nodes answer within this time. The cluster cannot wait for nodes that are down.
         let patience = timing.election_timeout_max * 2;
         let (begun, opening) = (Instant::now(), self.next_batch().1);
         let mut answered: LiteMap<NodeName, Extent> = LiteMap::new();
@@ -73,7 +73,7 @@ impl Core {
                 |name: &NodeName| *name == me.name || answered.contains_key(name) || strangers.contains(name);
             let is_late = begun.elapsed() >= patience;
             let has_majority = self.engine.is_majority(has_told);
-            // The voters may be others by now, and a leader of an earlier version does not answer.
+            // The voters may have changed, and a leader of an earlier version does not answer.
             let is_led = callers.iter().any(|(name, since)| answered.contains_key(name) || since.elapsed() >= patience);
             if voters.iter().all(has_told) || (is_late && (has_majority || is_led)) {
                 let extents = answered.into_iter().map(|(_, extent)| extent);
@@ -85,7 +85,7 @@ impl Core {
             }
             let left = patience.saturating_sub(begun.elapsed());
             wait = (wait * 2).min(if left.is_zero() { timing.election_timeout_max } else { left });
-            // Who refuses does so at once, and a node that has stopped hears nothing but that.
+            // Avoid a busy loop: refusals arrive at once, and a stopped node gets only refusals.
             tokio::time::sleep_until(next_round).await;
         }
     }
@@ -108,19 +108,19 @@ impl Core {
         self.share_time();
     }
 
-    /// A leader that could not answer at the start says now that something is missing.
+    /// Handles a late report of missing data, from a leader that could not answer at the start.
     pub(crate) fn hear_older(&self, arrival: &Arrival) {
         match Older::decode(&arrival.body) {
             Ok(Older { incarnation, why }) if incarnation == self.identity().incarnation => {
                 self.renounce(&format!("{} says: {why}", arrival.from));
             }
-            // It was said before.
+            // The report is for an incarnation that has already given up its vote.
             Ok(_) => {}
             Err(error) => tracing::debug!("{} says something in another language: {error}", arrival.from),
         }
     }
 
-    /// Gives the vote up: at the next start, this is another incarnation with the same data.
+    /// Gives up the vote and stops. At the next start, the node is a new incarnation with the same data.
     fn renounce(&self, why: &str) {
         let incarnation = Incarnation(self.next_batch().1);
         let renounced = self.keeper.change(|identity| *identity = identity.successor(incarnation, false));

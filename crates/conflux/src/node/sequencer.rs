@@ -1,7 +1,8 @@
-//! The only proposer of a term: takes calls from everywhere, judges them on its fork, and hands batches to the engine.
+//! The sequencer, the only proposer in a term. It collects calls from all nodes, decides them on its fork of the store,
+//! and submits batches to the engine.
 //!
-//! It keeps nothing that matters. Every call is kept by the node that it came to until the log says what became of it; so when
-//! anything but success comes back, the fork is thrown away, all origins are told where to go on, and they send again.
+//! Its state is disposable, because each origin keeps its calls until the log has their outcomes. If a batch fails, the
+//! sequencer discards the fork and asks all origins to resend.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -29,13 +30,13 @@ const IDLE_MIN: Duration = Duration::from_secs(2);
 /// After this time they are compared even if a member is missing or behind.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The most batches on their way through the log at once.
+/// Maximum number of batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
-/// A batch costs about the same however small it is. While others are in flight, the next one waits until it has this part of their
-/// calls, or until one of them is through.
+/// A batch has a nearly fixed cost. While batches are in flight, the next one waits until it has `1 / WORTH_WHILE` as
+/// many calls as they do, or until one of them completes.
 const WORTH_WHILE: usize = 4;
 
-/// Why a leadership's fork is given up.
+/// The reason a fork ends.
 enum End {
     /// Fork again, if this node still leads.
     Again,
@@ -59,7 +60,8 @@ impl<C: Container> Instance<C> {
                 continue;
             };
             if self.core.engine.is_diverged() {
-                // Nothing may be judged on this state. It hands over, and its state will be replaced.
+                // No call may be decided on a diverged state. The node transfers leadership and waits for a replacement
+                // state.
                 let mut parted = self.core.engine.watch_diverged();
                 tokio::select! {
                     biased;
@@ -69,7 +71,7 @@ impl<C: Container> Instance<C> {
                 continue;
             }
             let ended = self.lead(term, &mut watcher, &mut was_damaged, &mut waking).await;
-            // Whoever leads next is to hear of the calls that this leadership took and did not bring to an end.
+            // Resend this leadership's unfinished calls to the next leader.
             self.calls.rewind(None, None);
             match ended {
                 Ok(End::Again) => {}
@@ -79,7 +81,8 @@ impl<C: Container> Instance<C> {
         }
     }
 
-    /// Serves as the sequencer of a term until something goes another way than hoped. `was_damaged` says whether the last fork was.
+    /// Runs the sequencer on one fork until the fork must be discarded. `was_damaged` tracks whether the last fork was
+    /// damaged.
     async fn lead(
         &self,
         term: u64,
@@ -94,7 +97,7 @@ impl<C: Container> Instance<C> {
             changed = watcher.changed() => return Ok(if changed.is_err() { End::Over } else { End::Again }),
         };
         if fork_point.is_err() {
-            // No quorum, or no leader any more. Try again on news, or after a heartbeat.
+            // There is no quorum, or this node no longer leads. Retry after a change or a heartbeat.
             let changed = tokio::time::timeout(heartbeat, watcher.changed()).await;
             return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
         }
@@ -119,8 +122,8 @@ impl<C: Container> Instance<C> {
         ended
     }
 
-    /// After how many more actions states are compared, by what was compared last, whoever led then: where leaders change
-    /// often, it must come about all the same.
+    /// Returns the number of actions until the next comparison. It counts from the last comparison under any leader, so
+    /// that frequent leader changes cannot prevent comparisons.
     fn compare_after(&self) -> u64 {
         let compared = self.core.comparison.lock().last.unwrap_or_default();
         self.core.options.digest_every.saturating_sub(self.local.published.index().0.saturating_sub(compared.0))
@@ -133,7 +136,8 @@ impl<C: Container> Leadership<'_, C> {
         let container = self.fork.store().container().clone();
         self.core.deciding.run_of(&container, || self.fork.look_ahead());
         let mut parted = self.core.engine.watch_diverged();
-        // A batch came to nothing, or is an upgrade. The rest is waited for, so that the next fork starts from all that came to be.
+        // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
+        // includes all that were applied.
         let mut has_failed = false;
         if self.fork.store().settled_files().is_pending() {
             self.mark(Mark::default(), None).await?;
@@ -199,7 +203,7 @@ impl<C: Container> Leadership<'_, C> {
                 () = self.core.wake.notified(), if idle => {}
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
-                    // Nobody calls, but something may have to be forgotten, or states to be compared.
+                    // Even without calls, expiry or a state comparison may be due.
                     let stamps @ Stamps { elapsed, .. } = self.stamps();
                     self.compare_if_idle(elapsed);
                     if self.fork.is_due(elapsed) || self.core.comparison.is_wanted() || self.due(stamps).is_some() {
@@ -236,7 +240,7 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Whether enough calls wait for a batch of their own.
+    /// Returns whether enough calls are waiting to justify a batch.
     fn is_worth_while(&self) -> bool {
         let in_flight: usize = self.flights.iter().map(|(calls, _)| calls).sum();
         let is_quick = self.commit_time < QUICK_COMMIT
@@ -245,14 +249,14 @@ impl<C: Container> Leadership<'_, C> {
         self.calls.has(least) || self.core.inbound.has_any()
     }
 
-    /// The store has gone on: what was left aside may fit now.
+    /// Retries the parked calls, because their session may open now that the store has advanced.
     fn unpark(&mut self) {
         if std::mem::take(&mut self.parked) {
             self.calls.rewind(None, None);
         }
     }
 
-    /// The next requests, from this node and from others. Sessions are opened in a batch of their own, ahead.
+    /// Collects the next requests from this node and from others. New sessions are opened first, in separate batches.
     async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
         let mut requests = Vec::new();
         let changes = self.core.inbound.take_changes();
@@ -260,7 +264,8 @@ impl<C: Container> Leadership<'_, C> {
             let voters: BTreeSet<_> = self.core.engine.view().voters.into_iter().map(|voter| voter.name).collect();
             requests.extend(changes.into_iter().map(|change| Request::Roster { change, voters: voters.clone() }));
         }
-        // Looked at first: a store that goes on in between may have seen the session open, and expire.
+        // Read the time before taking calls. If the store advanced in between, the session could have opened and
+        // expired.
         let as_of = self.local.published.news_now().elapsed;
         if let Some(calls) = self.calls.take_local(self.batch_calls_max, as_of, self.core.cluster()) {
             match self.session(&calls.session, calls.open).await? {
@@ -283,7 +288,7 @@ impl<C: Container> Leadership<'_, C> {
         Ok(requests)
     }
 
-    /// The key of a session, opened if it may be.
+    /// Returns the key of a session, opening the session first if that is allowed.
     async fn session(&mut self, id: &SessionId, as_of: Option<Duration>) -> Result<Option<SessionKey>, Stop> {
         if self.fork.store().sessions().key(id).is_none()
             && let Some(as_of) = as_of
@@ -293,7 +298,8 @@ impl<C: Container> Leadership<'_, C> {
         Ok(self.fork.store().sessions().key(id))
     }
 
-    /// The call of a session that is judged next, if it is not behind a gap. In that case its origin is told where to go on.
+    /// Returns the next call number to decide in a session. If `calls` starts after a gap, asks the origin to resend
+    /// and returns `None`.
     fn next_of<M>(&self, key: SessionKey, calls: &Calls<M>, requests: &[Request<C>]) -> Option<CallNumber> {
         let next = self.fork.next(key)?;
         // Calls of the same session may be in `requests` already.
@@ -305,7 +311,7 @@ impl<C: Container> Leadership<'_, C> {
         Some(next)
     }
 
-    /// Takes calls from `next` on into a batch. `read` gives `None` for a method that this node cannot read.
+    /// Adds the calls from `next` on to `requests`. `read` returns `None` for a method that this node cannot decode.
     fn take<M>(
         &mut self,
         key: SessionKey,
@@ -332,13 +338,13 @@ impl<C: Container> Leadership<'_, C> {
             };
             requests.push(match call {
                 Some((method, chosen)) => Request::Call { session, number, floor, chosen, audit: None, method },
-                // One that cannot be read can never be judged: its number is passed over for good.
+                // An undecodable call can never be decided, so its number is voided.
                 None => Request::Void { session, number, floor },
             });
         }
     }
 
-    /// Takes calls from elsewhere into a batch; gives back those for which it has no room.
+    /// Adds remote calls to `requests`, and returns those that do not fit into the batch.
     fn receive(&mut self, key: SessionKey, mut calls: Calls, requests: &mut Vec<Request<C>>) -> Option<Calls> {
         let next = self.next_of(key, &calls, requests)?;
         if calls.first < next {
@@ -355,14 +361,14 @@ impl<C: Container> Leadership<'_, C> {
         rest
     }
 
-    /// Makes the batch of an upgrade, and hands it to the engine. Says whether there is one.
+    /// Builds and submits the batch of an upgrade. Returns whether a batch was submitted.
     async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
         let ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer } = ready;
         let store = self.fork.store();
         let running = Source { version: store.container().version(), code: store.code() };
         let is_later = store.editions().last().is_some_and(|edition| edition.index > since);
         if running != from || is_later || term != self.fork.term() || answer.is_closed() {
-            // Dropped: whoever asked looks again at what runs.
+            // Dropping `answer` makes the requester check the running edition again.
             return Ok(false);
         }
         let (core, stamps) = (self.core, self.stamps());
@@ -386,10 +392,10 @@ impl<C: Container> Leadership<'_, C> {
                         let _ = answer.send(Ok(()));
                     }
                 };
-                // What failed may have been mended by this.
+                // The upgrade may have fixed a failing `wake`.
                 *self.waking = Waking::default();
                 core.waking_notice.say(None);
-                // What it came to is compared at once.
+                // Compare the converted states at once.
                 core.comparison.want();
                 self.hand_in(batch, 0, told).await.map(|()| true)
             }
@@ -400,7 +406,7 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Tells an origin that sends calls again which of them are committed: its own log has not come so far.
+    /// Reports which resent calls are already committed, to an origin whose own log is behind.
     fn tell_decided(&self, key: SessionKey, calls: &Calls) {
         let places: Vec<Option<Index>> = {
             let store = self.local.store();

@@ -1,11 +1,11 @@
-//! Programs of unlike shape refuse each other.
+//! Tracks container *shapes*, the structure of their types, so that incompatible programs refuse each other.
 //!
-//! Every frame carries the mark of its sender's shape. A message from a node with another mark counts as lost, so both sides
-//! go on by themselves: the program that a majority of the voters runs serves, and the other waits with its data. Each side
-//! sends the other its shape, and says what differs.
+//! Every frame carries a mark derived from its sender's shape. A message with a different mark counts as lost, as in a
+//! network partition: the program on a majority of the voters serves, and the other waits and keeps its data. Each side
+//! sends its shape to the other, and reports the differences.
 //!
-//! A program that has two versions of its container ([`After`](conflux_core::After)) is like the programs of both. It shows the shape of
-//! the version that its cluster runs.
+//! A program with two versions of its container ([`After`](conflux_core::After)) is compatible with programs of both
+//! versions. It presents the shape of the version that its cluster runs.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,22 +16,22 @@ use tokio::time::Instant;
 
 use crate::wire::Head;
 
-/// How often an unlike node is told this node's shape, while anything comes from it.
+/// The interval for resending this node's shape to an incompatible node that keeps sending.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
 
-/// For how long a node counts as one of another shape when nothing more comes from it.
+/// How long a node counts as incompatible after its last message.
 const UNLIKE_TIME: Duration = Duration::from_secs(3);
 
-/// Names come from the network.
+/// Bounded because names come from the network.
 const UNLIKE_MAX: usize = 1024;
 
-/// The mark of a shape of which nothing is known.
+/// The mark of an unknown shape.
 const UNKNOWN: u32 = 1;
 
-/// The shapes of this node's container, and who was told them.
+/// The shapes of this node's container, and the known incompatible nodes.
 pub(crate) struct Shapes {
     mine: Marked,
-    /// That of the other version, where the program has two.
+    /// The shape of the other version, if the program has two.
     other: Option<Marked>,
     unlike: Mutex<LiteMap<NodeName, Unlike>>,
 }
@@ -49,10 +49,10 @@ impl Marked {
     }
 }
 
-/// A node of another shape.
+/// A node with a different shape.
 struct Unlike {
     heard: Instant,
-    /// When it was told this node's shape last.
+    /// When this node last sent it its shape.
     told: Option<Instant>,
 }
 
@@ -62,12 +62,12 @@ impl Shapes {
         Shapes { mine, other, unlike: Mutex::default() }
     }
 
-    /// That of a version of the container.
+    /// Returns the shape of the given container version.
     pub(crate) fn of_version(&self, version: u32) -> &Marked {
         self.other.as_ref().filter(|other| other.version == version).unwrap_or(&self.mine)
     }
 
-    /// Whether a frame comes from a like program, as far as it is known.
+    /// Returns whether a frame comes from a compatible program. Unknown shapes count as compatible.
     pub(crate) fn is_like(&self, head: Head) -> bool {
         let mut marks = self.other.iter().chain([&self.mine]).map(|it| it.mark);
         head.is_of_before() || head.group == UNKNOWN || marks.any(|mark| mark == head.group || mark == UNKNOWN)
@@ -77,7 +77,7 @@ impl Shapes {
         self.unlike.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node of another shape was heard. Says whether it is to be told now.
+    /// Records a message from an incompatible node. Returns whether to send it this node's shape now.
     pub(crate) fn hear(&self, name: &NodeName) -> bool {
         let now = Instant::now();
         let mut unlike = self.unlike();
@@ -94,12 +94,12 @@ impl Shapes {
         due
     }
 
-    /// Whether a node was heard a moment ago that has another shape: it takes no calls from here.
+    /// Returns whether the node recently sent a different shape mark, and so would drop this node's calls.
     pub(crate) fn is_unlike(&self, name: &NodeName) -> bool {
         self.unlike().get(name).is_some_and(|it| it.heard.elapsed() < UNLIKE_TIME)
     }
 
-    /// A node says hello and is like this one.
+    /// Records a hello from a compatible node.
     pub(crate) fn meet(&self, name: &NodeName) {
         self.unlike().remove(name);
     }

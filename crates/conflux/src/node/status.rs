@@ -1,4 +1,4 @@
-//! How a node is, for people and programs.
+//! A node's status, and a stream of its changes.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ pub use crate::raft::Role;
 use crate::raft::Watcher;
 use crate::replica::published::StateInfo;
 
-/// What stands between two things of one [notice](Status::notice).
+/// The separator between the parts of a [notice](Status::notice).
 pub const NOTICES: &str = "; also ";
 
 /// A node's status at an instant.
@@ -22,43 +22,43 @@ pub struct Status {
     pub id: NodeName,
     /// Its incarnation.
     pub incarnation: Incarnation,
-    /// What it is.
+    /// The node's role.
     pub role: Role,
-    /// The Raft term it is in.
+    /// The current Raft term.
     pub term: u64,
-    /// The leader it knows of.
+    /// The known leader, if any.
     pub leader: Option<NodeName>,
-    /// Whether a majority of the voters is heard, as far as this node can tell: without one nothing is committed, also where
-    /// somebody leads still.
+    /// Whether a majority of the voters is reachable, as far as this node can tell. Without one, nothing is committed,
+    /// even if there is still a leader.
     pub has_quorum: bool,
-    /// The place of its committed state.
+    /// The index of the committed state.
     pub index: Index,
-    /// The last place at which the states of most voters were compared with this one and found equal.
+    /// The last index at which a comparison found this node's state equal to that of a majority of the voters.
     pub agreed: Option<Index>,
-    /// How often this node's state was found to be another than that of most voters, since it was opened. It goes on with
-    /// theirs.
+    /// How often this node's state diverged from the majority's since it was opened. The node then copies the
+    /// majority's state.
     pub parted: u64,
-    /// Whether its state is being replaced by theirs right now: what is read here meanwhile is known to be wrong.
+    /// Whether a diverged state is being replaced right now. Local reads meanwhile return a state known to be wrong.
     pub is_mending: bool,
-    /// The name of the history since it was taken up again from a backup or after a lost majority; 0 for the one that was
-    /// founded. Actions at the same place in two generations may differ. At most 2^53 - 1.
+    /// Identifies the history since the last restore from a backup or recovery from a lost majority; 0 for the original
+    /// history. Actions at the same index may differ between generations. At most 2^53 - 1.
     pub generation: u64,
-    /// The cluster it belongs to, once it does.
+    /// The id of the node's cluster, once it has one.
     pub cluster: Option<u64>,
     /// The names of the voters.
     pub voters: Vec<NodeName>,
     /// The names of the learners.
     pub learners: Vec<NodeName>,
-    /// What it waits for or was refused by, in words, if anything.
+    /// A description of current problems, such as what the node waits for or why it was refused.
     ///
-    /// Where there are several things to say, [`NOTICES`] stands between them.
+    /// Multiple parts are separated by [`NOTICES`].
     pub notice: Option<String>,
     /// Why it stopped by itself, if it did.
     pub stopped: Option<String>,
 }
 
-/// A stream of a node's status: the present one first, then whenever anything of it is another than the last one seen.
-/// What changes faster than it is looked at is seen once. Ends after the status that says the node is closed.
+/// A stream that yields a node's current status, then each status that differs from the previous one. Changes between
+/// two polls are merged. It ends after the status that reports the node as closed.
 pub struct StatusWatch {
     look: Box<dyn Fn() -> Status + Send + Sync>,
     engine: Watcher,
@@ -77,12 +77,13 @@ impl StatusWatch {
         StatusWatch { look: Box::new(look), engine, published, notices, seen: None }
     }
 
-    /// The next status that is another than the last; `None` once the node is closed.
+    /// Returns the next changed status, or `None` once the node is closed.
     pub async fn next(&mut self) -> Option<Status> {
         poll_fn(|context| self.poll_status(context)).await
     }
 
-    /// Waits for a status in which `wanted` finds what it looks for; `None` when the node is closed before.
+    /// Waits until `wanted` returns `Some` for a status, and returns that value. Returns `None` if the node closes
+    /// first.
     pub async fn find<R>(&mut self, mut wanted: impl FnMut(&Status) -> Option<R>) -> Option<R> {
         loop {
             if let Some(found) = wanted(&self.next().await?) {
@@ -101,8 +102,8 @@ impl StatusWatch {
                 self.seen = Some(status.clone());
                 return Poll::Ready(Some(status));
             }
-            // Whoever is pending has taken note of the waker; whoever is ready may have brought news. A sender that is
-            // gone brings none any more: what stops a node is told by `stopped`, which the node holds to its end.
+            // A pending source has registered the waker, and a ready one may have changed the status. A dropped sender
+            // can be ignored: `stopped` reports the stop, and lives as long as the node.
             let mut news = self.engine.poll_changed(context) == Poll::Ready(Ok(()));
             news |= self.published.poll_changed(context) == Poll::Ready(Ok(()));
             for notice in &mut self.notices {

@@ -1,4 +1,4 @@
-//! How a node stops: closed by its application, or by itself, with a reason.
+//! Stopping a node, either because the application closes it or because of a fatal error.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
@@ -13,21 +13,22 @@ use crate::raft::{View, off_task};
 use crate::stop::Stop;
 
 impl Core {
-    /// Stops serving because of an error that must not be passed over.
+    /// Stops serving because of a fatal error.
     pub(crate) fn halt(&self, stop: &Stop) {
         if self.begin_halt(stop) {
             self.say_stopped(stop.to_string());
         }
     }
 
-    /// The same, and leaves an incident beside the data, where there is a place: nobody can ask this node for one later.
+    /// Like `halt`, but also writes an incident beside the data if the disk supports that. The node cannot be asked for
+    /// one later.
     pub(crate) fn halt_and_record(self: &Arc<Self>, stop: &Stop) {
         if !stop.leaves_incident() || self.keeper.journal().incidents().is_none() {
             return self.halt(stop);
         }
         if self.begin_halt(stop) {
             let (core, stop) = (self.clone(), stop.to_string());
-            // Not one of the tasks that closing cuts off: closing waits for it.
+            // Closing waits for this task instead of aborting it.
             process::spawn(async move {
                 let recorded = AssertUnwindSafe(core.leave_incident(&stop)).catch_unwind().await;
                 let told = match recorded.unwrap_or_else(|_| Err("recording it broke".into())) {
@@ -48,7 +49,7 @@ impl Core {
         }
     }
 
-    /// `false` when it has begun before.
+    /// Returns `false` if the node is already halting.
     fn begin_halt(&self, stop: &Stop) -> bool {
         let first = !self.halting.swap(true, Ordering::AcqRel);
         if first {
@@ -56,14 +57,14 @@ impl Core {
             self.calls.close();
             self.published.close();
             self.wire.close();
-            // It must not go on leading: others can serve.
+            // Give up leadership, so that other nodes can serve.
             let engine = self.engine.clone();
             process::spawn(async move { engine.shutdown().await });
         }
         first
     }
 
-    /// Waits until it says why it stopped by itself; for ever, when it is closed.
+    /// Waits until the node stops by itself, and returns the reason. Never resolves if the node is closed instead.
     pub(crate) async fn stopped_by_itself(&self) -> String {
         // The sender is in `self`.
         let why = self.stopped.subscribe().find(Clone::clone).await;
@@ -81,7 +82,8 @@ impl Core {
         });
     }
 
-    /// Takes no more calls or messages, and ends what listens. The first half of closing, which needs no waiting.
+    /// Stops accepting calls and messages, and ends subscriptions and tasks. This is the synchronous first half of
+    /// closing.
     pub(crate) fn stop_listening(&self) {
         self.stopping.store(true, Ordering::Release);
         self.calls.close();
@@ -93,8 +95,8 @@ impl Core {
         self.reads.close();
     }
 
-    /// Has another node lead before this one closes, and waits until one does: the others would wait out an election timeout
-    /// first. Where nobody is left to lead, this returns at once.
+    /// Transfers leadership before closing and waits for the new leader, which spares the others an election timeout.
+    /// Returns at once if no other node can lead.
     async fn hand_on(&self) {
         let until = Instant::now() + self.options.timing.election_timeout_max * 2;
         if self.engine.leading().is_none() || !self.offer_leadership().await {
@@ -107,7 +109,7 @@ impl Core {
             if leader.is_some_and(|leader| leader != *self.me()) || !is_awaited {
                 return;
             }
-            // A node that goes meanwhile is no change of the engine's.
+            // Poll, because the engine reports no change when a node disconnects.
             let again = (Instant::now() + self.options.timing.heartbeat).min(until);
             if let Ok(Err(watch::Gone)) = timeout_at(again, watcher.changed()).await {
                 return;
@@ -123,20 +125,21 @@ impl Core {
         if !self.stopping.load(Ordering::Acquire) && !self.halting.load(Ordering::Acquire) {
             self.hand_on().await;
             if self.published.unsaved().is_some() {
-                // The next start may have other code. If this fails, that start says which code it needs.
+                // Save the code, because the next start may have different code. If this fails, that start reports
+                // which code it needs.
                 let _ = timeout(self.options.deadline, self.engine.snapshot_now()).await;
             }
         }
         self.stop_listening();
         if self.halting.load(Ordering::Acquire) {
-            // What it leaves is written before the disk is closed. The sender is in `self`.
+            // Wait for the incident to be written before closing the disk. The sender is in `self`.
             let _ = self.stopped.subscribe().find(|stopped| stopped.as_ref().map(drop)).await;
         }
         self.engine.shutdown().await;
         let journal = self.keeper.journal().clone();
-        // An error says that the runtime is shutting down: dropping the journal closes it, too.
+        // An error means that the runtime is shutting down. Dropping the journal closes it too.
         let _ = off_task(self.keeper.journal(), move || journal.close()).await;
-        // Only now: a closing that was cut off is taken up by the next one.
+        // Set this last, so that the next call finishes a shutdown that was cancelled.
         *closed = true;
         self.say_stopped("it was closed".into());
     }

@@ -1,4 +1,4 @@
-//! The tasks of a node.
+//! Starts and supervises a node's background tasks.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -16,11 +16,11 @@ use crate::channel::Inbox;
 use crate::node::core::Core;
 use crate::stop::Stop;
 
-/// How long a new node without any call waits for its first snapshot.
+/// The delay before a new node without any calls takes its first snapshot.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 impl Core {
-    /// Begins all tasks. The sequencer's is given: it knows the container.
+    /// Starts all tasks. The sequencer is passed in because it depends on the container type.
     pub(super) fn start(self: &Arc<Self>, inbox: Inbox, sequencer: BoxFuture<'static, ()>) {
         let tasks = vec![
             process::spawn(self.clone().supervise(self.clone().receive_messages(inbox))),
@@ -40,7 +40,7 @@ impl Core {
         *self.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
     }
 
-    /// Runs a task. Closing aborts it; when it ends by itself or panics, the node cannot go on, and says why.
+    /// Runs a task until closing aborts it. If the task returns or panics, stops the node with the reason.
     async fn supervise(self: Arc<Self>, task: impl Future<Output = ()> + Send) {
         let ended = AssertUnwindSafe(task).catch_unwind().await;
         let stop = match ended {
@@ -74,15 +74,15 @@ impl Core {
                 biased;
                 () = self.published.applied.notified() => {}
                 () = self.engine.retry_snapshot() => {}
-                // Before the first call, too: the node may be started with other files next.
+                // Save the code even before the first call, because the next start may have different files.
                 () = tokio::time::sleep(FIRST_PAUSE), if self.published.unsaved().is_some() => {}
             }
             if let Some(running) = self.published.unsaved()
                 && self.engine.has_applied()
                 && !self.engine.is_snapshot_postponed()
             {
-                // A node that is started with other files finds the code in the snapshot; and nobody has to know later what was run
-                // before an upgrade.
+                // The snapshot gives the code to a node that restarts with different files. After an upgrade, it also
+                // removes the need for the earlier code.
                 let saved = match running.editions.len() {
                     0 | 1 => match self.engine.snapshot_now().await {
                         Ok(last) => {

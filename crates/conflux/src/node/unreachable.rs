@@ -1,4 +1,4 @@
-//! Which other nodes cannot be reached, at which address and why: for people.
+//! Reports unreachable nodes in the status and the log output, with address and reason.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -12,10 +12,10 @@ use crate::base::notice::Notice;
 use crate::base::options::Timing;
 use crate::channel::Trouble;
 
-/// What the channel has said for a while, and what is said of it.
+/// The channel's current outages, and the resulting notice.
 #[derive(Default)]
 pub(crate) struct Unreachable {
-    /// Since when; by node, or for the channel as a whole.
+    /// The outages by node. The key `None` stands for the whole channel.
     since: Mutex<LiteMap<Option<NodeName>, Outage>>,
     pub(crate) notice: Notice,
 }
@@ -26,14 +26,15 @@ struct Outage {
 }
 
 impl Unreachable {
-    /// Looks which nodes the channel cannot reach, and says so when that changes. `members` are those of the cluster, if there is one.
+    /// Updates the notice about unreachable nodes, and logs changes. `members` returns the cluster's members, if there
+    /// is a cluster.
     pub(crate) fn look(
         &self,
         mut troubles: Vec<Trouble>,
         timing: &Timing,
         members: impl FnOnce() -> Option<BTreeSet<NodeName>>,
     ) {
-        // One that was removed is missed by nobody.
+        // Ignore nodes that are no longer members.
         if !troubles.is_empty()
             && let Some(members) = members()
         {
@@ -42,8 +43,8 @@ impl Unreachable {
         self.note(troubles, timing.election_timeout_max * 4);
     }
 
-    /// Takes note of all that is wrong now. A node that starts a moment later than others is no trouble: only what lasts
-    /// for longer than `patience` is told.
+    /// Records the current outages. Reports only those that last for `patience`, because a node may just be starting
+    /// slightly later than the others.
     fn note(&self, troubles: Vec<Trouble>, patience: Duration) {
         let now = Instant::now();
         let mut since = self.since.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,7 @@
-//! Upgrades: the cluster goes on with another edition while it serves.
+//! Upgrades, which switch a cluster to another edition while it serves.
 //!
-//! The leader asks every member whether its program can follow, and has the sequencer run `migrate` on the provisional state. Only
-//! then is anything proposed.
+//! The leader asks every member whether its program can run the edition, and has the sequencer run `migrate` on the
+//! provisional state. It proposes the upgrade only if both succeed.
 
 use std::time::Duration;
 
@@ -24,19 +24,19 @@ use crate::raft::View;
 use crate::replica::any::AnyReplica;
 use crate::wire::{Arrival, Head, kind};
 
-/// How long a new edition may take to load and to take up the state, beside the time that messages take.
+/// The time allowed for loading a new edition and converting the state, excluding message delays.
 const TAKE_UP_TIME: Duration = Duration::from_secs(20);
 
 /// How many refused requests a leader remembers.
 const REFUSALS_MAX: usize = 64;
 
-/// Why a cluster does not go on with another edition, or not yet.
+/// An error from an upgrade that failed or is not complete yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeError {
-    /// It cannot be done: the code does not load, say, or `migrate` throws. Nothing has changed.
+    /// The upgrade is impossible, for example because the code does not load or `migrate` throws. Nothing has changed.
     #[error("{0}")]
     Refused(String),
-    /// No leader that a majority hears did it before the deadline. It may still come.
+    /// No leader with a majority completed the upgrade before the deadline. It may still take effect.
     #[error("the cluster did not upgrade within {0:?}: {1}")]
     Deadline(Duration, String),
     /// The node is closed.
@@ -56,7 +56,7 @@ impl From<MemberError> for UpgradeError {
     }
 }
 
-/// The other members, each with its answer. None where it is down, or knows no editions.
+/// The other members with their answers. The answer is `None` if the member is down or does not support editions.
 pub(super) type Offers = Vec<(Member, Option<Offer>)>;
 
 /// Why a leader upgrades.
@@ -75,7 +75,7 @@ fn not_done() -> Asked {
     Asked::NotLeading("the leader did not get it committed".into())
 }
 
-/// Does what can be done for an upgrade while calls go on.
+/// Does the part of an upgrade that can run without blocking calls.
 fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
     replica.load(&upgrade)?;
     if !is_careful {
@@ -98,12 +98,13 @@ fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Res
 }
 
 impl Core {
-    /// What this cluster runs, as far as this node knows; what this node was started with, until it belongs to one.
+    /// Returns the source that the cluster runs, as far as this node knows. Without a cluster, returns the startup
+    /// source.
     pub(crate) fn source(&self) -> Source {
         if self.cluster() == 0 { self.started_with.source } else { self.published.running().source }
     }
 
-    /// Has the cluster go on with another edition, and waits until this node does.
+    /// Upgrades the cluster to another edition, and waits until this node runs it.
     pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
         let patience = self.options.deadline + TAKE_UP_TIME;
         let deadline = Instant::now() + patience;
@@ -114,13 +115,13 @@ impl Core {
             Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.waiting_for())),
             Err(ReadError::Closed) => return Err(UpgradeError::Closed),
         }
-        // Another upgrade may have come behind it.
+        // Another upgrade may have followed this one.
         let editions = self.published.running().editions.clone();
         let edition = editions.iter().rev().find(|edition| is_of(edition, to)).or(editions.last());
         edition.cloned().ok_or_else(|| UpgradeError::Refused("the history tells of no edition".into()))
     }
 
-    /// Answers, as the leader, to [`UpgradeWanted`].
+    /// Handles an [`UpgradeWanted`] request as the leader.
     pub(super) async fn answer_upgrade(&self, body: &[u8]) -> Asked {
         let wanted = match UpgradeWanted::decode(body) {
             Ok(wanted) => wanted,
@@ -130,7 +131,8 @@ impl Core {
         if !matches!(asked, Asked::Refused(_)) {
             return asked;
         }
-        // A refusal says that nothing has changed. This may be a deposed leader, and another one may have done it.
+        // A refusal promises that nothing has changed. This node may be a deposed leader whose successor did the
+        // upgrade.
         match self.read_barrier(self.options.timing.election_timeout_max * 4).await {
             Ok(()) if self.has_upgraded(&wanted) => Asked::Done,
             Ok(()) => asked,
@@ -140,16 +142,16 @@ impl Core {
 
     fn has_upgraded(&self, wanted: &UpgradeWanted) -> bool {
         let running = self.published.running();
-        // Even if it was taken back since: a request that is sent again must not undo that.
+        // A rolled-back upgrade counts too: a repeated request must not undo the rollback.
         let is_it = |edition: &Edition| edition.index > wanted.since && is_of(edition, wanted.to);
         running.source == wanted.to && running.carried.is_some() || running.editions.iter().any(is_it)
     }
 
-    /// Does an upgrade, as the leader. Calls wait only for its last step, which the sequencer takes.
+    /// Runs an upgrade as the leader. Calls wait only during the last step, which the sequencer runs.
     pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> Asked {
         let Some(term) = self.engine.leading() else { return not_done() };
         let mut refused = self.upgrading.alone.lock().await;
-        // A channel may deliver a request twice. Its copy must not do what the caller hears was refused.
+        // A channel may deliver a request twice. The duplicate must not succeed after the caller got a refusal.
         if let Some((_, why)) = refused.iter().find(|(id, _)| *id == wanted.id) {
             return Asked::Refused(why.clone());
         }
@@ -163,7 +165,7 @@ impl Core {
 
     async fn upgrade_in_term(&self, term: u64, wanted: &UpgradeWanted, cause: Cause) -> Asked {
         if self.has_upgraded(wanted) {
-            // The answer to the first asking was lost.
+            // The answer to the first request was lost.
             return Asked::Done;
         }
         let (from, since, running) = (wanted.from, wanted.since, self.published.running());
@@ -217,7 +219,7 @@ impl Core {
         timeout(TAKE_UP_TIME, last_steps).await.unwrap_or_else(|_| not_done())
     }
 
-    /// Why a leader would refuse an upgrade for the sake of its members, as far as this node can tell.
+    /// Returns why the members would make a leader refuse the upgrade, as far as this node can tell.
     pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
         let offers = self.offers(without).await;
         self.check_without(without).and_then(|()| self.can_all_follow(to, &offers)).err()
@@ -243,7 +245,7 @@ impl Core {
         let View { voters, learners, .. } = self.engine.view();
         let members = voters.into_iter().chain(learners);
         let members = members.filter(|member| member != self.me() && !without.contains(&member.name));
-        // All are asked before the first answer is waited for.
+        // Send all requests before awaiting the first answer.
         let ask = |member: Member| {
             let answer = self.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL]));
             (member, answer)
@@ -258,7 +260,7 @@ impl Core {
         started
     }
 
-    /// The other voters that were not started with the same code as this node, since the last upgrade.
+    /// Returns the other voters that have not been started with this node's code since the last upgrade.
     pub(super) fn missing<'a>(&self, offers: &'a Offers) -> Vec<&'a str> {
         let voters = self.engine.view().voters;
         let has_it = |offer: &Offer| offer.is_fresh && offer.source == self.own_source();
@@ -267,17 +269,18 @@ impl Core {
         missing.map(|(member, _)| &*member.name).collect()
     }
 
-    /// What this node was started with, by the digest that this release takes.
+    /// Returns this node's startup source, with the digest that this release computes.
     pub(super) fn own_source(&self) -> Source {
         Source { code: self.own_code, ..self.started_with.source }
     }
 
-    /// Whether this node's start counts as a part of a deploy. Files that were put here before the last upgrade must not replace it.
+    /// Returns whether this node's start counts as part of a deploy. Files from before the last upgrade must not
+    /// replace that upgrade.
     pub(super) fn is_fresh(&self) -> bool {
         !self.started_with.follows || self.upgrading.started_after.get() == Some(&self.published.running().since())
     }
 
-    /// Whether the programs of all members can go on with another edition: one that cannot would stop.
+    /// Checks that every member's program can run the edition. A member that cannot would stop.
     pub(super) fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
         let view = self.engine.view();
         let mut silent = Vec::new();
@@ -296,7 +299,8 @@ impl Core {
                         member.name, started.source
                     ));
                 }
-                // A learner that is away holds nobody up: if it cannot follow, it says so once it is back.
+                // An absent learner does not block the upgrade. If it cannot run the edition, it reports that when it
+                // returns.
                 None if !view.voters.contains(member) && !self.is_heard(member) => {}
                 None => silent.push(&*member.name),
             }
@@ -321,7 +325,7 @@ impl Core {
         ))
     }
 
-    /// Another node asks what this one was started with.
+    /// Answers another node's query for this node's startup code.
     pub(super) fn answer_edition(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
             let (running, follows) = (self.published.running(), self.started_with.follows);
@@ -332,8 +336,8 @@ impl Core {
         }
     }
 
-    /// Whether this node may join a cluster that runs other code than this node was started with. It runs the cluster's then; but
-    /// one that has no method in common is another application.
+    /// Checks whether this node may join a cluster that runs different code, which the node would then run too. Code
+    /// with no method in common counts as a different application.
     pub(super) async fn is_same_application(&self, cluster: u64, leader: &NodeName) -> Result<(), String> {
         let head = Head { kind: kind::EDITION, group: 0, cluster };
         let answer = self.wire.request(leader, head, Bytes::new());

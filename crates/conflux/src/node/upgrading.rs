@@ -1,4 +1,4 @@
-//! The upgrade that this leader was asked for, on its way to the sequencer; and the messages of upgrades.
+//! The upgrade messages, and the state that passes a requested upgrade to the sequencer.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
@@ -16,61 +16,62 @@ use crate::base::notice::Notice;
 use crate::message::{Message, Source};
 use crate::node::marks::Mark;
 
-/// The most methods that a node names, and members that an upgrade goes without.
+/// Maximum number of methods in an offer, and of members that an upgrade excludes.
 const NAMES_MAX: usize = 1024;
 
-/// A longer name of a method is cut off where it is compared.
+/// Longer method names are truncated in an offer.
 const NAME_BYTES_MAX: usize = 256;
 
-/// The longest text about a deploy.
+/// Maximum length of the text in deploy news.
 const NEWS_BYTES_MAX: usize = 4096;
 
 /// The container that this node was started with.
 pub(crate) struct StartedWith {
     pub(crate) source: Source,
-    /// Whether it runs what the history carries.
+    /// Whether the container runs whichever code the history carries.
     pub(crate) follows: bool,
     pub(crate) methods: Vec<String>,
 }
 
-/// The answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases that know no editions do not answer.
+/// The answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases without editions do not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
-    /// What the node was started with.
+    /// The source that the node was started with.
     pub(crate) source: Source,
-    /// Whether it runs what the history carries.
+    /// Whether the node runs whichever code the history carries.
     pub(crate) follows: bool,
-    /// Whether its start counts as a part of a deploy.
+    /// Whether the node's start counts as part of a deploy.
     pub(crate) is_fresh: bool,
-    /// The methods of the script that its history carries; none where it carries no script.
+    /// The methods of the script that the node's history carries; empty if it carries none.
     pub(crate) methods: Vec<String>,
-    /// The highest format level that both it and the asking node support. The lowest is not sent: earlier releases would refuse the field.
+    /// The highest format level that both nodes support. The lowest level is not sent, because earlier releases would
+    /// reject the field.
     pub(crate) level: u8,
 }
 
-/// How far a deploy is, for the status of nodes that cannot see it.
+/// The progress of a deploy, for the status of nodes that are not part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeployNews {
-    /// It holds while the cluster runs this.
+    /// The news is valid while the cluster runs this source.
     pub(crate) running: Source,
     pub(crate) text: String,
 }
 
-/// "Let the cluster go on with this edition": to the leader.
+/// Asks the leader to upgrade the cluster to an edition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UpgradeWanted {
-    /// The same in each copy of a request.
+    /// Identical in all copies of a request.
     pub(crate) id: u64,
-    /// What it was tested on.
+    /// The source that the upgrade was tested on.
     pub(crate) from: Source,
-    /// The index since which the cluster ran that. It may run the same code again later, after `--back`.
+    /// The index since which the cluster has run `from`. The same code may run again later, after `--back`.
     pub(crate) since: Index,
-    /// What `code` is.
+    /// The version and digest of `code`.
     pub(crate) to: Source,
     pub(crate) code: Bytes,
     pub(crate) by: String,
     pub(crate) note: String,
-    /// These need not be able to go on with it.
+    /// The members that need not be able to run the new edition.
     pub(crate) without: Vec<NodeName>,
 }
 
@@ -148,34 +149,36 @@ impl Message for UpgradeWanted {
     }
 }
 
-/// An upgrade that may be proposed, if the fork still runs what it was tested on.
+/// An upgrade that may be proposed if the fork still runs the code that it was tested on.
 pub(crate) struct ReadyUpgrade {
     /// The term in which the members were asked.
     pub(crate) term: u64,
     pub(crate) from: Source,
     pub(crate) since: Index,
     pub(crate) upgrade: Upgrade,
-    /// Only if nothing is lost.
+    /// Whether to refuse the upgrade if it would lose data.
     pub(crate) is_careful: bool,
     pub(crate) mark: Mark,
-    /// Told once it is applied, or why it is refused. Dropped where the leadership ends before.
+    /// Receives `Ok` once the upgrade is applied, or the reason for a refusal. Dropped if the leadership ends first.
     pub(crate) answer: oneshot::Sender<Result<(), String>>,
 }
 
 pub(crate) struct Upgrading {
-    /// One at a time: the next one sees what became of this one. Holds the last requests that were refused, and why.
+    /// Serializes upgrades, so that each sees the result of the previous one. Holds recently refused request ids with
+    /// their reasons.
     pub(super) alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
-    /// Held while voters change, and from asking the members until an upgrade is applied: no voter goes unasked.
+    /// Held while the voters change, and from asking the members until an upgrade is applied. This ensures that every
+    /// voter is asked.
     pub(super) voters: tokio::sync::Mutex<()>,
     /// The index of the last upgrade before this node's start, once it has caught up.
     pub(super) started_after: OnceLock<Index>,
-    /// The latest news from another node, and when it came.
+    /// The latest deploy news from another node, and when it arrived.
     pub(super) heard: Mutex<Option<(DeployNews, Instant)>>,
     /// This node wrote the first batch below the highest format level, only because a member did not answer.
     pub(super) is_level_overdue: AtomicBool,
     ready: Mutex<Option<ReadyUpgrade>>,
     wake: Arc<Notify>,
-    /// What is to be said of a deploy that is under way.
+    /// The notice about a deploy in progress.
     pub(crate) notice: Notice,
 }
 

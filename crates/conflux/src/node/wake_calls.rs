@@ -1,4 +1,4 @@
-//! The calls that the state asks for by itself.
+//! Performs the timer calls that the container's `wake` requests.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::node::leadership::Leadership;
 use crate::node::waking::{TOO_MANY, key};
 use crate::stop::Stop;
 
-/// Other calls wait so long at most for calls that are due.
+/// Maximum time that due timer calls may delay other calls.
 const HOLD_MAX: Duration = Duration::from_millis(250);
 
 const SLOW: Duration = Duration::from_millis(10);
@@ -20,11 +20,11 @@ const TOO_SLOW: &str = "`wake` takes more than 10 ms, and every call waits for i
                         reads only the first";
 
 impl<C: Container> Leadership<'_, C> {
-    /// Makes a batch of requests and hands it to the engine. What the state asked for by then comes first: a lock that expired is not
-    /// renewed.
+    /// Builds a batch from `requests` and submits it. Due timer calls run first, so that, for example, an expired lock
+    /// is not renewed.
     pub(super) async fn propose(&mut self, requests: Vec<Request<C>>) -> Result<(), Stop> {
         if self.fork.is_damaged() {
-            // By what came before, as these were gathered.
+            // An earlier batch damaged the fork while these requests were gathered.
             return Ok(());
         }
         let (stamps, mut begun) = (self.stamps(), None);
@@ -38,14 +38,14 @@ impl<C: Container> Leadership<'_, C> {
             self.waking.spend(now);
             self.wake_up(wake, stamps).await?;
             if self.fork.is_damaged() {
-                // The calls come again at the next fork.
+                // The origins resend the calls at the next fork.
                 return Ok(());
             }
         }
         self.propose_at(requests, stamps).await
     }
 
-    /// What the state wants done by now, if that may be tried. Otherwise the status says why not.
+    /// Returns the due timer call, if it may run now. Otherwise, updates the notice with any reason.
     pub(super) fn due(&self, Stamps { time_ms, elapsed }: Stamps) -> Option<&Wake<C::Method>> {
         let notice = match self.fork.next_wake() {
             Ok(Some(wake)) if wake.remaining(time_ms, elapsed).is_zero() => {
@@ -71,7 +71,7 @@ impl<C: Container> Leadership<'_, C> {
         matches!(self.fork.next_wake(), Ok(Some(wake)) if wake.time_ms().is_none())
     }
 
-    /// For how long nothing is to be done where nobody calls.
+    /// Returns how long the sequencer may sleep if no calls arrive.
     pub(super) fn sleeps(&self, tick: Duration) -> Duration {
         match self.fork.next_wake() {
             Ok(Some(wake)) => {
@@ -84,14 +84,14 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Performs what the state asks for, in a batch of its own.
+    /// Performs a timer call in its own batch.
     async fn wake_up(&mut self, wake: Wake<C::Method>, stamps: Stamps) -> Result<(), Stop> {
         let me = self.core.me().clone();
         let open = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
         let open = match open {
             Some(key) => Some(key),
             None => {
-                // Those of callers begin with a count of starts, which never comes so far.
+                // Set the top bit. Callers' session numbers begin with the start count, which never gets that high.
                 let number = self.core.next_batch().1 | 1 << 63;
                 let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
                 self.own_session = Some(id.clone());
@@ -108,7 +108,7 @@ impl<C: Container> Leadership<'_, C> {
             Ok(next) if !is_damaged && next.is_none_or(|next| key(next) != key(&wake)) => {
                 self.waking.went_on(key(&wake))
             }
-            // The call did what it was for, and the next time is none.
+            // The call succeeded, but `wake` fails on the resulting state.
             Err(_) if !is_damaged => {}
             _ => {
                 let id = self.own_session.as_ref().expect("it was just used");

@@ -1,43 +1,44 @@
-//! How often a state may have something done by itself.
+//! Rate limiting and backoff for the timer calls that `wake` requests.
 
 use std::time::Duration;
 
 use conflux_core::{Digest, Payload, Wake};
 use tokio::time::Instant;
 
-/// The pause after a call that came to nothing. It doubles each time, up to the longest.
+/// The first backoff after a call that made no progress. It doubles each time, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// A state earns one call in this time.
+/// The budget grows by one call in this time.
 const EACH: Duration = Duration::from_millis(10);
 
-/// It can save what it earns in this time: a thousand calls.
+/// The budget accumulates for at most this long, which allows a burst of 1,000 calls.
 const SAVED_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) const TOO_MANY: &str = "`wake` asks for more calls than the leader performs (100 a second at most), so they are late, and \
                                    other calls go first. Let one call handle all that is due";
 
-/// A leader logs how late it is while the state waits: the next one goes on from there, and not from the last call.
+/// The interval at which a leader commits the elapsed time while a timer is pending. The next leader continues from
+/// that time instead of the last call's.
 pub(crate) const TICK: Duration = Duration::from_secs(10);
 
-/// Tells one call that a state asks for from another one.
+/// Identifies a timer call.
 pub(crate) type Key = (Duration, Option<Digest>);
 
 pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
     (wake.at, wake.method.digest().ok())
 }
 
-/// What a node knows of the calls that it performs for the state. It outlives a leadership: what breaks a fork must not be the first
-/// thing that the next one does.
+/// The budget and backoff of timer calls. It outlives a leadership, so that a call that damages one fork is not retried
+/// at once on the next.
 #[derive(Default)]
 pub(crate) struct Waking {
-    /// When all calls so far will have been earned.
+    /// The time at which the budget will have covered all calls so far.
     earned_at: Option<Instant>,
     stuck: Option<Stuck>,
 }
 
-/// The last call that came to nothing. Its pause holds up no other call.
+/// The last call that made no progress. Its backoff delays no other call.
 struct Stuck {
     key: Key,
     pause: Duration,
@@ -46,7 +47,7 @@ struct Stuck {
 }
 
 impl Waking {
-    /// For how long a call may not be performed, and why. `None` when it may be now.
+    /// Returns how long a call must wait and why, or `None` if it may run now.
     pub(crate) fn waits(&self, key: Key, now: Instant) -> Option<(Duration, &str)> {
         if let Some(stuck) = self.stuck.as_ref().filter(|stuck| stuck.key == key && stuck.again > now) {
             return Some((stuck.again - now, &stuck.why));
@@ -55,22 +56,22 @@ impl Waking {
         (!owed.is_zero()).then_some((owed, TOO_MANY))
     }
 
-    /// A call is performed.
+    /// Charges one call to the budget.
     pub(crate) fn spend(&mut self, now: Instant) {
         self.earned_at = Some(self.earned_at.map_or(now, |at| at.max(now)) + EACH);
     }
 
-    /// Calls took so long that nothing saved is left.
+    /// Empties the budget after calls took too long.
     pub(crate) fn exhaust(&mut self, now: Instant) {
         self.earned_at = Some(now + SAVED_MAX);
     }
 
-    /// A call changed what the state asks for.
+    /// Clears the backoff of a call that changed the result of `wake`.
     pub(crate) fn went_on(&mut self, key: Key) {
         self.stuck.take_if(|stuck| stuck.key == key);
     }
 
-    /// A call came to nothing, and would be the next one again.
+    /// Backs off a call that made no progress and would run next again.
     pub(crate) fn stood_still(&mut self, key: Key, now: Instant, why: String) {
         let before = self.stuck.take().filter(|stuck| stuck.key == key);
         let pause = before.map_or(PAUSE_MIN, |stuck| (stuck.pause * 2).min(PAUSE_MAX));

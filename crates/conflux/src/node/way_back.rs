@@ -1,16 +1,17 @@
-//! For how long a cluster that an earlier release founded keeps to the formats of that release.
+//! The rollback window: how long a cluster founded by an earlier release keeps that release's formats.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// For how long all members run this release before the cluster leaves the earlier formats.
+/// How long all members must run this release before the cluster leaves the earlier formats.
 const TRIAL_TIME: Duration = Duration::from_secs(24 * 3600);
 
-/// The earlier release does not answer. A shorter silence is a lost message or a restart.
+/// Silence of this length may mean that a member runs the earlier release, which does not answer. A shorter silence is
+/// a lost message or a restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Every node keeps the time, so a new leader does not begin the day again.
+/// Tracks the rollback window. Every node does so, so that a leader change does not restart it.
 #[derive(Default)]
 pub(super) struct WayBack {
     all_follow_since: Option<Instant>,
@@ -18,13 +19,13 @@ pub(super) struct WayBack {
 }
 
 impl WayBack {
-    /// All members run this release. Gives the time for which the way back stays open.
+    /// Records that all members run this release. Returns the time left in the window.
     pub(super) fn all_follow(&mut self, now: Instant) -> Duration {
         self.silent_since = None;
         TRIAL_TIME.saturating_sub(now - *self.all_follow_since.get_or_insert(now))
     }
 
-    /// A member is down, or runs the earlier release.
+    /// Records that a member is down or runs the earlier release.
     pub(super) fn one_is_silent(&mut self, now: Instant) {
         if now - *self.silent_since.get_or_insert(now) >= SILENCE_MAX {
             self.all_follow_since = None;
