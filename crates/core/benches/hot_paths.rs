@@ -1,8 +1,10 @@
-//! What a batch costs the core, on the leader and on every node: `cargo bench -p conflux-core [part of a name]`.
+//! Measures the cost of a batch in the core, on the leader and on every node:
+//! `cargo bench -p conflux-core [part of a name]`.
 //!
-//! `--count NAME` runs what has that name once, for `cargo xtask instructions`: it counts what [`measured`] does.
+//! `--count NAME` runs that benchmark once for `cargo xtask instructions`, which counts the instructions in
+//! [`measured`].
 //!
-//! Its own small harness: criterion would bring some forty crates for a table of a dozen medians.
+//! It uses its own small harness, because criterion would add about forty crates for a table of a dozen medians.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 #[path = "../tests/it/common/mod.rs"]
@@ -25,7 +27,7 @@ fn main() {
     let wanted = |name: &str| filter.is_none_or(|filter| name.contains(filter.as_str()));
     let measure = |name: &str, each: u64, setup: &mut dyn FnMut() -> Box<dyn FnMut()>| {
         if count && filter.is_some_and(|filter| name == filter) {
-            // Once before, so that what is made on first use is made.
+            // Warm up, so that lazy initialization is not counted.
             setup()();
             measured(&mut *setup());
         } else if !count && wanted(name) {
@@ -60,7 +62,7 @@ fn main() {
     }
 }
 
-/// By its name, and so that there is one, instructions are counted.
+/// Instructions are counted by this function's name, so it must not be inlined.
 #[inline(never)]
 fn measured(run: &mut dyn FnMut()) {
     run();
@@ -69,11 +71,12 @@ fn measured(run: &mut dyn FnMut()) {
 const STAMPS: Stamps = Stamps { time_ms: 1, elapsed: Duration::from_secs(1) };
 
 fn requests(calls: u64) -> Vec<Request<Counter>> {
-    // All calls that are taken at once have the same floor.
+    // Calls that are submitted together have the same floor.
     (1..=calls).map(|number| call(number, 1, None, 5)).collect()
 }
 
-/// Medians, so that another program on the machine does not count. `setup` is not measured, and each run has its own.
+/// Prints the median time, which is robust against other load on the machine. `setup` runs before each run and is not
+/// measured.
 fn report(name: &str, each: u64, setup: &mut dyn FnMut() -> Box<dyn FnMut()>) {
     let mut once = setup();
     let from = Instant::now();

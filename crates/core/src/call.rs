@@ -1,4 +1,4 @@
-//! From a name and positional arguments to a method value, through serde alone.
+//! Builds a method value from a name and positional arguments, using only serde.
 
 use serde::de::value::EnumAccessDeserializer;
 use serde::de::{
@@ -8,40 +8,40 @@ use serde_json::Value;
 
 use crate::text::shortened;
 
-/// The name of a type, a field or a variant, as serde hands it over.
+/// The name of a type, field or variant, as serde provides it.
 pub(crate) type Name = &'static str;
 
-/// Those of all fields, or of all variants.
+/// The names of all fields or all variants.
 pub(crate) type Names = &'static [Name];
 
-/// How much of an unknown name is shown.
+/// The number of characters of an unknown name that errors show.
 const NAME_SHOWN_CHARS: usize = 80;
 
-/// A call that no method could be made of.
+/// A name and arguments that do not form a valid method.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// There is no such method.
     #[error("there is no method {name:?}; {}", hint(near, methods))]
     UnknownMethod {
-        /// What came, shortened.
+        /// The requested name, truncated.
         name: String,
-        /// The names most like it, the likeliest first.
+        /// The most similar method names, best match first.
         near: Vec<String>,
-        /// All there are.
+        /// All method names.
         methods: Vec<String>,
     },
-    /// The method is there, its arguments are not such as it takes.
+    /// The method exists, but the arguments are invalid.
     #[error("{name}: {message}")]
     Arguments {
-        /// The method.
+        /// The method's name.
         name: String,
-        /// What was wrong, and what is expected.
+        /// The problem with the arguments, and what was expected.
         message: String,
     },
 }
 
 impl CallError {
-    /// The error for a name that is not among `methods`.
+    /// Creates the error for a name that is not in `methods`.
     #[must_use]
     pub fn unknown_method(name: &str, methods: Vec<String>) -> CallError {
         let mut near: Vec<(usize, &String)> = methods
@@ -50,7 +50,7 @@ impl CallError {
             .filter(|(edits, method)| *edits <= 1 + method.len().min(name.len()) / 3 || method.contains(name))
             .collect();
         near.sort();
-        // It goes back to whoever sent it, who may have sent anything.
+        // The name is untrusted and is echoed back to the sender.
         let name = shortened(name, NAME_SHOWN_CHARS);
         let near = near.into_iter().take(3).map(|(_, method)| method.clone()).collect();
         CallError::UnknownMethod { name, near, methods }
@@ -65,7 +65,7 @@ fn hint(near: &[String], methods: &[String]) -> String {
     }
 }
 
-/// Levenshtein's distance between two names, case ignored.
+/// Returns the case-insensitive Levenshtein distance between two names.
 fn edits(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.to_lowercase().chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -83,7 +83,7 @@ fn edits(a: &str, b: &str) -> usize {
 /// The variant names of an enum, as serde writes them.
 pub(crate) fn variants<T: DeserializeOwned>() -> Vec<String> {
     let mut names = None;
-    // The probe makes the type say what it is and always fails; only what it said matters.
+    // The probe records the variant names and always fails, so the result is irrelevant.
     let _ = T::deserialize(Probe(&mut names));
     names.unwrap_or_default().iter().map(|name| (*name).to_owned()).collect()
 }
@@ -164,7 +164,7 @@ impl<'de> VariantAccess<'de> for Call<'_> {
     }
 
     fn struct_variant<V: Visitor<'de>>(mut self, fields: Names, visitor: V) -> Result<V::Value, Error> {
-        // One object names the fields itself; else they come in the order of their declaration.
+        // A single object supplies the fields by name. Otherwise the arguments follow declaration order.
         let entries: Vec<(String, Value)> = match self.arguments.as_mut_slice() {
             [Value::Object(object)] => std::mem::take(object).into_iter().collect(),
             _ => {
@@ -176,7 +176,7 @@ impl<'de> VariantAccess<'de> for Call<'_> {
     }
 }
 
-/// Arguments in their order; an error says which of them it is about.
+/// Positional arguments. Errors name the argument's position.
 struct Positional {
     arguments: std::vec::IntoIter<Value>,
     nth: usize,
@@ -197,7 +197,7 @@ impl<'de> SeqAccess<'de> for Positional {
     }
 }
 
-/// Arguments by name; an error says which of them it is about.
+/// Named arguments. Errors name the argument.
 struct Named {
     entries: std::vec::IntoIter<(String, Value)>,
     value: Option<(String, Value)>,
@@ -267,7 +267,7 @@ mod tests {
             CallError::UnknownMethod { near, .. } => near.join(" "),
             other => panic!("{other}"),
         };
-        // One slip in any name, and one more for each three letters; or a part of a name, however short.
+        // One edit is always allowed, plus one per three letters. Any substring of a name also matches.
         assert_eq!(near("apnd"), "append");
         assert_eq!(near("xxxend"), "append");
         assert_eq!(near("xxxxnd"), "");

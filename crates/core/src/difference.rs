@@ -1,4 +1,4 @@
-//! Where two JSON values part.
+//! Lists the differences between two JSON values.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,29 +12,29 @@ use serde_json::value::RawValue;
 use crate::stack::deep;
 use crate::text::shortened;
 
-/// How many differences are listed: states that parted altogether would fill screens.
+/// The maximum number of differences listed. Completely diverged states would otherwise flood the output.
 const LISTED_MAX: usize = 100;
 
-/// How much of a value is shown.
+/// The number of characters shown of a value.
 const SHOWN_CHARS: usize = 120;
 
 /// The longest text that [`paths_in_texts`] lists as a value.
 const PARSED_BYTES_MAX: usize = 16 << 10;
 
-/// One place at which two values differ.
+/// One path at which two values differ.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// The place, as JavaScript would write it: `state.jobs[3].owner`, with the root left out: `.jobs[3].owner`. Empty
-    /// for the value itself.
+    /// The path in JavaScript notation without the root, such as `.jobs[3].owner` for `state.jobs[3].owner`. Empty for
+    /// the root itself.
     pub path: String,
-    /// What the left value has there; `None` where it has nothing.
+    /// The left value at this path, or `None` if it is absent.
     pub left: Option<Value>,
-    /// What the right value has there; `None` where it has nothing.
+    /// The right value at this path, or `None` if it is absent.
     pub right: Option<Value>,
 }
 
 impl Difference {
-    /// Both values, as they are shown to people.
+    /// Returns both values, formatted and truncated for display.
     #[must_use]
     pub fn shown(&self) -> [String; 2] {
         [&self.left, &self.right].map(|value| match value {
@@ -52,8 +52,8 @@ impl fmt::Display for Difference {
     }
 }
 
-/// The places at which two values differ, outermost first, at most a hundred. Objects with the same entries in another
-/// order differ, too: order is part of a state; both lists of keys are given then.
+/// Returns up to 100 paths at which two values differ, outermost first. Key order is part of a state, so objects with
+/// the same entries in a different order also differ; the result then contains both key lists.
 #[must_use]
 pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
@@ -61,7 +61,8 @@ pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
     found
 }
 
-/// Like [`paths_that_differ`] for two JSON texts, with little memory beside them. Large values are listed by the start of their text.
+/// Like [`paths_that_differ`] for two JSON texts, using little additional memory. Large values are represented by the
+/// start of their text.
 #[must_use]
 pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
     let mut found = Vec::new();
@@ -123,13 +124,13 @@ fn find_missing(path: &str, earlier: &Value, initial: &Value, state: &str, found
         match (present.get(&**key), earlier.get(key)) {
             (Some(text), earlier) => find_missing(&path, earlier.unwrap_or(&Value::Null), value, text, found),
             (None, None) if found.len() < LISTED_MAX => found.push(path),
-            // An action has deleted it.
+            // An action deleted the key.
             (None, _) => {}
         }
     }
 }
 
-/// Splits the text of an array into those of its items.
+/// Splits a JSON array into the texts of its items.
 pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
     Some(serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().map(RawValue::get).collect())
 }
@@ -269,7 +270,7 @@ mod tests {
     #[test]
     fn a_long_value_is_shortened() {
         let differ = |text: String| lines(&Value::from(text), &json!(0)).remove(0);
-        // With its two quotes it has 120 characters.
+        // With its two quotes, the value has 120 characters.
         let fits = "ä".repeat(118);
         assert_eq!(differ(fits.clone()), format!("the whole value: \"{fits}\" | 0"));
         assert_eq!(differ(fits.clone() + "ä"), format!("the whole value: \"{fits}ä… | 0"));

@@ -1,4 +1,5 @@
-//! A value on its way out or in, a piece at a time: however large it is, little of it is held.
+//! Streaming I/O adapters that hash MessagePack and check its nesting depth, using a small buffer regardless of the
+//! value's size.
 
 use std::cell::Cell;
 use std::io::{self, Read, Write};
@@ -9,12 +10,12 @@ use crate::payload_error::PayloadError;
 
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Takes a value's bytes, passes them on, and takes its digest from them.
+/// Forwards an encoded value to `output` and computes its digest.
 pub(crate) struct HashingWriter<'a> {
     output: &'a mut dyn Write,
     outline: Outline,
     buffer: Vec<u8>,
-    /// What serde's error would not say.
+    /// The original error, which serde's error would obscure.
     failed: Option<PayloadError>,
 }
 
@@ -23,7 +24,7 @@ impl<'a> HashingWriter<'a> {
         HashingWriter { output, outline: Outline::default(), buffer: Vec::new(), failed: None }
     }
 
-    /// Passes on what is left. `written` is what came of writing the value. Gives the first error.
+    /// Flushes the buffer and returns the digest or the first error. `written` is the result of serialization.
     pub(crate) fn end(mut self, written: Result<(), impl std::fmt::Display>) -> Result<Digest, PayloadError> {
         let passed = written.map_err(PayloadError::new).and_then(|()| self.pass_on().map_err(PayloadError::new));
         match (self.failed, passed) {
@@ -57,13 +58,13 @@ impl Write for HashingWriter<'_> {
     }
 }
 
-/// Gives a value's bytes, and refuses what nests too deep before who reads it comes so far.
+/// Supplies an encoded value, and rejects excessive nesting before the deserializer reaches it.
 pub(crate) struct HashingReader<'a> {
     input: &'a mut dyn Read,
     outline: Outline,
     buffer: Vec<u8>,
     at: usize,
-    /// The last byte that was given.
+    /// The last byte returned by `read`.
     last: &'a Cell<u8>,
     failed: Option<PayloadError>,
 }
@@ -73,7 +74,8 @@ impl<'a> HashingReader<'a> {
         HashingReader { input, outline: Outline::default(), buffer: Vec::new(), at: 0, last, failed: None }
     }
 
-    /// Checks that nothing follows the value. `value` is what came of reading it. Gives the first error.
+    /// Checks that nothing follows the value, and returns it or the first error. `value` is the result of
+    /// deserialization.
     pub(crate) fn end<T>(mut self, value: Result<T, impl std::fmt::Display>) -> Result<T, PayloadError> {
         let ended = value.map_err(PayloadError::new).and_then(|value| {
             self.fill().map_err(PayloadError::new)?;
@@ -86,7 +88,7 @@ impl<'a> HashingReader<'a> {
         self.failed.map_or(ended, Err)
     }
 
-    /// Gets the next piece, where all of the last one was taken.
+    /// Reads the next chunk if the buffer is exhausted.
     fn fill(&mut self) -> io::Result<()> {
         if self.at < self.buffer.len() {
             return Ok(());
@@ -120,7 +122,7 @@ mod tests {
     use super::*;
     use crate::payload::Payload;
 
-    /// More than a few pieces, with texts that lie across their ends.
+    /// Returns a value of several chunks, with strings that cross chunk boundaries.
     fn large() -> Vec<String> {
         (0..300).map(|n| "x".repeat(n * 7)).chain([String::new(), "y".repeat(3 * PIECE_BYTES)]).collect()
     }

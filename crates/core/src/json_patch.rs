@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::difference::{entries, items};
 use crate::stack::deep;
 
-/// A client applies more operations than this more slowly than it parses the whole value.
+/// Beyond this many operations, a client parses the whole value faster than it applies the patch.
 const OPERATIONS_MAX: usize = 1_000;
 
 /// The size limit of a patch.
@@ -314,7 +314,7 @@ mod tests {
                     {"op": "add", "path": "/b", "value": 2, "before": "07"},
                 ]),
             ),
-            // The order is part of a state, as JavaScript sees it.
+            // Key order is part of a state, because JavaScript can observe it.
             (
                 json!({"a": 1, "b": 2}),
                 json!({"b": 2, "a": 1}),

@@ -1,23 +1,23 @@
-//! The outline of MessagePack: where values begin and end, how deep they nest, and their digest. What they mean is left to
-//! serde.
+//! A structural scanner for MessagePack: value boundaries, nesting depth and digests. Interpreting the values is left
+//! to serde.
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::digest::Digest;
 use crate::payload_error::PayloadError;
 
-/// How deep a value may nest, written or read: hostile bytes must not exhaust the stack, and what is written on one node
-/// must be readable on the others.
+/// The nesting limit for encoding and decoding. Hostile bytes must not overflow the stack, and every node must be able
+/// to decode what another node encodes.
 pub(crate) const NESTING_MAX: usize = 256;
 
-/// How deep a state may nest to be written and read, which is done where there is room for it. The leader lets states become only a
-/// quarter as deep where it sees them in time.
+/// The nesting limit for states, which are (de)serialized on a larger stack. The leader normally fails calls at a
+/// quarter of it.
 pub(crate) const STATE_NESTING_MAX: usize = 4096;
 
-/// A short scalar is hashed at once, from a buffer on the stack. The head of a value is shorter, too.
+/// Scalars up to this size are hashed in one step from a stack buffer. Every value header also fits.
 const SHORT: usize = 128;
 
-/// What precedes the bytes of a scalar where they are hashed.
+/// The prefix hashed before a scalar's bytes.
 const SCALAR: &[u8; 6] = b"scalar";
 
 enum Kind {
@@ -28,14 +28,14 @@ enum Kind {
 
 struct Head {
     kind: Kind,
-    /// How many bytes follow the marker before the next value.
+    /// The number of bytes between the marker and the next value.
     skip: u64,
-    /// How many values it holds: of a map, keys and values.
+    /// The number of child values, counting both keys and values for a map.
     values: u64,
 }
 
 impl Head {
-    /// How many bytes behind a marker say how long the value is.
+    /// Returns the size of the length field that follows a marker.
     fn width(marker: u8) -> usize {
         match marker {
             0xc4 | 0xc7 | 0xd9 => 1,
@@ -45,7 +45,7 @@ impl Head {
         }
     }
 
-    /// Of a byte that no value begins with it says: a scalar of that byte.
+    /// Parses a value header. An invalid marker is treated as a one-byte scalar.
     fn read(marker: u8, after: &[u8]) -> Head {
         let number = |width: usize| after.iter().take(width).fold(0u64, |number, byte| number << 8 | u64::from(*byte));
         let scalar = |skip: u64| Head { kind: Kind::Scalar, skip, values: 0 };
@@ -70,16 +70,16 @@ impl Head {
             0xdd => array(4, number(4)),
             0xde => map(2, number(2)),
             0xdf => map(4, number(4)),
-            // A small integer, nil, a bool, or a byte that no value begins with.
+            // A small integer, nil, a bool, or an invalid marker.
             _ => scalar(0),
         }
     }
 }
 
-/// How many bytes the value takes that these begin with; `None` where they end before it does. What else may be wrong with
-/// it is left to its reader. An error where it nests deeper than [`NESTING_MAX`].
+/// Returns the length of the first value in `bytes`, or `None` if it is truncated. Fails if it nests deeper than
+/// [`NESTING_MAX`]. Other errors are left to the deserializer.
 pub(crate) fn measure(bytes: &[u8]) -> Result<Option<usize>, PayloadError> {
-    // How many values are still to come on each level.
+    // The number of values remaining on each level.
     let mut levels: Vec<u64> = Vec::new();
     let mut rest = bytes;
     while let Some((&marker, after)) = rest.split_first() {
@@ -107,29 +107,30 @@ pub(crate) fn measure(bytes: &[u8]) -> Result<Option<usize>, PayloadError> {
     Ok(None)
 }
 
-/// Refuses what nests deeper than [`NESTING_MAX`]. What else may be wrong with it is left to its reader.
+/// Rejects values that nest deeper than [`NESTING_MAX`]. Other errors are left to the deserializer.
 pub(crate) fn check_nesting(bytes: &[u8]) -> Result<(), PayloadError> {
-    // Each level takes a byte at least.
+    // Each level takes at least one byte.
     if bytes.len() <= NESTING_MAX { Ok(()) } else { measure(bytes).map(drop) }
 }
 
-/// Follows a value that is written or read piece by piece: how deep it nests, and its digest. In that the order of a map's
-/// entries does not count: a `HashMap` has another order on every node, and that is no divergence. The order of sequences
-/// counts.
+/// Incrementally tracks the nesting depth and digest of a streamed value.
+///
+/// The digest ignores the order of map entries, because a `HashMap` has a different order on every node and that is not
+/// divergence. The order of sequences matters.
 #[derive(Default)]
 pub(crate) struct Outline {
-    /// What encloses the next value, from the outside in.
+    /// The open sequences and maps, outermost first.
     levels: Vec<Level>,
-    /// The beginning of a value that is not whole yet: its head, or a short scalar.
+    /// The start of an incomplete value header or short scalar.
     part: Vec<u8>,
-    /// A long scalar, and how much of it is still to come.
+    /// The hasher and remaining length of a long scalar in progress.
     long: Option<(Box<Xxh3>, u64)>,
     digest: Option<Digest>,
 }
 
-/// A sequence or a map that is not whole yet.
+/// An incomplete sequence or map.
 struct Level {
-    /// How many values are still to come: of a map, keys and values.
+    /// The number of values remaining, counting both keys and values for a map.
     left: u64,
     of: Of,
 }
@@ -137,7 +138,7 @@ struct Level {
 #[expect(clippy::large_enum_variant, reason = "there are few levels, and each is used a million times")]
 enum Of {
     Array(Xxh3),
-    /// A commutative sum stands for the set of entries.
+    /// The entries' hashes are summed, so their order does not matter.
     Map {
         entries: u64,
         sum: u128,
@@ -188,7 +189,8 @@ impl Level {
 }
 
 impl Outline {
-    /// Takes the next bytes. An error where the value nests deeper than [`STATE_NESTING_MAX`], or is followed by another one.
+    /// Consumes the next bytes. Fails if the value nests deeper than [`STATE_NESTING_MAX`] or is followed by another
+    /// value.
     pub(crate) fn follow(&mut self, mut bytes: &[u8]) -> Result<(), PayloadError> {
         while !bytes.is_empty() {
             if self.part.is_empty() {
@@ -214,8 +216,8 @@ impl Outline {
         Ok(())
     }
 
-    /// Takes the head of a value, a whole short scalar, or a piece of a long one, and says how many bytes that were; 0 when it
-    /// is not all there.
+    /// Consumes a value header, a whole short scalar, or part of a long one. Returns the number of bytes consumed, or 0
+    /// if more input is needed.
     fn next(&mut self, bytes: &[u8]) -> Result<usize, PayloadError> {
         if let Some((hasher, left)) = &mut self.long {
             let taken = usize::try_from(*left).map_or(bytes.len(), |left| left.min(bytes.len()));
@@ -273,7 +275,7 @@ impl Outline {
         }
     }
 
-    /// A value is whole, and with it what it was the last one of.
+    /// Records a complete value and closes every level that it completes.
     fn value(&mut self, mut digest: u128) {
         while let Some(level) = self.levels.last_mut() {
             level.take(digest);
@@ -286,13 +288,13 @@ impl Outline {
         self.digest = Some(Digest(digest));
     }
 
-    /// The digest of the value; an error where it is not whole.
+    /// Returns the value's digest, or an error if the value is incomplete.
     pub(crate) fn end(&self) -> Result<Digest, PayloadError> {
         self.digest.ok_or_else(|| PayloadError("a value is cut".into()))
     }
 }
 
-/// Of a short one.
+/// Hashes a scalar of at most `SHORT` bytes.
 fn scalar_digest(bytes: &[u8]) -> u128 {
     let mut buffer = [0u8; SCALAR.len() + SHORT];
     buffer[..SCALAR.len()].copy_from_slice(SCALAR);
@@ -326,7 +328,7 @@ mod tests {
         outline.end()
     }
 
-    /// The same, over a tree of values.
+    /// A reference implementation of the digest on a value tree.
     fn of_tree(value: &Value) -> Digest {
         let mut hasher = Xxh3::new();
         match value {

@@ -1,8 +1,10 @@
-//! `Some(None)`, `Some(())` and `Some(Value::Null)`, which MessagePack as serde writes it does not tell from `None`.
+//! Preserves `Some(None)`, `Some(())` and `Some(Value::Null)`, which serde's MessagePack encoding does not distinguish
+//! from `None`.
 //!
-//! Where nil would be written inside an option, an extension is: a text that no application's own begins with, and how many
-//! options there are around it. All other bytes are as `rmp_serde` writes them, and nil is read as ever. Both ways go through an adapter that looks at options and
-//! passes all else on.
+//! A nil inside an option is written as a MessagePack extension instead. It contains a magic string, which
+//! distinguishes it from an application's extensions, and the number of enclosing options. All other bytes are the same
+//! as `rmp_serde` writes, and plain nil is read as usual. Both directions use an adapter that intercepts options and
+//! forwards everything else.
 
 use std::cell::Cell;
 use std::fmt;
@@ -16,27 +18,27 @@ use serde::{Deserialize, Serialize, Serializer, ser};
 
 use crate::call::{Name, Names};
 
-/// The type of the extension, "N". Types from 0 on are for applications.
+/// The extension type, ASCII "N". Non-negative types are reserved for applications.
 const ABSENT: i8 = 0x4e;
 
-/// What its bytes begin with. An application may have extensions of that type, too.
+/// The magic prefix of the extension's data, needed because an application may use the same extension type.
 const NOTHING: [u8; 7] = *b"nothing";
 
-/// What an extension of eight bytes begins with.
+/// The MessagePack marker of an eight-byte extension.
 const FIX_EXT_8: u8 = 0xd7;
 
-/// So many options around nothing are told apart.
+/// The maximum number of directly nested options.
 const AROUND_MAX: u8 = u8::MAX;
 
-/// Whether there may be such a value in these bytes.
+/// Returns whether the bytes may contain the extension.
 pub(crate) fn may_be_in(bytes: &[u8]) -> bool {
     bytes.windows(NOTHING.len()).any(|bytes| bytes == NOTHING)
 }
 
-/// A value, written through the adapter.
+/// A wrapper that serializes a value through the adapter.
 pub(crate) struct Written<'a, T: ?Sized> {
     value: &'a T,
-    /// How many options are directly around it.
+    /// The number of directly enclosing options.
     around: u8,
 }
 
@@ -98,7 +100,7 @@ impl<S: Serializer> Writer<S> {
     }
 }
 
-/// The parts of a value, written through the adapter.
+/// Serializes the elements of a compound value through the adapter.
 struct Parts<S>(S);
 
 macro_rules! write_scalars {
@@ -161,7 +163,7 @@ impl<S: Serializer> Serializer for Writer<S> {
 
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: Name, value: &T) -> Result<S::Ok, S::Error> {
-        // It is written as what is in it.
+        // A newtype is encoded as its contents, so the option count carries over.
         self.serializer.serialize_newtype_struct(name, &Written { value, around: self.around })
     }
 
@@ -222,7 +224,7 @@ write_parts! {
     SerializeStructVariant serialize_field(name), SerializeMap serialize_key() serialize_value(),
 }
 
-/// Reads a value through the adapter. `last` is the last byte that `deserializer` took from its input.
+/// Deserializes a value through the adapter. `last` is the last byte that `deserializer` read from its input.
 pub(crate) fn read<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
     last: &Cell<u8>,
@@ -230,7 +232,7 @@ pub(crate) fn read<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     T::deserialize(Through { it: deserializer, last })
 }
 
-/// A deserializer, an access or a seed, behind the adapter.
+/// Wraps a deserializer, access or seed in the adapter.
 struct Through<'l, T> {
     it: T,
     last: &'l Cell<u8>,
@@ -274,7 +276,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Through<'_, D> {
 struct Visiting<'l, V> {
     visitor: V,
     last: &'l Cell<u8>,
-    /// The type takes anything: then an extension is told as a newtype.
+    /// Whether the type called `deserialize_any`, in which case an extension arrives as a newtype.
     is_any: bool,
 }
 
@@ -403,16 +405,16 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Through<'_, A> {
     }
 }
 
-/// An extension that was read.
+/// A decoded extension.
 enum Extension {
-    /// Nothing, in so many options.
+    /// A nil inside `around` options.
     Absent { around: u8 },
-    /// An application's own.
+    /// An application's own extension.
     Other(i8, Vec<u8>),
 }
 
 impl Extension {
-    /// The same with one option less around it.
+    /// Removes one enclosing option.
     fn inside(self) -> Extension {
         match self {
             Extension::Absent { around } => Extension::Absent { around: around.saturating_sub(1) },
@@ -421,7 +423,7 @@ impl Extension {
     }
 }
 
-/// What goes wrong with what was read already.
+/// The error type for deserializing from an `Extension`.
 type Error = de::value::Error;
 
 impl<'de> Deserializer<'de> for Extension {
@@ -459,7 +461,7 @@ impl<'de> Deserializer<'de> for Extension {
     }
 }
 
-/// The type of an extension, and its bytes.
+/// Presents an extension's type and data as a sequence.
 struct OtherParts {
     kind: Option<i8>,
     bytes: Option<Vec<u8>>,
@@ -476,7 +478,7 @@ impl<'de> SeqAccess<'de> for OtherParts {
     }
 }
 
-/// Reads an extension from the deserializer that stands before it, or in it.
+/// Reads an extension, from a deserializer positioned either before it or inside its newtype.
 struct ReadExtension;
 
 impl<'de> Visitor<'de> for ReadExtension {
@@ -560,7 +562,7 @@ mod tests {
         survives(Some(Some(vec![Some(None), Some(Some("x".repeat(100_000)))])));
     }
 
-    /// Those of before, and what others put into extensions.
+    /// Other values keep the plain encoding, including an application's own extensions.
     #[test]
     fn all_else_is_written_as_ever() {
         let value = (
@@ -581,7 +583,7 @@ mod tests {
         #[serde(rename = "_ExtStruct")]
         struct Ext((i8, Bytes<Vec<u8>>));
         survives(vec![Some(Ext((5, Bytes(vec![1])))), None, Some(Ext((6, Bytes(vec![1, 2]))))]);
-        // Of the same type as ours.
+        // An application's extension with the same type as ours.
         survives(vec![Some(Ext((ABSENT, Bytes(vec![1])))), None, Some(Ext((ABSENT, Bytes(vec![1; 8]))))]);
     }
 }

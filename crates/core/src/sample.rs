@@ -1,8 +1,8 @@
-//! Values made up at random: a deserializer that invents what it is asked for.
+//! Generates random values with a deserializer that invents whatever a type requests.
 //!
-//! Types say what they are made of when they are read. Some say it only by refusing: an internally tagged enum asks for
-//! anything and then misses its tag. So a value is tried again, at times with its last part drawn anew and all before it as
-//! it was, and what was refused is learnt from.
+//! Types reveal their structure as they are deserialized. Some do so only through errors: an internally tagged enum
+//! accepts any input and then reports its missing tag. Generation therefore retries and learns from the errors,
+//! sometimes redrawing only the last part of the value.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,24 +18,25 @@ use crate::context::Random;
 use crate::panics;
 use crate::payload_error::PayloadError;
 
-/// How often it is tried: a type may refuse most of what it is given, and tell one thing about itself at a time.
+/// The maximum number of attempts. A type may reject most inputs and reveal only one fact per error.
 const TRIES_MAX: usize = 512;
 
-/// From this depth on nothing is begun that need not be.
+/// From this depth on, no optional parts are generated.
 const DEEP: u32 = 8;
 
-/// A value that goes deeper is given up.
+/// An attempt that nests deeper than this is abandoned.
 const DEPTH_MAX: u32 = 64;
 
-/// So many parts are made before no more is begun that need not be.
+/// After this many parts, no more optional parts are generated.
 const PARTS_MAX: usize = 512;
 
-/// Few, so that calls meet at the same keys.
+/// The list is short so that calls collide on the same keys.
 const WORDS: [&str; 8] = ["a", "b", "c", "foo", "bar", "baz", "one", "two"];
 
 const ODD_WORDS: [&str; 7] = ["", " ", "A", "ß", "e\u{301}", "日本語", "\u{1f600} \"\\\n\0"];
 
-/// Makes a value up. The same stream makes the same one. Where the type refuses all that it is given, the error is its last one.
+/// Generates a value. The same stream produces the same value. If all attempts fail, the error includes the last
+/// failure.
 pub(crate) fn sample<T: DeserializeOwned>(random: &mut Random) -> Result<T, PayloadError> {
     LEARNT.take();
     let mut makings =
@@ -57,30 +58,30 @@ pub(crate) fn sample<T: DeserializeOwned>(random: &mut Random) -> Result<T, Payl
 }
 
 thread_local! {
-    /// What the refusals of this value tell of its type. Beside them, as many are dropped on their way: those of an
-    /// untagged enum are.
+    /// Facts about the type, learned from errors. They are stored outside the errors because many errors are discarded,
+    /// such as those of an untagged enum.
     static LEARNT: RefCell<Learnt> = RefCell::default();
 }
 
 #[derive(Default)]
 struct Learnt {
-    /// Fields that were missing somewhere.
+    /// Fields reported as missing.
     fields: Vec<&'static str>,
-    /// Variants that would have been known somewhere.
+    /// Variants reported as expected.
     variants: Vec<&'static str>,
-    /// What would have been taken somewhere.
+    /// Value kinds reported as expected.
     kinds: Vec<Kind>,
-    /// The same of fields.
+    /// The expected kind of each field.
     fits: BTreeMap<String, Kind>,
-    /// The variants that are names of what a field is.
+    /// The expected variant names of each field.
     choices: BTreeMap<String, Names>,
-    /// What fields were given in this try, as a refusal tells it.
+    /// The value given to each field in this attempt, formatted as in an error.
     given: Vec<(String, String)>,
-    /// Fields have several names.
+    /// Whether some field has an alias.
     has_aliases: bool,
 }
 
-/// What a value is that may be anything.
+/// The kind of value to generate for a type that accepts any input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Null,
@@ -93,7 +94,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// Guesses what an expectation means, as serde and its users word it.
+    /// Guesses the kind from the "expected ..." text of a serde error.
     fn expected(text: &str) -> Option<Kind> {
         let is = |words: &[&str]| words.iter().any(|word| text.contains(word));
         match text {
@@ -122,7 +123,7 @@ fn learn<T: PartialEq>(of: impl FnOnce(&mut Learnt) -> &mut Vec<T>, new: impl In
     });
 }
 
-/// Why a type does not take a value.
+/// The reason a type rejected a value.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Refused(String);
@@ -171,20 +172,21 @@ impl de::Error for Refused {
     }
 }
 
-/// An enum's name, and those of its variants.
+/// An enum's name and its variant names.
 type Variants = (Name, Names);
 
-/// What the parts of a value share.
+/// Generator state shared by all parts of a value.
 struct Makings<'r> {
     random: &'r mut Random,
-    /// What was drawn for this value, and how far that is used up: the beginning may be that of the value before.
+    /// The random numbers drawn for this value, and the read position. A prefix may be reused from the previous
+    /// attempt.
     drawn: Vec<u64>,
     next: usize,
-    /// How much was drawn when each of its parts was begun.
+    /// The position in `drawn` at the start of each part.
     begun: Vec<usize>,
-    /// How deep the value went since that was last set.
+    /// The greatest depth reached since this was last reset.
     deepest: u32,
-    /// Of each variant that was made, how deep it went at least: so a type that holds itself comes to an end.
+    /// The smallest depth seen for each generated variant, used to terminate recursive types.
     heights: BTreeMap<Variants, BTreeMap<u32, u32>>,
 }
 
@@ -199,7 +201,7 @@ impl Makings<'_> {
         drawn
     }
 
-    /// Prepares another try: with another last part, another part and all behind it, or all of it.
+    /// Prepares a retry that redraws the last part, everything from a random part on, or the whole value.
     fn go_back(&mut self) {
         let parts = self.begun.len() as u64;
         let part = match self.random.below(4) {
@@ -213,13 +215,13 @@ impl Makings<'_> {
     }
 }
 
-/// Invents one part of a value.
+/// Generates one part of a value.
 struct Sampler<'a, 'r> {
     makings: &'a mut Makings<'r>,
     depth: u32,
-    /// It is a key, and ought to be this if the type takes names as they come.
+    /// For a map key, the name to use if the type accepts arbitrary names.
     key: Option<&'static str>,
-    /// The field that it is the value of, if that is known.
+    /// The field that this value belongs to, if known.
     field: Option<String>,
 }
 
@@ -228,7 +230,7 @@ impl<'r> Sampler<'_, 'r> {
         Sampler { makings: self.makings, depth: self.depth, key: None, field: None }
     }
 
-    /// A part of this part.
+    /// Returns a sampler for a nested part.
     fn inside(&mut self) -> Result<Sampler<'_, 'r>, Refused> {
         if self.depth >= DEPTH_MAX {
             return Err(Refused(format!("it nests deeper than {DEPTH_MAX}")));
@@ -242,12 +244,12 @@ impl<'r> Sampler<'_, 'r> {
         self.depth >= DEEP || self.makings.begun.len() >= PARTS_MAX
     }
 
-    /// A number in `0..bound`, as [`Random::below`] makes it.
+    /// Returns a number in `0..bound`, computed as in [`Random::below`].
     fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.makings.draw()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// True once in so many times.
+    /// Returns `true` with probability `1 / times`.
     fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
@@ -256,12 +258,12 @@ impl<'r> Sampler<'_, 'r> {
         among[self.below(among.len() as u64) as usize]
     }
 
-    /// How many parts there are where any number will do.
+    /// Picks the length of a collection.
     fn count(&mut self) -> usize {
         if self.is_deep() { 0 } else { self.below(4) as usize }
     }
 
-    /// A small number mostly, so that different calls mean the same thing.
+    /// Picks an integer, usually a small one, so that different calls refer to the same things.
     fn whole(&mut self, max: u128) -> u128 {
         match self.below(32) {
             0 => max,
@@ -326,14 +328,14 @@ impl<'r> Sampler<'_, 'r> {
         if self.is_deep() && matches!(kind, Kind::List | Kind::Map) { Kind::Null } else { kind }
     }
 
-    /// Remembers what a field is given.
+    /// Records the value given to the current field.
     fn give(&mut self, given: Unexpected<'_>) {
         if let Some(field) = self.field.take() {
             LEARNT.with_borrow_mut(|learnt| learnt.given.push((field, given.to_string())));
         }
     }
 
-    /// Fields that are missed somewhere: all of them or some, each once.
+    /// Returns all or a random subset of the fields reported as missing.
     fn names(&mut self) -> Vec<&'static str> {
         let mut names = LEARNT.with_borrow(|learnt| learnt.fields.clone());
         if self.once_in(2) {
@@ -385,7 +387,7 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
                 visitor.visit_f64(number)
             }
             Kind::Word => {
-                // It may be the name of a variant, which stands for itself.
+                // The string may have to name a unit variant.
                 let (choices, variants) = LEARNT.with_borrow(|learnt| {
                     let choices = self.field.as_ref().and_then(|field| learnt.choices.get(field));
                     (choices.copied(), learnt.variants.clone())
@@ -461,7 +463,7 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
     }
 
     fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        // Those of ids and hashes are common.
+        // Favor the typical lengths of ids and hashes.
         let length = self.one_of(&[0, 1, 2, 3, 4, 16, 16, 32]);
         visitor.visit_byte_buf((0..length).map(|_| self.below(256) as u8).collect())
     }
@@ -540,17 +542,17 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         visitor.visit_unit()
     }
 
-    /// As in the log.
+    /// Matches the log's encoding.
     fn is_human_readable(&self) -> bool {
         false
     }
 }
 
-/// So many parts, one after another.
+/// A sequence of `left` generated elements.
 struct Items<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     left: usize,
-    /// What the items are called, if that is known.
+    /// The name under which facts about the elements are recorded, if known.
     field: Option<String>,
 }
 
@@ -569,11 +571,11 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
     }
 }
 
-/// Parts whose names are known.
+/// A map with known field names.
 struct Fields<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     names: std::vec::IntoIter<String>,
-    /// The one whose value is next.
+    /// The field whose value is next.
     name: Option<String>,
 }
 
@@ -593,12 +595,12 @@ impl<'de> MapAccess<'de> for Fields<'_, '_> {
     }
 }
 
-/// Parts with keys of whatever type. A struct that has another one flattened into it looks like this: it takes keys as
-/// they come, and is given those that were missed.
+/// A map with keys of any type. A struct with a flattened field also deserializes this way; it accepts arbitrary keys,
+/// and is given the fields reported as missing.
 struct Entries<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     names: std::vec::IntoIter<&'static str>,
-    /// The one whose value is next.
+    /// The field whose value is next.
     name: Option<&'static str>,
     left: usize,
 }
@@ -624,7 +626,7 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
     }
 }
 
-/// A variant that was chosen.
+/// Access to the selected variant.
 struct Variant<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     of: Variants,
@@ -632,7 +634,7 @@ struct Variant<'a, 'r> {
 }
 
 impl<'r> Variant<'_, 'r> {
-    /// Makes what is in the variant, and remembers how deep that went.
+    /// Generates the variant's contents and records their depth.
     fn made<T>(mut self, make: impl FnOnce(Sampler<'_, 'r>) -> Result<T, Refused>) -> Result<T, Refused> {
         let depth = self.sampler.depth;
         let deepest = std::mem::replace(&mut self.sampler.makings.deepest, depth);

@@ -60,8 +60,8 @@ pub enum Corrupt {
     },
 }
 
-/// The maximum number of outcomes retained for one session. At this limit, the leader admits no further calls of the
-/// session until its outcomes are acknowledged.
+/// The maximum number of outcomes retained for one session. If a node never raises its floor and reaches this limit,
+/// the leader admits no further calls of that session.
 pub const OUTCOMES_MAX: usize = 1 << 20;
 
 /// The number of expired sessions whose ids are remembered. Older ones look as if they had never been opened.

@@ -1,29 +1,30 @@
-//! The shape of a container: the variants, fields and kinds of values of its types, as serde reads them.
+//! The shape (schema) of a container: the variants, fields and value kinds of its types, as serde reads them.
 //!
-//! Nodes of one cluster read what the others write. So programs of unlike shape must not work together under one
-//! [`version`](crate::Container::version): a new variant stops who cannot read it, a new field of the state changes its digest.
+//! Nodes of a cluster decode each other's values, so programs with different shapes must not run together under one
+//! [`version`](crate::Container::version). A new variant halts nodes that cannot decode it, and a new state field
+//! changes the state's digest.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::codec::{CodecError, Reader, Writer};
 use crate::digest::Digest;
 
-/// The most types that a description has. What lies behind them is not told apart.
+/// The maximum number of types that are probed for a shape. Further types count as unknown.
 pub(crate) const TYPES_MAX: usize = 2048;
 
-/// The longest name in a description that came from elsewhere.
+/// The maximum length of a name in a decoded shape.
 const NAME_BYTES_MAX: usize = 1024;
 
 const NAME_SHOWN_CHARS: usize = 80;
 
 const NAMED_MAX: usize = 3;
 
-/// What a type says of itself where it says nothing: its values live elsewhere, or it refuses to be asked.
+/// The kind of a type that cannot be probed, because its values live in another runtime or it rejects the probe.
 pub(crate) const UNKNOWN: &str = "unknown";
 
 pub(crate) const CONTAINER: &str = "container";
 
-/// What values are made of. The first type is that of the whole.
+/// The structure of a type and of all types that it contains. The first type is the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape {
     pub(crate) types: Vec<Type>,
@@ -32,9 +33,9 @@ pub struct Shape {
 /// One type of a [`Shape`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Type {
-    /// "struct", "enum", "u32".
+    /// For example "struct", "enum" or "u32".
     pub(crate) kind: String,
-    /// Variants, fields, elements: their names, and which types they have.
+    /// The variants, fields or elements, each with its name and the index of its type.
     pub(crate) parts: Vec<(String, usize)>,
 }
 
@@ -45,20 +46,20 @@ impl Type {
 }
 
 impl Default for Shape {
-    /// That of a type of which nothing is known.
+    /// Returns the shape of an unknown type.
     fn default() -> Self {
         Shape { types: vec![Type::of_kind(UNKNOWN)] }
     }
 }
 
 impl Shape {
-    /// Brings a description into the one form that all descriptions of like types have: neither the order of fields and variants
-    /// counts, nor which types have one name. `types` may refer to each other in circles.
+    /// Builds a shape in canonical form, which depends neither on the order of fields and variants nor on which types
+    /// share a name. `types` may contain cycles.
     pub(crate) fn new(mut types: Vec<Type>) -> Shape {
         debug_assert!(!types.is_empty() && types.iter().flat_map(|it| &it.parts).all(|(_, at)| *at < types.len()));
         types.iter_mut().for_each(|it| it.parts.sort());
         let classes = classes(&types);
-        // A type is known by its place: counted from the first one, along the sorted parts.
+        // Number the types in breadth-first order from the root, following the sorted parts.
         let mut places = BTreeMap::from([(classes[0], 0)]);
         let mut order = vec![0];
         let mut made = Vec::new();
@@ -77,16 +78,17 @@ impl Shape {
         Shape { types: made }
     }
 
-    /// A number that is the same for equal shapes, and another one for nearly all others. 0 where nothing is known.
+    /// Returns a hash that is equal for equal shapes and almost always differs otherwise. Returns 0 if the shape is
+    /// unknown.
     #[must_use]
     pub fn mark(&self) -> u32 {
         let known = self.types.iter().any(|it| it.kind != UNKNOWN && it.kind != CONTAINER);
         if known { (Digest::of_bytes(&self.encode()).0 as u32).max(1) } else { 0 }
     }
 
-    /// Whether values of it can nest without end: it holds itself, or anything.
+    /// Returns whether values can nest without bound, because the type is recursive or accepts any value.
     pub(crate) fn is_endless(&self) -> bool {
-        // How many types each is a part of. What is left when all are taken away that are a part of none is a circle.
+        // Detect cycles by topological sort: repeatedly remove types without parents, and see whether any remain.
         let mut parents = vec![0u32; self.types.len()];
         let parts = |at: usize| self.types[at].parts.iter().map(|(_, part)| *part);
         (0..self.types.len()).flat_map(parts).for_each(|part| parents[part] += 1);
@@ -104,7 +106,7 @@ impl Shape {
         taken < self.types.len() || self.types.iter().any(|it| it.kind == "any")
     }
 
-    /// Its bytes.
+    /// Encodes the shape.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -120,10 +122,10 @@ impl Shape {
         bytes
     }
 
-    /// Reads what [`encode`](Self::encode) gave. It may come from the network.
+    /// Decodes the output of [`encode`](Self::encode). The bytes may come from the network.
     ///
     /// # Errors
-    /// When the bytes are no shape.
+    /// Fails if the bytes are not a valid shape.
     pub fn decode(bytes: &[u8]) -> Result<Shape, CodecError> {
         let mut reader = Reader::new(bytes);
         let count = reader.count("the types of a shape", 2)?;
@@ -147,13 +149,13 @@ impl Shape {
         Ok(Shape { types })
     }
 
-    /// What one program has and another has not, in words; `here` and `there` are whose shapes these are. Empty where no
-    /// difference can be named.
+    /// Describes the differences between two shapes. `here` and `there` name the programs that `self` and `other`
+    /// belong to. Returns an empty string if no difference can be named.
     #[must_use]
     pub fn differences(&self, here: &str, other: &Shape, there: &str) -> String {
         let mut found = Vec::new();
         let mut met = BTreeSet::from([(0, 0)]);
-        // In a container, the roles come first.
+        // In a container, paths start with the role, such as "state" or "action".
         let path = if self.types[0].kind == CONTAINER { vec![] } else { vec!["value"] };
         let mut next = VecDeque::from([(0, 0, path)]);
         while let Some((mine, theirs, path)) = next.pop_front() {
@@ -187,12 +189,12 @@ impl Shape {
     }
 }
 
-/// Sorts types into classes: those of one class cannot be told apart, however deep one looks into them.
+/// Partitions the types into classes of types that are structurally identical at any depth.
 fn classes(types: &[Type]) -> Vec<usize> {
     let mut classes = vec![0; types.len()];
     let mut count = 1;
     loop {
-        // Told apart by what they are, and by the classes that their parts had.
+        // Refine by each type's kind and the previous classes of its parts.
         let (mut known, mut finer) = (BTreeMap::new(), Vec::with_capacity(types.len()));
         for Type { kind, parts } in types {
             let parts: Vec<_> = parts.iter().map(|(name, at)| (name.as_str(), classes[*at])).collect();
@@ -206,10 +208,10 @@ fn classes(types: &[Type]) -> Vec<usize> {
     }
 }
 
-/// "action variant `Clear`", "state field `orders.note`".
+/// Formats a path for messages, such as "action variant `Clear`" or "state field `orders.note`".
 fn place(path: &[&str], noun: &str) -> String {
     let Some((role, inside)) = path.split_first() else { return CONTAINER.into() };
-    // Elements of lists and the like have no name, and keys are marked.
+    // Elements of lists and similar types have no name, and map keys start with `#`.
     let is_named = |name: &&&str| !name.is_empty() && !name.starts_with('#');
     let inside: Vec<String> = inside.iter().filter(is_named).map(|name| shown(name)).collect();
     let role = shown(role);
@@ -220,7 +222,7 @@ fn place(path: &[&str], noun: &str) -> String {
     }
 }
 
-/// A name that may come from elsewhere, fit for a log.
+/// Truncates and escapes an untrusted name for logging.
 fn shown(name: &str) -> String {
     name.chars().take(NAME_SHOWN_CHARS).flat_map(char::escape_debug).collect()
 }

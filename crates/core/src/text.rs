@@ -6,12 +6,12 @@ use std::fmt;
 /// The byte-order mark, as a character.
 const MARK: char = '\u{feff}';
 
-/// How many bytes are looked at to tell what a file seems to be.
+/// The number of bytes inspected to guess a file's format.
 const SAMPLE_BYTES: usize = 4096;
 
 /// Decodes a text file: UTF-8, with or without a byte-order mark, or UTF-16 with one.
 ///
-/// Gives the text without the mark. Line ends stay as they are; [`str::lines`] takes both kinds.
+/// Returns the text without the mark. Line endings are unchanged; [`str::lines`] handles both kinds.
 ///
 /// ```
 /// use conflux_core::text::decode;
@@ -26,10 +26,10 @@ const SAMPLE_BYTES: usize = 4096;
 /// ```
 ///
 /// # Errors
-/// Any other encoding, and what is no text. The error never shows what the file holds, as that may be a secret.
+/// Fails for other encodings and for binary data. The error never includes the file's contents, which may be secret.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     match bytes {
-        // The mark of UTF-32 begins as that of UTF-16.
+        // The little-endian UTF-32 mark starts with the UTF-16 mark, so check it first.
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(NotText::at_start(Seems::Utf32)),
         [0xff, 0xfe, units @ ..] => decode_utf16(units, u16::from_le_bytes),
         [0xfe, 0xff, units @ ..] => decode_utf16(units, u16::from_be_bytes),
@@ -42,7 +42,7 @@ fn decode_utf8(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
         Ok(text) => (text, false),
         Err(error) => {
             let valid = std::str::from_utf8(&bytes[..error.valid_up_to()]).unwrap_or_default();
-            // Without any other character of several bytes, the last one may as well be one of Latin-1.
+            // If there is no other multi-byte character, the final byte may be Latin-1 instead of truncated UTF-8.
             (valid, error.error_len().is_none() && !valid.is_ascii())
         }
     };
@@ -75,7 +75,7 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, 
     Ok(Cow::Owned(text))
 }
 
-/// A text without white space and byte-order marks around it: a variable has them that was read from a file.
+/// Trims white space and byte-order marks, which a variable may contain if it was read from a file.
 ///
 /// ```
 /// assert_eq!(conflux_core::text::trimmed("\u{feff}node b\r\n"), "node b");
@@ -85,7 +85,7 @@ pub fn trimmed(text: &str) -> &str {
     text.trim_matches(|character: char| character.is_whitespace() || character == MARK)
 }
 
-/// The beginning of a text, with an ellipsis where more follows.
+/// Truncates a text to `chars_max` characters, adding an ellipsis if anything was removed.
 pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -93,7 +93,7 @@ pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// Names the program that compressed a file, by its first bytes.
+/// Identifies a compression format from a file's first bytes.
 #[must_use]
 pub fn compression(bytes: &[u8]) -> Option<&'static str> {
     const STARTS: [(&[u8], &str); 5] = [
@@ -106,7 +106,7 @@ pub fn compression(bytes: &[u8]) -> Option<&'static str> {
     STARTS.iter().find(|(start, _)| bytes.starts_with(start)).map(|(_, name)| *name)
 }
 
-/// Why bytes are no text: where, and what they seem to be. It holds nothing of the content.
+/// An error from decoding text, with the position and a guess at the actual format. It includes none of the contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not UTF-8 text at line {line}, column {column} (byte {byte}): {seems}")]
 pub struct NotText {
@@ -121,7 +121,7 @@ impl NotText {
         NotText { line: 1, column: 1, byte: 1, seems }
     }
 
-    /// The fault comes after `text`, which takes `bytes` in the file.
+    /// Creates an error positioned after `text`, which occupies `bytes` bytes of the file.
     fn after(text: &str, bytes: usize, seems: Seems) -> NotText {
         let last = text.rsplit('\n').next().unwrap_or_default();
         let line = 1 + text.bytes().filter(|byte| *byte == b'\n').count();
@@ -133,19 +133,19 @@ impl NotText {
         }
     }
 
-    /// The line of the first byte that is no text, counted from 1.
+    /// Returns the line of the first invalid byte, counted from 1.
     #[must_use]
     pub fn line(&self) -> usize {
         self.line
     }
 
-    /// Its column in characters, counted from 1.
+    /// Returns the column of the first invalid byte in characters, counted from 1.
     #[must_use]
     pub fn column(&self) -> usize {
         self.column
     }
 
-    /// Its place in the file, counted from 1.
+    /// Returns the position of the first invalid byte in the file, counted from 1.
     #[must_use]
     pub fn byte(&self) -> usize {
         self.byte
@@ -166,7 +166,7 @@ enum Seems {
 }
 
 impl Seems {
-    /// Tells by the first bytes of a file that is not UTF-8, or has a byte 0.
+    /// Guesses the format of a file that is not UTF-8 or contains a NUL byte, from its first bytes.
     fn of(bytes: &[u8]) -> Seems {
         if let Some(name) = compression(bytes) {
             return Seems::Compressed(name);
@@ -176,7 +176,7 @@ impl Seems {
         }
         let sample = &bytes[..bytes.len().min(SAMPLE_BYTES)];
         let (pairs, _) = sample.as_chunks::<2>();
-        // Most characters of most files in UTF-16 are ASCII: one of their two bytes is 0, always the same one.
+        // Most UTF-16 files are mainly ASCII, so the same byte of most pairs is 0.
         for ascii in [0, 1] {
             let is_ascii = |pair: &&[u8; 2]| pair[1 - ascii] == 0 && pair[ascii] != 0;
             if pairs.len() > 1 && pairs.iter().filter(is_ascii).count() * 2 > pairs.len() {
@@ -223,7 +223,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 }
 
 fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
-    // Beside control characters: line separators, and marks that reorder text.
+    // Also escape line separators and bidirectional control marks.
     let is_unsafe = |c: char| {
         (c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')) && !kept.contains(&c)
     };

@@ -1,8 +1,9 @@
-//! Asks types what they are made of: a deserializer that follows a path into a type, notes what is asked for at its end,
-//! and refuses. No value is ever made whole, and a type that holds itself is followed once.
+//! Discovers a type's shape through its `Deserialize` implementation. A probing deserializer follows a path into the
+//! type, records what is requested at the end of the path, and returns an error. It never builds a complete value, and
+//! visits a recursive type only once.
 //!
-//! Types that take anything (internally tagged and untagged enums, flattened fields) say what they are made of by their
-//! refusals only: they are offered a few things, and what they miss is noted.
+//! Types that accept any input (internally tagged and untagged enums, flattened fields) reveal their structure only
+//! through errors. They are offered a few inputs, and the fields and variants named in the errors are recorded.
 
 use std::any::{TypeId, type_name};
 use std::cell::RefCell;
@@ -22,16 +23,17 @@ use crate::shape::{Shape, TYPES_MAX, Type, UNKNOWN};
 
 const PATH_MAX: usize = 100;
 
-/// Made-up values go no deeper.
+/// The maximum depth of filler values.
 const DEPTH_MAX: u32 = 32;
 
-/// Stands for the type of a part of which only refusals tell.
+/// The placeholder type index of a part that is known only from errors.
 const TOLD: usize = usize::MAX;
 
-/// So many fields are found out by what is missing.
+/// The maximum number of fields discovered through missing-field errors.
 const MISSING_MAX: usize = 256;
 
-/// What stands before a part may take only certain texts and bytes: these are tried, one after the other.
+/// Filler strings and byte lengths, tried in turn, because values before the target part may accept only certain
+/// formats.
 const TEXTS: [&str; 8] = [
     "",
     "0",
@@ -45,7 +47,7 @@ const TEXTS: [&str; 8] = [
 
 const BYTES: [usize; 8] = [0, 16, 1, 4, 8, 20, 32, 64];
 
-/// Those that were asked for. A type is read many times for it, and a leader asks anew.
+/// A cache of shapes. Probing deserializes a type many times, and each new leadership asks again.
 static KNOWN: Mutex<BTreeMap<TypeId, Shape>> = Mutex::new(BTreeMap::new());
 
 pub(crate) fn shape<T: DeserializeOwned + 'static>() -> Shape {
@@ -81,7 +83,7 @@ fn ask<T: DeserializeOwned>() -> Shape {
             known.insert((identity, found.kind), at);
         }
         let mut made = Type::of_kind(found.kind);
-        // By name: what is found out must not depend on the order.
+        // Sort by name, so that the result does not depend on declaration order.
         found.parts.sort_unstable();
         for (nth, (name, step)) in found.parts.into_iter().enumerate() {
             made.parts.push((name.to_owned(), at));
@@ -93,7 +95,7 @@ fn ask<T: DeserializeOwned>() -> Shape {
         }
         types.push(made);
     }
-    // Of what only refusals tell, nothing but the name is known.
+    // For parts discovered through errors, only the name is known.
     let unknown = types.len();
     let told = types.iter_mut().flat_map(|it| &mut it.parts).filter(|(_, part)| *part == TOLD);
     if told.map(|(_, part)| *part = unknown).count() > 0 {
@@ -102,30 +104,30 @@ fn ask<T: DeserializeOwned>() -> Shape {
     Shape::new(types)
 }
 
-/// A path to a type that was not looked at, and which part of which type it is.
+/// The path to an unvisited type, with its parent's index and its position among the parent's parts.
 type Unseen = (Vec<Step>, Option<(usize, usize)>);
 
-/// A way from a type to one of its parts.
+/// The position of a part within its type.
 type Step = usize;
 
-/// What is asked for at the end of a path.
+/// The type requested at the end of a path.
 struct Found {
-    /// Who reads the type, where it may be met again. Its name is used to find that out only.
+    /// The visitor's type name, if the type can occur again. Used only to detect repeats.
     identity: Option<Name>,
     kind: &'static str,
     parts: Vec<(&'static str, Step)>,
 }
 
-/// What is done at the end of a path.
+/// The input offered at the end of a path.
 #[derive(Clone, Copy)]
 enum Offer<'a> {
-    /// It is noted what is asked for.
+    /// No input; only record the request.
     Nothing,
-    /// A map with these fields, and, first, the tag of an enum.
+    /// A map with an optional enum tag, followed by these fields.
     Map(Option<(&'static str, &'static str)>, &'a [&'static str]),
-    /// A list, of the tag of an enum at most.
+    /// A list that is empty or contains only an enum tag.
     List(Option<&'static str>),
-    /// A name that is none.
+    /// An invalid variant name.
     Name,
 }
 
@@ -133,7 +135,7 @@ struct Walk<'a> {
     path: &'a [Step],
     offer: Offer<'a>,
     found: Option<Found>,
-    /// Which made-up values stand before the path.
+    /// Selects the filler values used along the path.
     nth: usize,
 }
 
@@ -145,7 +147,7 @@ fn look<T: DeserializeOwned>(path: &[Step]) -> Option<Found> {
     })
 }
 
-/// What a type that takes anything misses of what it is offered.
+/// Returns the part names that a type reveals in its errors when it is offered various inputs.
 fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
     let mut told = Vec::new();
     let offered = |offer: Offer<'_>| {
@@ -153,7 +155,7 @@ fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
         go::<T>(&mut Walk { path, offer, found: None, nth: 0 });
         LESSONS.take()
     };
-    // One field at a time is said to be missing.
+    // Each error names only one missing field.
     let missing = |tag| {
         let mut fields: Vec<&'static str> = Vec::new();
         loop {
@@ -175,7 +177,7 @@ fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
         told.push(variant.to_owned());
         let tag = fields.first().map(|tag| (*tag, variant));
         told.extend(missing(tag).0.into_iter().map(|field| format!("{variant}.{field}")));
-        // This counts those, too, that may be missing.
+        // The length also counts optional fields.
         let lengths = offered(Offer::List(Some(variant))).lengths;
         told.extend(lengths.into_iter().map(|length| format!("{variant} with {length} fields")));
     }
@@ -185,12 +187,12 @@ fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
 }
 
 fn go<T: DeserializeOwned>(walk: &mut Walk<'_>) {
-    // What comes of it is in `walk`. The type may refuse, and it may panic.
+    // The result is recorded in `walk`. Errors and panics are expected.
     let _ = panics::caught("describing it", || T::deserialize(Walker { walk, at: 0 }).map(drop));
 }
 
 thread_local! {
-    /// What refusals say.
+    /// Information collected from deserialization errors.
     static LESSONS: RefCell<Lessons> = RefCell::default();
 }
 
@@ -199,11 +201,11 @@ struct Lessons {
     missing: Vec<&'static str>,
     variants: Vec<Names>,
     lengths: Vec<String>,
-    /// What comes now is said of a type around the one at the end of the path.
+    /// Whether further errors come from an enclosing type instead of the one at the end of the path.
     is_over: bool,
 }
 
-/// Notes what a refusal says.
+/// Records information from an error, unless it comes from an enclosing type.
 fn learn(lesson: impl FnOnce(&mut Lessons)) {
     LESSONS.with_borrow_mut(|lessons| {
         if !lessons.is_over {
@@ -212,7 +214,7 @@ fn learn(lesson: impl FnOnce(&mut Lessons)) {
     });
 }
 
-/// The part that was followed has come to its end, and who asked for it wants more.
+/// Stops recording: the followed part has ended, and the enclosing type is requesting more.
 fn over() {
     LESSONS.with_borrow_mut(|lessons| lessons.is_over = true);
 }
@@ -231,7 +233,7 @@ impl de::Error for Refused {
     }
 
     fn invalid_length(_: usize, expected: &dyn de::Expected) -> Self {
-        // "struct Order with 3 elements": the name does not matter.
+        // Extract the length from a text such as "struct Order with 3 elements".
         let text = expected.to_string();
         let length = text.rsplit_once(" with ").and_then(|(_, length)| length.split(' ').next());
         if let Some(length) = length.filter(|length| length.bytes().all(|byte| byte.is_ascii_digit())) {
@@ -251,15 +253,15 @@ impl de::Error for Refused {
     }
 }
 
-/// Stands somewhere on a path.
+/// A deserializer positioned on a path.
 struct Walker<'w, 'a> {
     walk: &'w mut Walk<'a>,
-    /// How many steps are behind it.
+    /// The number of steps taken.
     at: usize,
 }
 
 impl<'a> Walker<'_, 'a> {
-    /// The next step; none at the end of the path.
+    /// Returns the next step, or `None` at the end of the path.
     fn step(&self) -> Option<Step> {
         self.walk.path.get(self.at).copied()
     }
@@ -272,7 +274,7 @@ impl<'a> Walker<'_, 'a> {
         Filler { nth: self.walk.nth, depth: 0 }
     }
 
-    /// Notes what is asked for, at the end of the path only: a type may ask for more after it was refused.
+    /// Records the request, but only at the end of the path, because a type may request more after an error.
     fn note<T>(self, identity: Option<Name>, kind: &'static str, parts: &[&'static str]) -> Result<T, Refused> {
         if self.at == self.walk.path.len() {
             let parts = parts.iter().enumerate().map(|(nth, name)| (*name, nth)).collect();
@@ -356,7 +358,7 @@ impl<'de> de::Deserializer<'de> for Walker<'_, '_> {
         self.note(None, "unit struct", &[])
     }
 
-    /// Is written as what is in it.
+    /// A newtype is encoded as its contents.
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_newtype_struct(self)
     }
@@ -400,13 +402,13 @@ impl<'de> de::Deserializer<'de> for Walker<'_, '_> {
         }
     }
 
-    /// As in the log.
+    /// Matches the log's encoding.
     fn is_human_readable(&self) -> bool {
         false
     }
 }
 
-/// Made-up elements, and the one behind them that is followed.
+/// A sequence of filler elements, followed by the element on the path.
 struct Elements<'w, 'a> {
     before: usize,
     walker: Option<Walker<'w, 'a>>,
@@ -420,7 +422,7 @@ impl<'de> SeqAccess<'de> for Elements<'_, '_> {
             self.before -= 1;
             return seed.deserialize(walker.filler()).map(Some);
         }
-        // A type that goes on after a refusal comes to an end.
+        // End the sequence for types that continue after an error.
         let Some(mut walker) = self.walker.take() else {
             over();
             return Ok(None);
@@ -429,7 +431,7 @@ impl<'de> SeqAccess<'de> for Elements<'_, '_> {
     }
 }
 
-/// The one entry of a map, or field of a struct, whose key or value is followed.
+/// A single map entry or struct field, whose key or value is on the path.
 struct Entry<'w, 'a> {
     key: Option<Key>,
     walker: Option<Walker<'w, 'a>>,
@@ -480,7 +482,7 @@ impl<'de, 'w, 'a> EnumAccess<'de> for Variant<'w, 'a> {
     }
 }
 
-/// What is in a variant. It is met in its enum only, so it needs no identity.
+/// The contents of a variant. They occur only in their enum, so they need no identity.
 struct Content<'w, 'a>(Walker<'w, 'a>);
 
 impl<'de> VariantAccess<'de> for Content<'_, '_> {
@@ -503,7 +505,7 @@ impl<'de> VariantAccess<'de> for Content<'_, '_> {
     }
 }
 
-/// Fields for a type that takes anything.
+/// A map of fields offered to a type that accepts any input.
 struct Offered<'a> {
     tag: Option<(&'static str, &'static str)>,
     fields: &'a [&'static str],
@@ -518,7 +520,7 @@ impl<'de> MapAccess<'de> for Offered<'_> {
         self.value = None;
         let name = if let Some((tag, variant)) = self.tag.take() {
             self.value = Some(variant);
-            // It is among the fields that are missing.
+            // The tag is also listed among the missing fields; do not offer it twice.
             self.fields = self.fields.split_first().filter(|(first, _)| **first == tag).map_or(self.fields, |it| it.1);
             tag
         } else if let Some((field, fields)) = self.fields.split_first() {
@@ -538,7 +540,7 @@ impl<'de> MapAccess<'de> for Offered<'_> {
     }
 }
 
-/// Makes up the smallest values there are, for what stands before the part that is followed.
+/// Generates minimal values for the parts that precede the one on the path.
 #[derive(Clone, Copy)]
 struct Filler {
     nth: usize,
@@ -624,7 +626,7 @@ impl<'de> de::Deserializer<'de> for Filler {
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: Name, variants: Names, visitor: V) -> Result<V::Value, Refused> {
-        // The first may hold the enum itself; the next try takes the next one.
+        // The first variant may be recursive, so each attempt picks the next one.
         let name = variants.get(self.nth % variants.len().max(1)).ok_or(Refused)?;
         visitor.visit_enum(FilledVariant { name, filler: self.inside()? })
     }

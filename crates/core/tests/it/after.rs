@@ -1,4 +1,4 @@
-//! A container takes the place of an earlier version of it.
+//! Tests of `After`, in which a container replaces its earlier version.
 
 #![expect(clippy::disallowed_types, reason = "a conversion that depends on a random order has to be found")]
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::common::{apply, call, fork, made, opened};
 
-/// A container of these values: it counts its actions.
+/// A container with the given types that counts its actions.
 #[derive(Debug)]
 struct Of<M, S> {
     version: u32,
@@ -101,7 +101,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     apply(&mut alone, &first);
     let snapshot = alone.save().expect("it is written");
 
-    // The new program goes on with the data of the old one, which can read all that it writes.
+    // The new program continues with the old program's data, and the old one can read everything it writes.
     let mut both = Store::restore(Arc::new(after()), &snapshot).expect("it has that version, too");
     assert_eq!((both.container().version(), both.digest()), (1, alone.digest()));
     assert_eq!(both.save().expect("it is written"), snapshot);
@@ -116,7 +116,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     apply(&mut both, &batch);
     assert_eq!(both.digest(), alone.digest());
 
-    // The old program alone stops at the upgrade, and names the version.
+    // The old program halts at the upgrade and names the version.
     let to = after().edition().expect("it can be upgraded to");
     let upgrade = Upgrade::new(to, "ops", "");
     let upgrade = leader.upgrade(101, leader.stamps(1, Default::default()), 1, upgrade).expect("it takes the state up");
@@ -128,7 +128,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     let halt = alone.apply(&Batch::decode(&bytes).expect("it is read"), |_, _, _| {}).unwrap_err();
     assert_eq!(halt, Halt::Version { came: 2, is: 1 });
 
-    // The next release has the new version alone, and still tells of the upgrade.
+    // The next release has only the new version, and still lists the upgrade.
     let snapshot = both.save().expect("it is written");
     let next = Store::restore(Arc::new(new(2, || More::Clear)), &snapshot).expect("it is its version");
     assert_eq!((next.digest(), next.editions()), (both.digest(), both.editions()));
@@ -138,7 +138,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     assert_eq!(refused, Some(RestoreError::Halt(Halt::Version { came: 2, is: 1 })));
 }
 
-/// A caller may have asked by the old program before, and ask again by the new one.
+/// A caller may send a call through the old program and retry it through the new one.
 #[test]
 fn a_call_is_the_same_by_either_program_and_none_loses_a_part() {
     let after = After::new(old(), new(2, || More::Clear), counted).expect("it reads all");
@@ -154,7 +154,7 @@ fn a_call_is_the_same_by_either_program_and_none_loses_a_part() {
     assert_eq!(batch.actions(), 1, "{batch:?}");
 }
 
-/// Each node would make another state.
+/// Each node would compute a different state.
 #[test]
 fn a_conversion_that_depends_on_a_random_order_is_refused() {
     type Many = (HashMap<u64, u64>, u64);

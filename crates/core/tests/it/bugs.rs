@@ -1,4 +1,4 @@
-//! Bugs that are planted show.
+//! Tests that planted bugs have an observable effect.
 
 use std::sync::Arc;
 use std::time::Duration;

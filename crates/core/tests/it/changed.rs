@@ -1,4 +1,4 @@
-//! A container was changed, and goes on with what it made before.
+//! Tests of a changed container that continues with data written by its earlier code.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ struct Old {
     sum: u64,
 }
 
-/// As it was.
+/// The container before the change.
 type Before = Program<Old, Action>;
 
 fn before() -> Before {
@@ -26,12 +26,12 @@ fn before() -> Before {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct New {
     sum: u64,
-    /// A field more: the same state has another digest.
+    /// An added field, which changes the state's digest.
     #[serde(default)]
     largest: u64,
 }
 
-/// As it is: it doubles, and will have no 13.
+/// The container after the change: its reducer doubles, and panics on 13.
 type After = Program<New, Action>;
 
 fn after() -> After {
@@ -43,7 +43,7 @@ fn after() -> After {
     Program { version: 2, code: Digest(7), ..Program::new(New::default(), reduce) }
 }
 
-/// A snapshot of the old container, and the bytes of a batch behind it.
+/// Returns a snapshot of the old container and the encoded batch that follows it.
 fn saved(first: u64, second: u64) -> (Vec<u8>, Vec<u8>) {
     let mut store = opened(before());
     commit(&mut store, vec![call(1, 1, None, Action::Added(first))]);
@@ -69,12 +69,12 @@ fn a_state_of_other_code_is_refused_unless_it_is_meant() {
     assert!(matches!(applied, Applied::Changes(changes) if changes.len() == 1));
     assert_eq!((store.index(), &**store.state()), (Index(2), &New { sum: 17, largest: 6 }), "as this code reduces");
 
-    // From here on it is this code's.
+    // From here on, the history belongs to the new code.
     let again = restored(&store);
     assert_eq!((again.index(), again.state()), (Index(2), store.state()));
 }
 
-/// Puts the first record of a batch in again, behind the others.
+/// Appends a copy of a batch's first record.
 fn call_again<C: Container>(batch: &mut Batch<C>) {
     let first = batch.records[0].clone();
     Arc::make_mut(&mut batch.records).push(first);
@@ -133,7 +133,7 @@ fn damage_is_damage_whoever_made_it() {
     }
 }
 
-/// The issue that this is for: a field more kept every node from starting.
+/// Adding a field to the state must not prevent nodes from starting.
 #[test]
 fn a_snapshot_is_read_by_a_program_whose_state_has_a_field_more() {
     let old = || Arc::new(before());
@@ -144,11 +144,11 @@ fn a_snapshot_is_read_by_a_program_whose_state_has_a_field_more() {
     assert_eq!((&**reshaped.state(), reshaped.is_reshaped()), (&New { sum: 7, largest: 0 }, true));
     let again = restored(&reshaped);
     assert!(!again.is_reshaped());
-    // A field less: the way back.
+    // Rolling back removes the field again.
     let back = Store::restore(old(), &again.save().expect("it is written")).expect("it is read");
     assert_eq!((back.state().sum, back.is_reshaped()), (7, true));
 
-    // What was damaged is refused, wherever it is.
+    // Corruption is rejected wherever it occurs.
     let at = bytes.windows(3).position(|bytes| bytes == b"sum").expect("fields are named") + 3;
     assert_eq!(bytes[at], 7);
     let mut damaged = bytes;
@@ -174,7 +174,7 @@ fn releases_that_know_code_by_other_digests_share_a_history() {
 
     let mut new = Store::restore(today.clone(), &old.save().expect("it is written")).expect("it is the same code");
     let second = led(&new, 2);
-    // A node of the release knows no other digest, nor does it in a snapshot.
+    // A node of the earlier release knows only the old digest, including in snapshots.
     apply(&mut old, &second);
     apply(&mut new, &second);
     Store::restore(released, &new.save().expect("it is written")).expect("it is its code");
@@ -183,7 +183,7 @@ fn releases_that_know_code_by_other_digests_share_a_history() {
     apply(&mut follower, &first);
     let fresh = led(&Store::new(today), 1);
     assert_eq!((fresh.header.code, led(&follower, 3).header.code), (Digest(9), Digest(5)));
-    // One that begins anew is today's alone.
+    // A new generation uses only the current digest.
     let reborn = new.reborn(1, Roster::default());
     assert_eq!(led(&reborn, 4).header.code, Digest(9));
     let other = Store::new(Arc::new(script(7, vec![Digest(4)]))).apply(&first, |_, _, _| {}).err();

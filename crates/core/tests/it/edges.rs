@@ -1,4 +1,4 @@
-//! Corners that no random run is likely to meet; most of them were bugs once.
+//! Edge cases that random tests are unlikely to reach, mostly regression tests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn chosen(id: &str) -> Option<Box<ChosenId>> {
     Some(Box::new(ChosenId { id: id.into(), call: Digest(1) }))
 }
 
-/// A batch that fits `store`, whatever is in it.
+/// Returns a batch of arbitrary records that directly follows `store`.
 fn batch<C: Container>(store: &Store<C>, counter: u64, records: Vec<Record<C>>) -> Batch<C> {
     let id = BatchId { term: 1, incarnation: Incarnation(1), counter };
     let header = Header {
@@ -84,7 +84,7 @@ fn a_batch_can_be_gone_through_action_by_action() {
         "what made no action was judged at a place, too"
     );
 
-    // Now it follows on something else, as any other does that is to be skipped.
+    // Its predecessor is no longer the head, so it is skipped.
     assert!(store.actions_in(&batch).expect("it is skipped").is_empty());
     let mut misplaced = self::batch(&store, 9, vec![]);
     misplaced.header.base = Index(7);
@@ -100,7 +100,7 @@ fn a_state_that_somebody_holds_is_not_touched() {
     assert!(**store.state() == *held && !Arc::ptr_eq(store.state(), &held), "it is copied when it is asked for");
     commit(&mut store, vec![call(2, 1, None, 5)]);
     assert_eq!((*held, **store.state()), (5, 10));
-    // As a node does whose reducer broke halfway: its readers see the last state that was whole.
+    // After a reducer fails halfway, a node shows its readers the last complete state.
     store.put_back(index, held);
     assert_eq!((store.index(), **store.state()), (Index(1), 5));
 }
@@ -129,13 +129,13 @@ fn what_a_batch_made_here_led_to_is_not_reduced_again() {
 
 #[test]
 fn a_session_opens_however_long_the_cluster_was_idle() {
-    // Nothing was logged, so the clock of every store stands still, and the leader's goes on.
+    // Nothing was logged, so the stores' clocks stand still while the leader's advances.
     let mut store = Store::new(Arc::new(Counter));
     let mut leader = fork(&store);
-    // The second comes when nothing is due yet, so that nothing but itself could move the clock.
+    // The second request arrives when nothing is due, so only it can advance the clock.
     for (number, minutes) in [(1, 300), (2, 340), (3, 3_000)] {
         let now = leader.stamps(0, HOUR / 60 * minutes);
-        // Two tries: the first may only log that something was forgotten.
+        // Two attempts, because the first may only log a sweep.
         for attempt in 0..2 {
             let open = Request::Open { id: session("a", number), as_of: store.stamps().elapsed };
             let batch = leader.batch(number * 2 + attempt, now, 0, vec![open], false).expect("sound");
@@ -159,7 +159,7 @@ fn an_expired_session_stays_expired_under_a_leader_that_keeps_sessions_longer() 
     assert!(late.expect("sound").is_none(), "a late copy of its opening brings it to life");
 }
 
-/// Of one that was never open, it would be told that its calls cannot take effect any more.
+/// Otherwise, calls of a session that was never open would be reported as unable to take effect.
 #[test]
 fn only_what_was_open_has_expired() {
     let mut store = opened(Counter);
@@ -169,7 +169,7 @@ fn only_what_was_open_has_expired() {
         matches!(found, Found::Forgotten)
     };
     assert!(!known(&store, 1) && !known(&store, 2));
-    // More than are known by name: of the first of them it cannot be told any more.
+    // Expire more sessions than are remembered, so that the oldest are no longer known.
     let (mut leader, most) = (fork_that_keeps(&store, short), 4096);
     for (from, to, seconds) in [(2, 2 + most, 20), (0, 0, 40)] {
         let as_of = Duration::from_secs(seconds);
@@ -195,7 +195,7 @@ fn an_idle_leader_is_asked_whether_something_is_due() {
         assert_eq!(made.is_some(), due, "{elapsed:?}");
         due
     };
-    // An instant later than it is kept: first the chosen id, then the session.
+    // Just after each retention period: first the chosen id expires, then the session.
     for (counter, kept) in [(3, HOUR + Duration::from_secs(300)), (5, HOUR * 2)] {
         assert!(!forgets(&mut leader, counter, kept), "{kept:?}");
         assert!(forgets(&mut leader, counter + 1, kept + Duration::from_nanos(1)), "{kept:?}");
@@ -220,7 +220,7 @@ fn an_origin_that_never_says_what_it_has_is_not_served_for_ever() {
         next = last;
         assert!(next as usize <= 2 * conflux_core::session::OUTCOMES_MAX, "nothing bounds what is held");
     }
-    // What it may do is to ask for no more, and to raise its floor: the session itself goes on as it is.
+    // The session's next call number is unchanged.
     assert_eq!(leader.next(SessionKey(1)), Some(CallNumber(next)));
 }
 
@@ -232,7 +232,7 @@ fn a_store_that_is_taken_up_again_is_the_next_generation() {
     assert_eq!((again.generation(), again.head(), again.index()), (2, store.head(), store.index()));
     assert_eq!(again.roster(), &roster);
     assert!(again.sessions().key(&session("a", 1)).is_some(), "retries of before must find what became of them");
-    // A name that was drawn is one that JavaScript holds exactly, and never that of the founded one.
+    // A random generation is a safe JavaScript integer, and never that of a newly founded cluster.
     let name = |drawn| opened(Counter).reborn(drawn, Roster::default()).generation();
     assert_eq!((name(0), name(u64::MAX)), (1, 9_007_199_254_740_991));
 }
@@ -244,7 +244,7 @@ fn who_is_meant_to_vote_is_part_of_the_history() {
     let voters: std::collections::BTreeSet<NodeName> = ["a", "b"].map(NodeName::from).into();
     let ask = |change| Request::Roster { change, voters: voters.clone() };
     let remove = RosterChange::Remove { name: "a".into(), incarnations: [Incarnation(3)].into() };
-    // Two in one batch build on each other; what would leave nobody is left out.
+    // Two changes in one batch build on each other. A change that would leave no voter is omitted.
     let requests = vec![ask(remove), ask(RosterChange::Seat("c".into())), ask(RosterChange::Unseat("b".into()))];
     apply(&mut store, &made(&mut leader, requests));
     let store = restored(&store);
@@ -297,7 +297,7 @@ fn a_request_that_no_replica_could_read_back_is_left_out() {
     let store = opened(Counter);
     let long = "x".repeat(257);
     let requests = vec![
-        // Once this went round 2^64 times.
+        // A floor above the call number must not wrap around.
         call(1, u64::MAX, None, 1),
         Request::Void { session: SessionKey(1), number: CallNumber(1), floor: CallNumber(2) },
         call(1, 1, chosen(&long), 1),
@@ -305,7 +305,7 @@ fn a_request_that_no_replica_could_read_back_is_left_out() {
         open("", 1),
     ];
     assert!(fork(&store).batch(2, store.stamps(), 0, requests, false).expect("sound").is_none());
-    // What just fits is taken, and read back.
+    // A value at the size limit is accepted and can be decoded.
     let fits = "x".repeat(256);
     let requests = vec![call(1, 1, chosen(&fits), 1), Request::Open { id: session(&fits, 1), as_of: Duration::MAX }];
     assert_eq!(made(&mut fork(&store), requests).records.len(), 2);
@@ -327,7 +327,7 @@ fn a_floor_forgets_and_never_comes_back() {
     assert_eq!(from(2), [2, 3, 4].map(|index| Some(Index(index))));
     assert_eq!(from(4), [Some(Index(4))]);
 
-    // In memory nothing keeps a floor below its call.
+    // In memory, nothing prevents a floor from exceeding its call number.
     let (session, number, floor) = (SessionKey(1), CallNumber(5), CallNumber(u64::MAX));
     let void = batch(&store, 3, vec![Record::Void { session, number, floor }]);
     store.apply(&void, |_, _, _| {}).expect("a floor above is as high as it gets");
@@ -356,7 +356,7 @@ fn a_batch_that_contradicts_the_table_stops_the_node() {
 
     assert!(matches!(is(nothing(1, None, Verdict::Nothing)), Corrupt::NotNext { came: 1, next: 2, .. }));
     assert!(matches!(is(nothing(3, None, Verdict::Nothing)), Corrupt::NotNext { came: 3, next: 2, .. }));
-    // Once this made a table that could not be saved after the next sweep.
+    // Accepting this would produce a table that cannot be saved after the next sweep.
     assert!(matches!(is(nothing(2, chosen("x"), Verdict::Nothing)), Corrupt::Remembered(_)));
     assert!(matches!(is(nothing(2, other.clone(), Verdict::Nothing)), Corrupt::Remembered(_)));
     assert!(matches!(is(nothing(2, other, Verdict::Repeated)), Corrupt::NotRemembered(_)));
@@ -389,7 +389,7 @@ fn a_batch_that_contradicts_the_table_stops_the_node() {
 fn chosen_ids_beyond_the_most_are_not_taken_and_none_is_forgotten_early() {
     let mut store = opened(Counter);
     let retention = Retention { chosen_ids_max: 2, ..Retention::default() };
-    // One batch each, or all in one: what a batch holds itself counts.
+    // Ids chosen within the same batch also count towards the limit.
     let mut outcomes = |elapsed, calls: &[(u64, Option<&str>)]| {
         let requests = calls.iter().map(|(number, id)| call(*number, 1, id.and_then(chosen), 1)).collect();
         let made = made_at(&mut fork_that_keeps(&store, retention), at(elapsed), requests);
@@ -407,9 +407,9 @@ fn chosen_ids_beyond_the_most_are_not_taken_and_none_is_forgotten_early() {
     };
     let (now, later) = (Duration::ZERO, Duration::from_secs(301));
     assert_eq!(outcomes(now, &[(1, Some("a")), (2, Some("b")), (3, Some("c")), (4, None)]), "12-3");
-    // Those that are remembered are answered; ids of their own are not needed.
+    // Remembered ids are still answered, and calls without a chosen id are unaffected.
     assert_eq!(outcomes(now, &[(5, Some("a")), (6, Some("c")), (7, None), (8, Some("b"))]), "1-42");
-    // When some are forgotten there is room again, for what was not taken too.
+    // Once ids expire there is room again, also for the calls that were refused.
     assert_eq!(outcomes(later, &[(9, Some("c")), (10, Some("d")), (11, Some("e"))]), "56-");
     assert_eq!(store.sessions().chosen_count(), 2);
     assert!(store.sessions().find_chosen("a").is_none() && store.sessions().find_chosen("c").is_some());
@@ -420,7 +420,7 @@ fn a_call_that_may_have_been_forgotten_is_not_decided_again() {
     let seconds = Duration::from_secs;
     let mut store = opened(Counter);
     let (mut counter, mut number) = (1, 0);
-    // Whether the call takes effect.
+    // Returns whether the call takes effect.
     let mut try_at = |store: &mut Store<Counter>, now: Duration, id: &str, first_try: Duration| {
         (counter, number) = (counter + 1, number + 1);
         let first_tries = FirstTries::from([((SessionKey(1), CallNumber(number)), first_try)]);
@@ -430,16 +430,16 @@ fn a_call_that_may_have_been_forgotten_is_not_decided_again() {
         store.apply(&made.expect("something to log"), |_, _, _| {}).expect("it fits");
         store.index() > before
     };
-    // The clock stands still between what the caller was told and the decision.
+    // The clock does not advance between the time that the caller observed and the decision.
     let first_try = store.stamps().elapsed;
     assert!(try_at(&mut store, first_try, "x", first_try));
     assert!(!try_at(&mut store, seconds(300), "x", first_try), "it is remembered");
     let idle = store.stamps().elapsed;
-    // In the batch that forgets it.
+    // Retry in the batch that expires the id.
     assert!(!try_at(&mut store, seconds(302), "x", first_try), "it may have been forgotten");
     assert!(try_at(&mut store, seconds(3000), "y", idle), "nothing was forgotten that was decided since its first try");
 
-    // A snapshot does not tell what was forgotten, and nothing is performed twice for that.
+    // This snapshot does not record what expired, but no call runs twice as a result.
     let mut restored = restored(&store);
     assert!(!try_at(&mut restored, seconds(3001), "x", first_try));
     let now = restored.stamps().elapsed;
@@ -470,7 +470,7 @@ fn the_clock_stops_at_its_end() {
     made_at(&mut leader, stamps, vec![]);
 }
 
-/// Fields of a snapshot of a [`Counter`], to be made wrong.
+/// The fields of a snapshot of a [`Counter`], for tests to corrupt.
 #[derive(Clone)]
 struct Snapshot {
     generation: u64,
@@ -505,7 +505,7 @@ impl Snapshot {
             bytes.put_u64(0);
             bytes.put_u8(0x10);
         }
-        // The roster: no seats were named, nobody was removed.
+        // The roster: no seats and no removed nodes.
         bytes.extend([0, 0]);
         let table = std::mem::replace(&mut bytes, vec![3]);
         bytes.put_u32(1);
@@ -552,13 +552,13 @@ enum Nested {
 
 #[test]
 fn a_hostile_value_cannot_exhaust_the_stack() {
-    // The reader's own limit does not count enums: once this aborted the process.
+    // The deserializer's own limit does not count enums, so without our check this would overflow the stack.
     let mut hostile = [0x81, 0xa2, b'I', b'n'].repeat(1_000_000);
     hostile.extend([0xa4, b'L', b'e', b'a', b'f']);
     Nested::decode(&hostile).expect_err("it is too deep");
     let arrays = [vec![0x91; 1_000_000], vec![0xc0]].concat();
     <serde_json::Value as Payload>::decode(&arrays).expect_err("it is too deep");
-    // Depth behind all kinds of scalars, so that none is measured wrong.
+    // Put the nesting after every kind of scalar, to check that each is measured correctly.
     let mut skipped = vec![0xdc, 0, 12];
     skipped.extend([0xcb, 0x91, 0x91, 0x91, 0x91, 0x91, 0x91, 0x91, 0x91]);
     skipped.extend([0xcd, 0x91, 0x91, 0xd0, 0x91, 0xce, 0x91, 0x91, 0x91, 0x91]);
@@ -653,14 +653,14 @@ fn an_action_that_cannot_be_written_fails_its_call_alone() {
 fn a_batch_stays_small_enough_for_a_heartbeat_to_pass() {
     const MAX: usize = 4 << 20;
     let store = opened(Program::new(0, |sum: &mut usize, text: &String| *sum += text.len()));
-    // With the five bytes in front of each text that say how long it is.
+    // Each string also has a five-byte length header.
     let decide = |sizes: &[usize]| {
         let calls = (1..).zip(sizes).map(|(number, size)| call(number, 1, None, "x".repeat(size - 5))).collect();
         let records = made(&mut fork(&store), calls).records;
         let verdict = |record| if let Record::Call { verdict, .. } = record { verdict } else { panic!("it is a call") };
         records.iter().cloned().map(verdict).collect::<Vec<_>>()
     };
-    // What goes over the bound ends the batch, and what is behind it is for the next one.
+    // The action that exceeds the limit ends the batch. Later calls are left for the next one.
     let decided = decide(&[MAX, 70_000, 70_000]);
     assert!(matches!(&*decided, [Verdict::Action(_), Verdict::Action(_)]));
     assert_eq!(decide(&[MAX / 2, MAX / 2, 70_000, 70_000]).len(), 3);

@@ -1,5 +1,5 @@
-//! A container whose values live elsewhere, as those of a script do: it says itself how they are written, and several
-//! nodes share it.
+//! Tests of a container whose values live in another runtime, as a script's do. It defines its own encoding, and
+//! several nodes share it.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use conflux_core::payload::{decode_foreign, digest_foreign, encode_foreign};
 use conflux_core::*;
 use serde_json::{Value, json};
 
-/// Nothing that serde knows. There is none of 13.
+/// A value that does not use serde. 13 is invalid.
 #[derive(Clone, Debug, PartialEq)]
 struct Handle(u64);
 
@@ -41,7 +41,7 @@ impl Payload for Handle {
     }
 }
 
-/// Says of everything something else than what is provided. Its state is a sum, which ought to be even.
+/// Overrides the provided methods. Its state is a sum, which should be even.
 #[derive(Debug)]
 struct Engine;
 
@@ -102,7 +102,7 @@ impl Container for Engine {
         state.write(output)
     }
 
-    /// Takes what it needs, and looks at no more.
+    /// Reads only the bytes that it needs.
     fn restore(&self, input: &mut dyn Read) -> Result<Handle, PayloadError> {
         let mut bytes = [0; 14];
         input.read_exact(&mut bytes).map_err(PayloadError::new)?;
@@ -110,7 +110,7 @@ impl Container for Engine {
     }
 }
 
-/// A store of a container, one call further.
+/// Returns a store of the container after one call.
 fn added<C: Container<Method = u64>>(container: C, number: u64) -> Store<C> {
     let mut store = opened(container);
     commit(&mut store, vec![call(1, 1, None, number)]);
@@ -156,7 +156,7 @@ fn a_container_that_is_shared_is_the_same_one() {
     let refused = added(Arc::new(Engine), 1).sessions().find(&session("a", 1), CallNumber::FIRST);
     assert!(matches!(refused, Found::Decided(Outcome::Rejected { rejection, .. }) if *rejection == "not one".into()));
 
-    // What either of them saved the other takes up: the version, the code and the bytes are one.
+    // Each can restore the other's snapshot, because version, code and encoding are the same.
     let saved = store.save().expect("it is written");
     assert_eq!(saved, added(Engine, 6).save().expect("it is written"));
     let origins = Origins::of_snapshot(&saved).expect("it says so itself");

@@ -1,6 +1,7 @@
-//! The bytes of a batch and of a snapshot, for ever: a log written by one version is read by the next.
+//! Golden bytes of a batch and a snapshot, which ensure that later releases can read a log written by this one.
 //!
-//! When one of these fails, the layout has changed: that takes a new layout number, and code that reads the old one.
+//! If one of these tests fails, the layout has changed. That requires a new layout number, and code that still reads
+//! the old layout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use crate::common::{Action, Board, Method, bytes_of, quiet_planned_panics, sessi
 use conflux_core::*;
 use serde_json::{Map, json};
 
-/// In the present layout.
+/// A batch in the current layout.
 const BATCH: &str = "
     030300000000000000fe0000000000000002000000000000000300000000000000fe0000000000000001000000000000
     00000000000000000001000000000000000000000000000000000000000368e5cf8b010000005ed0b200000000f0debc
@@ -20,7 +21,7 @@ const BATCH: &str = "
     5c1d4167f6d46f17e0dee0982af8cbd000010602450269640100000000000000000000000000000002020100
 ";
 
-/// The same batch in the layout before, which is read for ever.
+/// The same batch in layout 2, which must stay readable.
 const BATCH_2: &str = "
     020300000000000000fe0000000000000002000000000000000300000000000000fe0000000000000001000000000000
     00000000000000000001000000000000000000000000000000000000000368e5cf8b010000005ed0b200000000f0debc
@@ -43,7 +44,7 @@ const SNAPSHOT: &str = "
     738101a161a57472616365cf849addc47f4122803d6e4a1a9b1d30ec9e3e49dc28871ed9
 ";
 
-/// One in the layout before, which is read for ever.
+/// A snapshot in layout 3, which must stay readable.
 const SNAPSHOT_3: &str = "
     030100000000000000000000000000000000000000000000000000000001000000000000000a01000000000000030000
     0000000000fe0000000000000002000000000000000368e5cf8b010000005ed0b2000000000240420f00000000000201
@@ -180,7 +181,7 @@ fn a_snapshot() {
     }
 }
 
-/// Replicas of two releases compare digests: the same value must come to the same one in both.
+/// Replicas of different releases compare digests, so a value's digest must not change.
 #[test]
 fn digests() {
     let text = |length: usize| json!("x".repeat(length));
@@ -213,7 +214,7 @@ fn a_verdict_alone() {
     assert_eq!(kinds, 6);
 }
 
-/// As the constants above are written.
+/// Formats bytes like the constants above.
 fn hex(bytes: &[u8]) -> String {
     let digits = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let lines: String = bytes.chunks(48).map(|line| format!("    {}\n", digits(line))).collect();

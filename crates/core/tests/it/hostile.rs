@@ -1,5 +1,5 @@
-//! Promise 11: whatever the bytes are, reading them gives a value or an error; it never panics, and holds no more memory
-//! than the bytes account for.
+//! Promise 11: decoding arbitrary bytes returns a value or an error. It never panics, and its memory use is bounded by
+//! the size of the input.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -10,7 +10,7 @@ use crate::common::{Board, Method, apply, bytes_of, fork, open, quiet_planned_pa
 use conflux_core::*;
 use proptest::prelude::*;
 
-/// Counts what each thread holds, and the most it ever held.
+/// An allocator that tracks each thread's current and peak memory use.
 struct Counting;
 
 thread_local! {
@@ -18,7 +18,7 @@ thread_local! {
 }
 
 #[expect(unsafe_code, reason = "an allocator is unsafe; this one only counts")]
-// SAFETY: everything is left to the system's allocator.
+// SAFETY: all operations are delegated to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let _ = HELD.try_with(|it| {
@@ -43,14 +43,14 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-/// The most memory that `run` held at a time.
+/// Returns the peak memory use of `run`.
 fn most_held(run: impl FnOnce()) -> usize {
     HELD.set((0, 0));
     run();
     HELD.get().1
 }
 
-/// A store that has something of everything, and a batch on top of it.
+/// Returns a store that uses every feature, and a batch that follows it.
 fn sample(calls: u64) -> (Store<Board>, Batch<Board>) {
     quiet_planned_panics();
     let mut store = Store::new(Arc::new(Board));
@@ -82,7 +82,7 @@ fn sample(calls: u64) -> (Store<Board>, Batch<Board>) {
     (store, last)
 }
 
-/// All that can be done with bytes from outside. What can be read is used, as a node would.
+/// Feeds untrusted bytes to every decoder, and uses whatever decodes, as a node would.
 fn feed(store: &Store<Board>, bytes: &[u8]) {
     let _ = Batch::<Board>::peek(bytes);
     if let Ok(batch) = Batch::<Board>::decode(bytes) {
@@ -102,7 +102,7 @@ fn feed(store: &Store<Board>, bytes: &[u8]) {
     }
 }
 
-/// A store that was taken for good must go on working.
+/// Checks that a store that was accepted keeps working.
 fn go_on(store: Store<Board>) {
     let mut store = restored(&store);
     let mut fork = Fork::new(store.clone(), u64::MAX, Incarnation(9), Retention::default());
@@ -130,9 +130,9 @@ fn go_on(store: Store<Board>) {
 
 #[derive(Clone, Debug)]
 enum Damage {
-    /// From a place on, so many bytes give way to these.
+    /// Replaces a range, given by offset and length, with these bytes.
     Replace(usize, usize, Vec<u8>),
-    /// A part comes twice.
+    /// Duplicates a range.
     Repeat(usize, usize),
 }
 
@@ -142,7 +142,7 @@ fn damage() -> impl Strategy<Value = Damage> {
         1 => any::<usize>().prop_map(|at| Damage::Replace(at, usize::MAX, vec![])),
         1 => (any::<usize>(), prop::collection::vec(any::<u8>(), 1..12)).prop_map(|(at, it)| Damage::Replace(at, 0, it)),
         1 => (any::<usize>(), 1..40usize).prop_map(|(at, len)| Damage::Repeat(at, len)),
-        // A number becomes as large as can be.
+        // Sets a number to its maximum.
         2 => (any::<usize>(), 1..9usize).prop_map(|(at, len)| Damage::Replace(at, len, vec![0xff; len])),
     ]
 }
@@ -167,7 +167,7 @@ proptest! {
     fn any_bytes(bytes: Vec<u8>) {
         let (store, _) = sample(3);
         feed(&store, &bytes);
-        // Behind a right first byte and a right header there is more to get wrong.
+        // A valid first byte and a valid header let the input reach more of the decoder.
         feed(&store, &[&[3], &*bytes].concat());
         let header = Batch::<Board> { header: sample(0).1.header, records: Arc::default() }.encode().expect("it is written");
         feed(&store, &[&header[..header.len() - 1], &*bytes].concat());

@@ -23,7 +23,7 @@ fn numbered(client: u128, number: u64) -> String {
     NumberedCall { client, number }.to_string()
 }
 
-/// Its state lists the first 8 bytes of all actions.
+/// Returns a store whose state lists the first 8 bytes of each action.
 fn recorder() -> Store<Program<Vec<String>, String>> {
     opened(Program::new(Vec::new(), |all: &mut Vec<String>, text: &String| all.push(text.chars().take(8).collect())))
 }

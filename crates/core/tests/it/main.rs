@@ -1,6 +1,6 @@
-//! Tests of the core by what users see of it.
+//! Tests of the core through its public API.
 //!
-//! One program holds all these tests: what they are built from is made once.
+//! All tests are in one binary, so that their dependencies are built once.
 
 mod after;
 #[cfg(feature = "bugs")]

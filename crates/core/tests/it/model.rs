@@ -1,8 +1,8 @@
-//! The promises of the core, over any order of events, against a model that is too simple to be wrong: a plain list,
-//! gone through from the start.
+//! Checks the core's promises under arbitrary event orders against a trivially simple model: a plain list, replayed
+//! from the start.
 //!
-//! The world below plays leaders, clients, an engine that loses, delays and repeats batches, and replicas that lag and
-//! restart. What they saw is written down; afterwards the model goes through the log and says what they should have.
+//! The simulated world has leaders, clients, an engine that loses, delays and duplicates batches, and replicas that lag
+//! and restart. Their observations are recorded, and then compared with what the model derives from the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn retention(term: u64) -> Retention {
     if term % 2 == 1 { RETENTION_ODD } else { RETENTION }
 }
 
-// What may happen.
+// The possible events.
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -61,7 +61,7 @@ enum Op {
     },
 }
 
-/// What becomes of a batch on its way to the log.
+/// The fate of a batch on its way to the log.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Logged,
@@ -141,7 +141,7 @@ fn op() -> impl Strategy<Value = Op> {
 
 // The world.
 
-/// What a replica was seen to be after an entry of the log, or ought to be.
+/// A replica's observed or expected state after a log entry.
 #[derive(Debug, PartialEq)]
 struct Seen {
     state: State,
@@ -149,7 +149,7 @@ struct Seen {
     head: BatchId,
     stamps: Stamps,
     digest: Digest,
-    /// What the table says of every call that was ever asked for.
+    /// The session table's answer for every call ever requested.
     table: Vec<String>,
     told: Vec<(SessionKey, CallNumber, String)>,
 }
@@ -158,7 +158,7 @@ struct Replica {
     store: Store<Board>,
     entries: usize,
     history: History<Board>,
-    /// A subscriber, how far it is and what it heard.
+    /// A subscriber's index and the events that it received.
     subscriber: Index,
     heard: Vec<Heard>,
 }
@@ -171,12 +171,12 @@ enum Heard {
 struct Leader {
     fork: Fork<Board>,
     replica: usize,
-    /// What was forked, and every batch since.
+    /// The store that was forked, and every batch since.
     base: Store<Board>,
     tail: Vec<Batch<Board>>,
 }
 
-/// How often something of a kind happened: a run in which nothing does proves nothing.
+/// Counts events by kind, because a run in which nothing happens proves nothing.
 type Tally = BTreeMap<&'static str, u64>;
 
 struct World {
@@ -188,7 +188,7 @@ struct World {
     counter: u64,
     opens: Vec<(SessionId, Duration)>,
     clients: [u64; 3],
-    /// With the count of entries that each replica had applied.
+    /// Observations, each with the number of entries that the replica had applied.
     seen: Vec<(usize, Seen)>,
     tally: Tally,
 }
@@ -290,7 +290,7 @@ impl World {
         let batch = leader.fork.batch(counter, stamps, counter * 31, requests, compare).expect("the fork is sound");
         let sessions = leader.fork.store().sessions();
         let refused = opens.iter().filter(|(id, _)| sessions.key(id).is_none()).count();
-        // Whoever asked after the last that expired is let in, and what is due is decided.
+        // Sessions requested after the last sweep cutoff are opened, and due calls are decided.
         for (id, as_of) in &opens {
             assert!(*as_of < sessions.swept_before() || sessions.key(id).is_some(), "{id} may be open, and is not");
         }
@@ -312,7 +312,7 @@ impl World {
         let incarnation = Incarnation(leader.replica as u64 + 1);
         assert_eq!(batch.header.id, BatchId { term: self.term, incarnation, counter });
 
-        // The bytes say it all.
+        // The encoding loses nothing.
         let bytes = batch.encode().expect("a batch can be written");
         let read = Batch::<Board>::decode(&bytes).expect("what was written is read");
         assert_eq!(read.encode().as_ref(), Ok(&bytes));
@@ -340,14 +340,14 @@ impl World {
         }
     }
 
-    /// What is asked for; and, of that, the calls that are the next of their sessions.
+    /// Returns the requests, and the calls among them that are next in their sessions.
     fn requests(&mut self, asks: Vec<Ask>) -> (Vec<Request<Board>>, Vec<(SessionKey, CallNumber)>) {
         let mut due = Vec::new();
         let mut nexts: BTreeMap<SessionKey, u64> = BTreeMap::new();
         let mut requests = Vec::new();
         for ask in asks {
             let fork = &self.leader.as_ref().expect("there is a leader").fork;
-            // A session that is open on the fork mostly; else one that is not (any more, or yet).
+            // Usually pick a session that is open on the fork, and otherwise one that has expired or is not open yet.
             let keys: Vec<_> = self.opens.iter().filter_map(|(id, _)| fork.store().sessions().key(id)).collect();
             let key = |which: usize| match keys.get(which % (keys.len() + 1)) {
                 Some(key) => *key,
@@ -358,7 +358,7 @@ impl World {
                 let number = match pick {
                     Pick::Next => {
                         *next += 1;
-                        // One that is opened by this same batch has no calls yet.
+                        // A session opened by this same batch has no calls yet.
                         if fork.next(key).is_some() {
                             due.push((key, CallNumber(*next - 1)));
                         }
@@ -508,13 +508,13 @@ struct Model {
     stamps: Stamps,
     sessions: Vec<ModelSession>,
     chosen: Vec<ModelChosen>,
-    /// Every place: its action, and the state after it.
+    /// The action at each index, and the state after it.
     places: Vec<(Vec<u8>, State)>,
     tally: Tally,
 }
 
 impl Model {
-    /// What a replica ought to be that has come as far, and told this at its last step.
+    /// Returns the expected observation of a replica at this point, which reported `told` in its last step.
     fn seen(&self, told: Vec<(SessionKey, CallNumber, String)>) -> Seen {
         Seen {
             state: self.state.clone(),
@@ -527,7 +527,7 @@ impl Model {
         }
     }
 
-    /// Takes the model through one entry of the log; gives what is to be told.
+    /// Applies one log entry to the model and returns the outcomes to report.
     fn entry(&mut self, bytes: &[u8]) -> Vec<(SessionKey, CallNumber, String)> {
         let Batch { header, records } = Batch::<Board>::decode(bytes).expect("what was written is read");
         if header.prev != self.head {
@@ -610,7 +610,7 @@ impl Model {
         told
     }
 
-    /// Runs the method, and its action, on the state as it is.
+    /// Runs the method on the current state and applies its action.
     fn judge(
         &mut self,
         header: &Header,
@@ -695,12 +695,12 @@ fn check(world: &World) -> Tally {
         after.push(model.seen(told));
     }
 
-    // Promises 1, 4 and 5: whatever a replica was seen to be is what the log says.
+    // Promises 1, 4 and 5: every observation of a replica matches the log.
     for (entries, seen) in &world.seen {
         assert_eq!(seen, &after[*entries], "after entry {entries}");
     }
 
-    // Promise 7: no holes, and the past is what it was.
+    // Promise 7: subscribers see no gaps, and past states are correct.
     let state_at = |index: Index| match index.0 {
         0 => State::default(),
         place => model.places[place as usize - 1].1.clone(),

@@ -1,4 +1,4 @@
-//! States that nest deep.
+//! Tests of deeply nested states.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ struct Forest {
 
 type Grows = Program<Forest, u32>;
 
-/// A forest of one tree, which an action puts into so many others; 0 fells it.
+/// A forest with one tree. An action wraps the tree in that many more levels; 0 removes it.
 fn grows(others: u32) -> Grows {
     Program::new(Forest { others: (0..others).collect(), tree: Nested::Leaf }, |Forest { tree, .. }, action| {
         if *action == 0 {
@@ -34,7 +34,7 @@ fn grows(others: u32) -> Grows {
     })
 }
 
-/// A cluster of one, as the node drives it.
+/// A single-node cluster, driven as a node would drive it.
 struct Cluster {
     store: Store<Grows>,
     leader: Fork<Grows>,
@@ -59,7 +59,7 @@ impl Cluster {
         made
     }
 
-    /// Performs calls, so many at once at most, and gives what became of each: nothing, or why it failed.
+    /// Performs calls in batches of at most `at_once`, and returns each call's failure message, if any.
     fn perform(&mut self, methods: &[u32], at_once: usize) -> Vec<Option<String>> {
         let first = self.store.sessions().get(SessionKey(1)).expect("it is open").next().0;
         let mut ended = Vec::new();
@@ -77,7 +77,7 @@ impl Cluster {
         ended
     }
 
-    /// As a node that comes late takes it up.
+    /// Saves and restores the store, as for a node that joins late.
     fn save_and_restore(&self) {
         assert!(restored(&self.store).state() == self.store.state());
         self.store.state().to_json().expect("it is shown");
@@ -88,10 +88,10 @@ fn too_deep() -> Option<String> {
     Some("the state would nest deeper than 1024 levels".to_owned())
 }
 
-/// Once a state of 257 levels stopped each node at its next snapshot.
+/// A state of more than 256 levels must not halt a node at its next snapshot.
 #[test]
 fn a_state_that_grows_deeper_is_saved_until_a_call_fails() {
-    // A large state is not looked at behind each batch.
+    // A large state is not measured after each batch.
     for (at_once, others) in [(1, 0), (7, 0), (1000, 0), (1, 9000), (1000, 9000)] {
         let mut cluster = Cluster::new(others);
         let ended = cluster.perform(&[1; LEVELS_MAX as usize + 9], at_once);
@@ -100,7 +100,7 @@ fn a_state_that_grows_deeper_is_saved_until_a_call_fails() {
         let taken = LEVELS_MAX as usize - 1;
         assert!(ended[..taken].iter().all(Option::is_none), "{at_once} at once");
         assert!(ended[taken..].iter().all(|ended| *ended == too_deep()), "{at_once} at once");
-        // What makes it less deep is taken.
+        // A call that reduces the depth is accepted.
         assert_eq!(cluster.perform(&[0, 1], at_once), [None, None]);
     }
 }
@@ -129,7 +129,7 @@ enum Folder {
     Folder(BTreeMap<String, Folder>),
 }
 
-/// Is read in two steps: all that is in it first.
+/// Deserialized in two steps, with its contents buffered first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Tree {
@@ -137,7 +137,7 @@ enum Tree {
     Branch { it: Vec<Tree> },
 }
 
-/// Puts a value into so many others, and does with it what nodes do with a state, on the thread of a test.
+/// Wraps a value `times` times, then does everything with it that nodes do with a state, on the test's thread.
 fn lives<T: Payload + Clone + PartialEq>(times: usize, leaf: T, inside: fn(T) -> T) -> Result<(), PayloadError> {
     let value = (0..times).fold(leaf, |value, _| inside(value));
     let mut bytes = Vec::new();

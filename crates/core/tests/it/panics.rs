@@ -1,4 +1,4 @@
-//! Where a container panicked, by a hook that the program installs.
+//! Tests that a panic hook installed by the program records where a container panicked.
 
 use std::panic;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
-//! Values that are made up: of every kind of type, the same from the same seed, and such as can be written and read.
+//! Tests that random values can be generated for every kind of type, are reproducible from a seed, and survive
+//! encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -11,14 +12,14 @@ use conflux_core::{Never, Payload, Random};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Values of many seeds.
+/// Generates values from many seeds.
 fn samples<T: Payload>() -> Vec<T> {
     (0..300)
         .map(|seed| T::sample(&mut Random::new(seed)).unwrap_or_else(|error| panic!("seed {seed}: {error}")))
         .collect()
 }
 
-/// Makes values up twice, and has them written and read.
+/// Generates the values twice, and encodes and decodes them.
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned + Debug + PartialEq + Send + Sync + 'static>() -> Vec<T> {
     let values = samples::<T>();
@@ -32,7 +33,7 @@ fn check<T: Serialize + DeserializeOwned + Debug + PartialEq + Send + Sync + 'st
     values
 }
 
-/// The same, and each of these shows in one of the values.
+/// Like `check`, and also checks that each of `parts` occurs in some value.
 #[track_caller]
 fn check_for<T: Serialize + DeserializeOwned + Debug + PartialEq + Send + Sync + 'static>(parts: &[&str]) {
     let values: Vec<_> = check::<T>().iter().map(|value| format!("{value:?}")).collect();
@@ -41,7 +42,7 @@ fn check_for<T: Serialize + DeserializeOwned + Debug + PartialEq + Send + Sync +
     }
 }
 
-/// How many different ones there are.
+/// Counts the distinct values.
 fn different<T: Debug>(values: &[T]) -> usize {
     values.iter().map(|value| format!("{value:?}")).collect::<BTreeSet<_>>().len()
 }

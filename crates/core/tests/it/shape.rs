@@ -1,4 +1,4 @@
-//! What types are made of, by which programs of unlike shape are told apart.
+//! Tests of shapes, which detect programs with different types.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use crate::common::quiet_planned_panics;
 use conflux_core::*;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// What `a` and `b` have of unlike types, in words.
+/// Describes the differences between the shapes of two types.
 fn between<A: Payload, B: Payload>() -> String {
     let (a, b) = (A::shape(), B::shape());
     assert_eq!(a.mark() == b.mark(), a == b);
@@ -60,7 +60,7 @@ mod new {
         Clear,
     }
 
-    /// Another name alone is no difference.
+    /// A different name alone is not a difference.
     #[derive(Serialize, Deserialize)]
     pub(crate) struct Thing {
         pub(crate) name: String,
@@ -91,7 +91,7 @@ mod new {
     }
 }
 
-/// A type that takes only some texts.
+/// A type that accepts only some strings.
 mod chrono_like {
     use super::*;
 
@@ -120,7 +120,7 @@ fn what_differs_is_named() {
     assert!(said.contains("b has the value field `more`, which a has not"), "{said}");
 }
 
-/// The same bytes, written by a program in which all is in another order, and types are named and shared otherwise.
+/// The same encoding, from a program that orders everything differently and names and shares its types differently.
 #[test]
 fn neither_order_nor_names_of_types_count() {
     #[derive(Serialize, Deserialize)]
@@ -170,7 +170,7 @@ fn neither_order_nor_names_of_types_count() {
         street: String,
         number: u32,
     }
-    /// The circle is twice as long.
+    /// The cycle is twice as long.
     #[derive(Serialize, Deserialize)]
     struct Outer {
         replies: Vec<Inner>,
@@ -189,11 +189,11 @@ fn neither_order_nor_names_of_types_count() {
     }
     assert_eq!(between::<State, Everything>(), "");
     assert_eq!(between::<Comment, Inner>(), "");
-    // What is in a tuple has its place.
+    // Order matters in a tuple.
     assert_ne!(between::<(u8, String), (String, u8)>(), "");
 }
 
-/// Reads a list of numbers as a list of pairs, and passes over what it cannot read.
+/// Reads a list of numbers as a list of pairs, and skips what it cannot read.
 fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
     struct Pairs;
     impl<'de> serde::de::Visitor<'de> for Pairs {
@@ -215,7 +215,7 @@ fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error
     deserializer.deserialize_seq(Pairs)
 }
 
-/// What a struct misses behind one of its fields is no part of that field.
+/// A struct's later missing fields must not be attributed to an earlier field.
 #[test]
 fn the_fields_behind_a_map_are_not_the_maps() {
     #[derive(Serialize, Deserialize)]
@@ -232,7 +232,7 @@ fn the_fields_behind_a_map_are_not_the_maps() {
     assert_eq!(between::<Behind, Less>(), "a has the value field `number`, which b has not");
 }
 
-/// Types that cannot be gone through, or not with care.
+/// Types that are impossible or awkward to probe.
 #[test]
 fn any_type_comes_to_an_end() {
     quiet_planned_panics();
@@ -269,7 +269,7 @@ fn any_type_comes_to_an_end() {
     assert_ne!(between::<Expression, (Expression, u8)>(), "");
 }
 
-/// Nodes of two releases compare these: they must not change.
+/// Nodes of different releases compare these marks, so they must not change.
 #[test]
 fn marks_are_the_same_in_every_release() {
     let marks = [

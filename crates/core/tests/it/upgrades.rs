@@ -1,4 +1,4 @@
-//! A history goes on with another edition: the same on the leader's fork, on every store, and from a snapshot.
+//! Tests that an upgrade has the same effect on the leader's fork, on every store, and after restoring a snapshot.
 
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ fn upgrade(fork: &mut Fork<Adding>, counter: u64, factor: u8) -> Result<Batch<Ad
     fork.upgrade(counter, stamps, 1, to(factor))
 }
 
-/// What a follower gets.
+/// Returns the batch as a follower receives it.
 fn sent(batch: &Batch<Adding>) -> Batch<Adding> {
     Batch::decode(&batch.encode().expect("it is written")).expect("it is read")
 }
@@ -114,7 +114,7 @@ fn forks_and_stores_go_on_alike_and_so_does_who_reads_the_snapshot() {
     assert_eq!(told, [(1, 0, 0, "", ""), (3, 2, 5_000, "ops", "because")]);
     assert_eq!(follower.former_edition().map(|code| &**code), Some(&[1][..]));
 
-    // Whatever the node was started with.
+    // The snapshot's code applies, regardless of the code the node was started with.
     let snapshot = follower.save().expect("it is written");
     for started_with in [1, 2, 3] {
         let restored = Store::restore(Arc::new(Adding::of(started_with)), &snapshot).expect("it brings its code");
@@ -137,7 +137,7 @@ fn what_does_not_load_or_take_up_the_state_changes_nothing() {
     assert_eq!((batch.actions(), &**leader.store().state()), (1, &vec![5]));
 }
 
-/// A caller that retries after the upgrade may write the same call otherwise.
+/// A caller that retries after the upgrade may encode the same call differently.
 #[test]
 fn a_request_id_from_before_names_its_call_alone() {
     let mut leader = fork(&opened(Adding::of(1)));
@@ -149,7 +149,7 @@ fn a_request_id_from_before_names_its_call_alone() {
     assert!(matches!(another.records[0], Record::Call { verdict: Verdict::Conflict, .. }), "{another:?}");
 }
 
-/// A release that knows no editions reads the snapshots of a history that it can be a part of.
+/// A release without support for editions must be able to read the snapshots of any history that it can take part in.
 #[test]
 fn a_history_of_an_earlier_release_carries_no_code_until_the_first_upgrade() {
     let store = opened(Adding::of(2));

@@ -1,11 +1,11 @@
-//! A state asks for a call at a time.
+//! Tests of timers, with which a state requests a call at a given time.
 
 use std::time::Duration;
 
 use crate::common::{apply, fork, opened};
 use conflux_core::*;
 
-/// Asks for its only call after so many seconds.
+/// Requests its only call after the given number of seconds.
 #[derive(Debug)]
 struct Asks(u64);
 
@@ -33,7 +33,7 @@ impl Container for Asks {
     }
 }
 
-/// `time` is that of a wall clock: taken for `elapsed`, it would come in 57 years.
+/// A wall-clock `time` mistaken for `elapsed` would be due in 57 years.
 #[test]
 fn a_time_that_never_comes_is_a_failure_and_so_is_a_panic() {
     for (seconds, expected) in [(60, None), (1_800_000_000, Some("not from 1970")), (13, Some("planned: no 13"))] {

@@ -1,4 +1,4 @@
-//! Containers for the tests, and the steps from a request to an applied batch.
+//! Test containers, and helpers that turn requests into applied batches.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -34,8 +34,8 @@ pub(crate) struct State {
     pub(crate) trace: u64,
 }
 
-/// A container in which every mistake shows: its state depends on the order of the actions and on all that a context
-/// tells, and its actions carry what their methods saw.
+/// A container that exposes every mistake: its state depends on the order of the actions and on everything in the
+/// context, and its actions record what their methods saw.
 #[derive(Debug)]
 pub(crate) struct Board;
 
@@ -87,7 +87,7 @@ impl Container for Board {
     }
 }
 
-/// Adds numbers: the smallest container there is.
+/// A minimal container that adds numbers.
 #[derive(Debug)]
 pub(crate) struct Counter;
 
@@ -114,7 +114,7 @@ impl Container for Counter {
     }
 }
 
-/// A container of any types, as a program of any version and code: each method is its own action.
+/// A container with configurable types, version and code. Each method is its own action.
 #[derive(Clone, Debug)]
 pub(crate) struct Program<S, A> {
     pub(crate) version: u32,
@@ -184,14 +184,14 @@ pub(crate) fn fork<C: Container>(store: &Store<C>) -> Fork<C> {
     Fork::new(store.clone(), 1, Incarnation(1), Retention::default())
 }
 
-/// The next batch of a leader, as a replica reads it.
+/// Returns a leader's next batch, as a replica decodes it.
 pub(crate) fn made_at<C: Container>(leader: &mut Fork<C>, stamps: Stamps, requests: Vec<Request<C>>) -> Batch<C> {
     let counter = leader.store().head().counter + 1;
     let batch = leader.batch(counter, stamps, 0, requests, false).expect("sound").expect("something to log");
     Batch::decode(&batch.encode().expect("it is written")).expect("it is read")
 }
 
-/// The same at the time of the batch before.
+/// Like `made_at`, at the time of the previous batch.
 pub(crate) fn made<C: Container>(leader: &mut Fork<C>, requests: Vec<Request<C>>) -> Batch<C> {
     let stamps = leader.store().stamps();
     made_at(leader, stamps, requests)
@@ -217,7 +217,7 @@ pub(crate) fn opened<C: Container>(container: C) -> Store<C> {
     store
 }
 
-/// The store that a snapshot of this one gives.
+/// Returns the store after a round trip through a snapshot.
 pub(crate) fn restored<C: Container>(store: &Store<C>) -> Store<C> {
     Store::restore(store.container().clone(), &store.save().expect("it is saved")).expect("it is restored")
 }
@@ -228,7 +228,7 @@ pub(crate) fn bytes_of<T: Payload>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Where [`Board`] panics with such a line, as a failure tells it.
+/// Returns the location, as reported in a failure, of the given line in which [`Board`] panics.
 pub(crate) fn place_of(line: &str) -> Option<String> {
     let at = include_str!("mod.rs").lines().position(|any| any.contains(line))?;
     Some(format!("{}:{}", file!(), at + 1))
