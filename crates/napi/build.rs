@@ -1,4 +1,4 @@
-//! Tells the linker that Node brings a part of what is called.
+//! Configures the linker for symbols that Node.js provides at load time.
 
 fn main() {
     napi_build::setup();

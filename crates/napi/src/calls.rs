@@ -1,4 +1,4 @@
-//! The calls of one node, from JavaScript and back.
+//! Performs the calls that JavaScript submits to a node, and returns their outcomes.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::container::JsContainer;
 use crate::outcome;
 use crate::teller::Teller;
 
-/// The most answers in one job.
+/// The maximum number of answers in one job.
 const ANSWERS_MAX: usize = 1024;
 
-/// Performs what comes, in its order, until nothing more can come and all is answered.
+/// Performs incoming calls in order, until the channel is closed and all calls are answered.
 pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedReceiver<String>, teller: Arc<Teller>) {
     let mut performs = FuturesUnordered::new();
     let mut is_open = true;
@@ -41,8 +41,8 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
     }
 }
 
-/// Begins calls: for each there is a line with its number, the time that it has in milliseconds or 0, and its request id as JSON or
-/// nothing; and a line with its name and arguments, as a JSON array.
+/// Parses and starts calls. Each call has two lines. The first has its number, its timeout in milliseconds (0 for the
+/// default) and an optional request id as JSON. The second has its name and arguments as a JSON array.
 fn begun(
     node: &Node<JsContainer>,
     written: &str,

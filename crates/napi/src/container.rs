@@ -1,4 +1,4 @@
-//! The container: each function is a job for the thread of JavaScript.
+//! The `Container` implementation, which runs each function as a job on the JavaScript thread.
 
 use std::fmt::Write as _;
 use std::io::Read;
@@ -23,10 +23,10 @@ pub(crate) struct JsContainer {
     edition: usize,
 }
 
-/// The number of spaces and tabs by which `changes.js` records the effect of an action behind its JSON.
+/// The number of spaces and tabs that `changes.js` appends to an action's JSON to record its effect.
 const EFFECT_BITS: usize = 16;
 
-/// A text as JSON.
+/// Encodes a string as JSON.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a string can be written to memory")
 }
@@ -52,13 +52,14 @@ impl JsContainer {
         })
     }
 
-    /// Like [`ask`](Self::ask), for a job whose answer is empty or says what is wrong.
+    /// Like [`ask`](Self::ask), for a job whose answer is empty on success and an error message otherwise.
     fn attempt(&self, job: &str, arguments: std::fmt::Arguments<'_>) -> Result<(), Failure> {
         let message = self.ask(job, arguments).unwrap_or_else(|Ended| "the thread of JavaScript has ended".into());
         if message.is_empty() { Ok(()) } else { Err(Failure { message, at: None }) }
     }
 
-    /// Converts a state of another version. `from` is the index of its edition, or -1 if the program lacks that.
+    /// Converts a state of another version. `from` is the index of its edition, or -1 if the program lacks that
+    /// edition.
     fn convert(&self, from: isize, version: u32, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
         let next = JsState::to_come(&self.program.queue);
         self.attempt("migrate", format_args!("{},{},{from},{version},{is_trial}", state.number(), next.number()))?;
@@ -67,7 +68,7 @@ impl JsContainer {
     }
 }
 
-/// The clocks of a batch, and its seed in decimal digits or its key in 64 hex digits.
+/// Formats a batch's timestamps, followed by its seed in decimal or its key as 64 hex digits.
 fn clocks(batch: &BatchContext) -> String {
     let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
     match RandomKey::in_scope(batch.seed) {
@@ -94,7 +95,7 @@ fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     }
 }
 
-/// How long a sequencer pauses whose thread of JavaScript has ended, until its node is closed.
+/// The sequencer's pause between attempts after the JavaScript thread has ended, until the node is closed.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Container for JsContainer {
@@ -111,7 +112,7 @@ impl Container for JsContainer {
     }
 
     /// # Panics
-    /// When the method breaks; [`decide_batch`](Container::decide_batch) tells it as a failure.
+    /// Panics if the method fails. [`decide_batch`](Container::decide_batch) returns a failure instead.
     fn decide(&self, state: &JsState, method: Method, context: &Context<'_>) -> Result<Option<Action>, Reject> {
         let batch = BatchContext {
             base: Index(context.index().0 - 1),
@@ -168,7 +169,7 @@ impl Container for JsContainer {
     }
 
     /// # Panics
-    /// When the application's `migrate` fails.
+    /// Panics if the application's `migrate` fails.
     fn migrate(&self, from_version: u32, state: &mut JsState) {
         self.convert(-1, from_version, state, true).unwrap_or_else(|failure| std::panic::panic_any(failure));
     }
@@ -178,7 +179,7 @@ impl Container for JsContainer {
     }
 
     /// # Panics
-    /// When the application's `wake` fails.
+    /// Panics if the application's `wake` fails.
     fn wake(&self, state: &JsState) -> Option<Wake<Method>> {
         if !self.about().has_wake {
             return None;
@@ -250,7 +251,7 @@ impl Container for JsContainer {
         let (from, to, base) = (state.number(), next.number(), batch.base.0);
         let said = self.ask("decide", format_args!("{from},{to},{base},{},[{written}]", clocks(batch)));
         let Ok(said) = said else {
-            // Nothing is decided: whatever was said now would be committed as what the application's functions say.
+            // Decide nothing: any decision would be committed as if the application's functions had made it.
             long::goes_on();
             std::thread::sleep(PAUSE);
             return Decided { decisions: Vec::new(), damaged: true };
@@ -262,7 +263,7 @@ impl Container for JsContainer {
         decided
     }
 
-    /// Adds a job and does not wait for it: only the thread of JavaScript reads states.
+    /// Queues a job without waiting for it, which is safe because only the JavaScript thread reads states.
     fn reduce_batch(
         &self,
         state: &mut JsState,
@@ -302,7 +303,7 @@ fn failure(json: &str) -> Failure {
         .unwrap_or_else(|error| Failure { message: format!("a failure cannot be read: {error}"), at: None })
 }
 
-/// Reads a decision as `container.js` writes it: a letter for what it is, and JSON.
+/// Parses a decision as `container.js` writes it: one letter for the kind, followed by JSON.
 fn decision(line: &str) -> Decision<Action, Reject> {
     let failed = |message: String| Decision::Failed(Failure { message, at: None });
     let (kind, json) = line.split_at_checked(1).unwrap_or(("", ""));

@@ -17,10 +17,10 @@ use crate::container::JsContainer;
 use crate::program::{Failed, Program, ProgramOptions};
 use crate::queue::Queue;
 
-/// The longest time for which a cluster of one delays its opening for an upgrade.
+/// The longest time that a single-node cluster waits for an upgrade while opening.
 const UPGRADE_WAIT: Duration = Duration::from_secs(10);
 
-/// The options of `conflux(...)`, as `options.js` has looked at them.
+/// The options of `conflux(...)`, after validation by `options.js`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Description {
@@ -91,7 +91,7 @@ fn milliseconds(name: &str, time: f64) -> Result<Duration, String> {
         .map_err(|_| format!("{name} is {time}, which is no number of milliseconds"))
 }
 
-/// The channels between nodes of this process, by name.
+/// Returns the in-process channel with this name, creating it on first use.
 fn memory_channel(name: String) -> MemoryChannel {
     static CHANNELS: LazyLock<Mutex<HashMap<String, MemoryChannel>>> = LazyLock::new(Mutex::default);
     CHANNELS.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default().clone()
@@ -154,9 +154,9 @@ impl ChannelOptions {
     }
 }
 
-/// Why a node did not open.
+/// The reason a node failed to open.
 pub(crate) enum NotOpened {
-    /// The server by which the nodes talk is away: it may come.
+    /// The server that connects the nodes is unreachable, which may be temporary.
     Unreachable(String),
     Wrong(String),
 }
@@ -167,7 +167,7 @@ impl From<String> for NotOpened {
     }
 }
 
-/// Opens the node that is described.
+/// Opens a node from its options in JSON.
 pub(crate) async fn open(
     (queue, node): (&Arc<Queue>, u32),
     description: &str,
@@ -207,9 +207,9 @@ pub(crate) async fn open(
         OpenError::Channel(ChannelError::Unreachable { reason }) => NotOpened::Unreachable(reason),
         error => NotOpened::Wrong(error.to_string()),
     })?;
-    // Reduces the end of the log, too, which is not known to be committed yet: code that cannot continue it must not open.
+    // Also reduce the possibly uncommitted tail of the log, so that opening fails if this code cannot apply it.
     drop(node.provisional_state());
-    // The only voter upgrades at once, so its first calls can wait for the new code.
+    // A sole voter upgrades immediately, so wait to let its first calls run on the new code.
     let deadline = Instant::now() + UPGRADE_WAIT;
     while is_about_to_upgrade(&node, own) && failed.get().is_none() && Instant::now() < deadline {
         sleep(Duration::from_millis(10)).await;

@@ -1,21 +1,21 @@
 //! The native part of the npm package `conflux`.
 //!
-//! A container's functions are closures of the application, so they run in its own thread, and the states stay there as
-//! plain values. All else is conflux: the engine, disks and sockets have threads of their own, which an event loop that is
-//! busy does not hold up.
+//! A container's functions are closures of the application, so they run on its JavaScript thread, and states stay there
+//! as plain values. Everything else is native: the Raft engine, disks and sockets run on their own threads, so a busy
+//! event loop does not delay them.
 //!
-//! `packages/conflux` has the other half, and the interface that people use. Both talk in JSON:
+//! `packages/conflux` contains the JavaScript half and the public API. The two halves communicate in JSON.
 //!
-//! | | |
+//! | module | purpose |
 //! |-|-|
-//! | `queue` | the jobs for the thread of JavaScript, in order |
-//! | `state` | a state, by the number that it has there |
+//! | `queue` | the ordered jobs for the JavaScript thread |
+//! | `state` | numbered handles to states that JavaScript holds |
 //! | `program` | the editions of the container that a node can run |
-//! | `container` | the container: each function is a job for that thread |
-//! | `description` | what a node is described by |
+//! | `container` | the container, which runs each function as a job |
+//! | `description` | the options of a node |
 //! | `recovery` | backups, restore and recovery |
-//! | `calls`, `outcome` | performs, and what they came to |
-//! | `questions` | what else a node is asked |
+//! | `calls`, `outcome` | calls and their outcomes |
+//! | `questions` | all other requests to a node |
 //! | `teller` | notifies JavaScript of states and answers |
 //! | `realm` | the functions that JavaScript calls |
 

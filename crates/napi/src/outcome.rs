@@ -1,4 +1,4 @@
-//! The outcome of a perform as JSON.
+//! Encodes the outcome of a call as JSON.
 
 use std::fmt::Write as _;
 

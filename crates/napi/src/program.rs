@@ -12,7 +12,7 @@ use crate::queue::Queue;
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ProgramOptions {
     methods: Vec<String>,
-    /// Texts that stand for sets of functions. Many editions share one.
+    /// Texts that identify sets of functions. Many editions share one.
     functions: Vec<String>,
     /// The application's own edition first, then the earlier ones.
     editions: Vec<EditionOptions>,
@@ -30,17 +30,17 @@ struct EditionOptions {
     has_wake: bool,
 }
 
-/// One edition. JavaScript knows it by its index.
+/// One edition, which JavaScript identifies by its index.
 pub(crate) struct Edition {
     pub(crate) version: u32,
     pub(crate) code: Digest,
-    /// It runs by the rules of the first release of the package, which cannot read a history that names editions.
+    /// Whether it follows the rules of the package's first release, which cannot read a history that contains editions.
     pub(crate) is_legacy: bool,
     pub(crate) has_wake: bool,
 }
 
 impl Edition {
-    /// Returns the bytes by which a history names it.
+    /// Returns the bytes that identify the edition in a history.
     pub(crate) fn name(&self) -> Vec<u8> {
         format!(r#"{{"version":{},"code":"{:032x}"}}"#, self.version, self.code.0).into_bytes()
     }
@@ -49,7 +49,7 @@ impl Edition {
 /// The functions of one node. JavaScript holds them until this is dropped.
 pub(crate) struct Program {
     pub(crate) queue: Arc<Queue>,
-    /// The number of the node in its thread.
+    /// The node's number within its JavaScript thread.
     pub(crate) node: u32,
     pub(crate) methods: Vec<String>,
     pub(crate) editions: Vec<Edition>,

@@ -1,4 +1,4 @@
-//! Questions of an application to a node.
+//! An application's requests to a node, other than calls: reads, status, membership, subscriptions and HTTP serving.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -19,15 +19,15 @@ use crate::recovery::write_backup;
 use crate::state::JsState;
 use crate::teller::Teller;
 
-/// The most changes in one answer. JavaScript holds a state for each.
+/// The maximum number of changes in one answer. JavaScript holds a state for each.
 const CHANGES_MAX: usize = 32;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum Question {
-    /// A linearizable read. The state comes as all states do, before the answer.
+    /// A linearizable read. The state is sent as a normal notification before the answer.
     Linearize,
-    /// The outcome of a perform.
+    /// Looks up the outcome of a call by its request id.
     Outcome(String),
     Status,
     Members,
@@ -39,12 +39,13 @@ pub(crate) enum Question {
     DemoteMember(String),
     RemoveMember(String),
     TransferLeadership(Option<String>),
-    /// The next changes of a stream, which begins where it is asked first: after a place, or now.
+    /// Fetches the next changes of a stream. The first request starts the stream after index `from`, or at the current
+    /// state.
     Changes {
         stream: u32,
         from: Option<u64>,
     },
-    /// The stream is not wanted any more.
+    /// Closes a stream.
     EndOfChanges(u32),
     Listen {
         host: String,
@@ -58,12 +59,12 @@ pub(crate) enum Question {
     },
 }
 
-/// A node that can be asked.
+/// An open node, with its streams and HTTP servers.
 pub(crate) struct Asked {
     pub(crate) node: Node<JsContainer>,
     pub(crate) teller: Arc<Teller>,
     streams: Mutex<HashMap<u32, Arc<Stream>>>,
-    /// Its servers end when this says so, or is dropped.
+    /// The servers stop when this is set to `true` or dropped.
     closing: watch::Sender<bool>,
     servers: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -79,18 +80,18 @@ impl Asked {
         Asked { node, teller, streams: Mutex::default(), closing: watch::channel(false).0, servers: Mutex::default() }
     }
 
-    /// Closes the node and its servers. When this returns, nothing of them is left.
+    /// Closes the node and its servers, and waits until they have stopped.
     pub(crate) async fn close(&self) {
         self.closing.send_replace(true);
         self.node.close().await;
         let servers = std::mem::take(&mut *self.servers.lock().unwrap_or_else(PoisonError::into_inner));
         for server in servers {
-            // One that panicked has ended, too.
+            // A server that panicked has also stopped.
             let _ = server.await;
         }
     }
 
-    /// The answer as JSON, with the states that it names, or what is wrong.
+    /// Returns the answer as JSON together with the states that it refers to, or an error message.
     pub(crate) async fn answer(&self, question: Question) -> Result<(String, Vec<JsState>), String> {
         let Question::Changes { stream, from } = question else {
             return Ok((self.plain_answer(question).await?, Vec::new()));
@@ -158,7 +159,8 @@ impl Asked {
         Ok(format!("[{said}]"))
     }
 
-    /// `index, action, state` for each action, one after the other; for a reset the action is `null`. Nothing at the end.
+    /// Returns a flat JSON array with `index, action, state` for each change; a reset has the action `null`. The array
+    /// is empty at the end of the stream.
     async fn changes(&self, number: u32, from: Option<Index>) -> (String, Vec<JsState>) {
         let stream = {
             let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
@@ -187,7 +189,7 @@ impl Asked {
         (format!("[{said}]"), states)
     }
 
-    /// Serves the node over HTTP; tells the address.
+    /// Serves the node over HTTP and returns the bound address.
     async fn listen(
         &self,
         (host, port): (&str, u16),

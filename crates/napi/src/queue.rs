@@ -1,4 +1,4 @@
-//! The jobs for the thread of JavaScript, in order.
+//! The ordered queue of jobs for the JavaScript thread.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,35 +11,36 @@ use napi::Status;
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use tokio::task::block_in_place;
 
-/// The most bytes that wait. The thread may be busy while a leader elsewhere is not: then reducers wait for room.
+/// The maximum size of the queued jobs. The thread may be busy while a remote leader keeps committing; reduce jobs then
+/// wait for space.
 const BYTES_MAX: usize = 64 << 20;
 
-/// With more bytes than these, the thread is woken also for jobs that can wait.
+/// Above this queue size, the thread is woken even for deferred jobs.
 const LATER_BYTES_MAX: usize = 64 << 10;
 
-/// The most released states that wait until the thread is woken for them.
+/// The maximum number of released states that accumulate before the thread is woken.
 const RELEASED_MAX: usize = 1024;
 
-/// An answer mostly comes sooner than a thread falls asleep and wakes.
+/// How long to spin for an answer, which usually arrives faster than a thread can sleep and wake.
 const SPIN_TIME: Duration = Duration::from_micros(20);
 
-/// An answer mostly comes sooner. Then nothing else is moved to another thread.
+/// How long to block for an answer before handing off other tasks. Most answers arrive sooner.
 const SHORT: Duration = Duration::from_micros(500);
 
-/// How long a thread that waits for room sleeps before it lets other work go on again.
+/// How long a thread waits for space before it hands off other tasks again.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// Has the thread look at the queue. It does not keep the process alive.
+/// A callback that makes the JavaScript thread check the queue. It does not keep the process alive.
 pub(crate) type Wake = ThreadsafeFunction<(), (), (), Status, false, true>;
 
-/// The thread has ended.
+/// The JavaScript thread has ended.
 #[derive(Debug)]
 pub(crate) struct Ended;
 
-/// Jobs for one thread of JavaScript: items of a JSON array, as `realm.js` reads them.
+/// Jobs for one JavaScript thread, stored as items of the JSON array that `realm.js` reads.
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
-    /// Something came, or was taken.
+    /// Notified when jobs are added or taken.
     moved: Condvar,
     wake: Wake,
     last_state: AtomicU64,
@@ -53,9 +54,9 @@ struct Waiting {
     is_woken: bool,
     has_ended: bool,
     next_ticket: u32,
-    /// Threads that wait for an answer.
+    /// The senders for pending answers, by ticket.
     tickets: HashMap<u32, SyncSender<String>>,
-    /// How many threads wait for a move.
+    /// The number of threads waiting on `moved`.
     sleepers: usize,
 }
 
@@ -85,7 +86,7 @@ impl Queue {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A number for a state that is to come.
+    /// Allocates the number of a new state.
     pub(crate) fn next_state(&self) -> u64 {
         self.last_state.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -98,7 +99,7 @@ impl Queue {
         self.wake(waiting);
     }
 
-    /// Wakes the thread, after the lock is free: it would wait for that at once.
+    /// Releases the lock and then wakes the thread, which would otherwise block on the lock immediately.
     fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
         let (was_woken, sleepers) = (std::mem::replace(&mut waiting.is_woken, true), waiting.sleepers);
         drop(waiting);
@@ -110,7 +111,7 @@ impl Queue {
         }
     }
 
-    /// Waits for a move while something holds.
+    /// Waits on `moved` while `holds` is true, for at most `patience`.
     fn sleep_while<'a>(
         &'a self,
         mut waiting: MutexGuard<'a, Waiting>,
@@ -129,7 +130,8 @@ impl Queue {
         self.add(self.waiting(), job);
     }
 
-    /// Adds a job that the thread needs not do before the next one, and waits while there is no room. Not to be called by the thread itself.
+    /// Adds a job that can be deferred until the next one, blocking while the queue is full. Must not be called on the
+    /// JavaScript thread.
     pub(crate) fn post_for_later(&self, job: impl FnOnce(&mut String)) {
         let mut waiting = self.waiting();
         while waiting.jobs.len() > BYTES_MAX && !waiting.has_ended {
@@ -140,7 +142,7 @@ impl Queue {
         if waiting.has_ended {
             return;
         }
-        // In order: otherwise a long replay would hold the state after each of its batches.
+        // Interleave the releases, or a long replay would retain the state after each of its batches.
         waiting.add_releases();
         waiting.add(job);
         if waiting.jobs.len() > LATER_BYTES_MAX {
@@ -182,7 +184,7 @@ impl Queue {
         }
     }
 
-    /// Rust no longer needs this state.
+    /// Schedules the release of a state that Rust no longer needs.
     pub(crate) fn release(&self, state: u64) {
         let mut waiting = self.waiting();
         if waiting.has_ended {
@@ -194,7 +196,7 @@ impl Queue {
         }
     }
 
-    /// All jobs, as a JSON array; `None` where there are none: then the thread is woken for the next.
+    /// Takes all jobs as a JSON array. Returns `None` if there are none; the next job then wakes the thread.
     pub(crate) fn take(&self) -> Option<String> {
         let mut waiting = self.waiting();
         waiting.add_releases();
@@ -202,7 +204,7 @@ impl Queue {
             waiting.is_woken = false;
             return None;
         }
-        // The next jobs are about as many.
+        // Expect a similar amount of jobs next time.
         let room = String::with_capacity(waiting.jobs.len());
         let mut jobs = std::mem::replace(&mut waiting.jobs, room);
         let sleepers = waiting.sleepers;
@@ -215,13 +217,13 @@ impl Queue {
         Some(jobs)
     }
 
-    /// Waits until there is a job, for as long as `patience`, and takes all.
+    /// Waits up to `patience` for a job, then takes all jobs.
     pub(crate) fn wait(&self, patience: Duration) -> Option<String> {
         drop(self.sleep_while(self.waiting(), patience, |waiting| waiting.jobs.is_empty()));
         self.take()
     }
 
-    /// The thread does nothing more.
+    /// Marks the thread as ended, discards all jobs and fails pending requests.
     pub(crate) fn end(&self) {
         let mut waiting = self.waiting();
         let sleepers = waiting.sleepers;

@@ -22,17 +22,19 @@ use crate::queue::Queue;
 use crate::teller::Teller;
 use crate::{calls, description, recovery};
 
-/// How long the thread waits for a provisional state.
+/// How long the JavaScript thread waits for a provisional state.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long a node that is closed waits for the answers to its calls.
+/// How long a closing node waits for the answers to its calls.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// How long a node waits before it tries again to reach the server by which the nodes talk.
+/// The delay between attempts to reach the server that connects the nodes.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
-/// Where all nodes of the process have their tasks. One thread serves them: the thread of JavaScript is busier than it, and with a second one, a
-/// call would wake more threads and take a fifth longer. While a task waits for JavaScript, another thread takes over.
+/// The runtime shared by all nodes of the process.
+///
+/// It has one worker, because the JavaScript thread is the bottleneck. With a second worker, a call would wake more
+/// threads and take a fifth longer. While a task waits for JavaScript, another thread takes over.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -45,13 +47,13 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 struct Opened {
     asked: Arc<Asked>,
     calls: UnboundedSender<String>,
-    /// Ends when all calls are answered, and no more can come.
+    /// Finishes when `calls` is closed and all calls are answered.
     performing: JoinHandle<()>,
     telling: AbortHandle,
 }
 
 impl Opened {
-    /// Closes the node once its calls are answered, if that does not take too long.
+    /// Waits up to `ANSWER_MAX` for pending calls, then closes the node.
     async fn close(self) {
         let Opened { asked, calls, mut performing, telling } = self;
         drop(calls);
@@ -65,12 +67,12 @@ impl Opened {
     }
 }
 
-/// The nodes of one thread of JavaScript.
+/// The nodes of one JavaScript thread.
 #[napi]
 pub struct Realm {
     queue: Arc<Queue>,
     nodes: Arc<Mutex<HashMap<u32, Opened>>>,
-    /// Of each node that is opened or open.
+    /// The failure slot of each node that is opening or open.
     failed: Arc<Mutex<HashMap<u32, Arc<Failed>>>>,
     relays: Arc<Mutex<HashMap<u16, Relay>>>,
 }
@@ -94,7 +96,7 @@ fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
     });
 }
 
-/// Tells when a node stops by itself, and why.
+/// Notifies JavaScript when a node stops on its own, with the reason.
 async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
     let why = node.stopped().await;
     queue.post(|jobs| jobs.push_str(&format!("[\"stopped\",{number},{}]", quoted(&why))));
@@ -102,10 +104,10 @@ async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
 
 #[napi]
 impl Realm {
-    /// `wake` is called whenever there is something to [`take`](Realm::take).
+    /// Creates a realm. `wake` is called whenever there are jobs to [`take`](Realm::take).
     ///
     /// # Errors
-    /// When Node has no room for it.
+    /// Fails if Node.js cannot create the thread-safe callback or register the cleanup hook.
     #[napi(constructor)]
     pub fn new(env: Env, wake: Function<'_, (), ()>) -> napi::Result<Realm> {
         let queue = Arc::new(Queue::new(wake.build_threadsafe_function().weak::<true>().build()?));
@@ -122,13 +124,13 @@ impl Realm {
         Ok(Realm { queue, nodes, failed: Arc::default(), relays: Arc::default() })
     }
 
-    /// The jobs that wait, as a JSON array.
+    /// Takes the queued jobs as a JSON array.
     #[napi]
     pub fn take(&self) -> Option<String> {
         self.queue.take()
     }
 
-    /// As [`take`](Realm::take), once there is one.
+    /// Like [`take`](Realm::take), but waits up to 10 seconds for a job.
     #[napi]
     pub fn wait(&self) -> Option<String> {
         self.queue.wait(PATIENCE)
@@ -140,7 +142,7 @@ impl Realm {
         self.queue.answer(ticket, answer);
     }
 
-    /// The reducer failed on what passed on the leader: the node is to stop.
+    /// Reports that the reducer failed on an action that succeeded on the leader, so the node must stop.
     #[napi]
     pub fn fail(&self, node: u32, message: String) {
         if let Some(failed) = lock(&self.failed).get(&node) {
@@ -148,7 +150,7 @@ impl Realm {
         }
     }
 
-    /// Opens a node; the job `opened` tells what came of it.
+    /// Opens a node. The job `opened` reports the result.
     #[napi]
     pub fn open(&self, node: u32, description: String) {
         let (queue, nodes) = (self.queue.clone(), self.nodes.clone());
@@ -175,18 +177,18 @@ impl Realm {
             let mut states = opened.watch_state();
             let (calls, written) = unbounded_channel();
             let teller = Arc::new(Teller::new(queue.clone(), node));
-            // While the node opens: subscribers hear of what is new, and not of what its disk has.
+            // Send the state before `opened`, so that subscribers see only new changes and not those loaded from disk.
             teller.tell(&opened.state());
             let performing = RUNTIME.spawn(calls::perform(opened.clone(), written, teller.clone()));
             let telling = RUNTIME.spawn(tell_stop(queue.clone(), node, opened.clone())).abort_handle();
             let asked = Arc::new(Asked::new(opened, teller.clone()));
             let opened = Opened { asked, calls, performing, telling };
             {
-                // It may have been closed meanwhile.
+                // The node may have been closed in the meantime.
                 let wanted = lock(&wanted);
                 if wanted.contains_key(&node) {
                     lock(&nodes).insert(node, opened);
-                    // Only now: JavaScript performs as soon as it hears of it.
+                    // Post this after the insert, because JavaScript starts performing calls as soon as it sees it.
                     queue.post(|jobs| jobs.push_str(&format!("[\"opened\",{node},null]")));
                 } else {
                     drop(wanted);
@@ -200,19 +202,19 @@ impl Realm {
         });
     }
 
-    /// Performs calls, written as [`perform`](crate::calls) reads them; the job `answers` tells what they came to. `false` when
-    /// there is no such node.
+    /// Performs calls in the format that [`perform`](crate::calls) reads. The job `answers` reports their outcomes.
+    /// Returns `false` if there is no such node.
     #[napi]
     pub fn perform(&self, node: u32, calls: String) -> bool {
         lock(&self.nodes).get(&node).is_some_and(|opened| opened.calls.send(calls).is_ok())
     }
 
-    /// Asks for the provisional state; the job `provisional` tells it.
+    /// Requests the provisional state, which the job `provisional` delivers.
     #[napi]
     pub fn provisional(&self, node: u32, ticket: u32) {
         let queue = self.queue.clone();
         let opened = self.asked(node);
-        // Not in the thread of JavaScript: the holder of the lock may be waiting for that thread.
+        // This must not run on the JavaScript thread, because the lock holder may be waiting for that thread.
         RUNTIME.spawn(async move {
             let state = opened.map(|opened| opened.node.provisional_state());
             let number = state.as_ref().map_or(0, |state| state.number());
@@ -220,7 +222,7 @@ impl Realm {
         });
     }
 
-    /// Closes a node; the job `closed` tells when that is done.
+    /// Closes a node. The job `closed` reports completion.
     #[napi]
     pub fn close(&self, node: u32) {
         lock(&self.failed).remove(&node);
@@ -229,10 +231,10 @@ impl Realm {
         }
     }
 
-    /// Asks a node a question, in JSON; the job `told` has the answer.
+    /// Sends a JSON request to a node. The job `told` delivers the answer.
     ///
     /// # Errors
-    /// When there is no such question.
+    /// Fails if the request cannot be parsed.
     #[napi]
     pub fn ask(&self, node: u32, ticket: u32, question: String) -> napi::Result<()> {
         let question: Question =
@@ -248,15 +250,15 @@ impl Realm {
         Ok(())
     }
 
-    /// Starts a new cluster from a backup or from a disk; the job `told` has the result.
+    /// Creates a new cluster from a backup or a disk. The job `told` delivers the result.
     #[napi]
     pub fn recover(&self, node: u32, ticket: u32, request: String) {
         let queue = self.queue.clone();
         RUNTIME.spawn_blocking(move || post_answer(&queue, ticket, recovery::run((&queue, node), &request).as_ref()));
     }
 
-    /// Starts a relay, to which a server of this process forwards connections; the job `told` has its port. Each room has
-    /// a token; without any, all rooms are open.
+    /// Starts a relay, to which a server in this process forwards connections. The job `told` delivers its port.
+    /// `rooms` maps each room to its token; if it is empty, all rooms are open.
     #[napi]
     pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
         let (queue, relays) = (self.queue.clone(), self.relays.clone());
@@ -275,7 +277,7 @@ impl Realm {
         });
     }
 
-    /// Ends the relay at a port.
+    /// Stops the relay on a port.
     #[napi]
     pub fn end_relay(&self, port: u16) {
         if let Some(relay) = lock(&self.relays).remove(&port) {

@@ -14,7 +14,7 @@ use crate::description::file_disk;
 use crate::program::{Program, ProgramOptions};
 use crate::queue::Queue;
 
-/// The options of `conflux.restore` and `conflux.recover`, as `recovery.js` has checked them.
+/// The options of `conflux.restore` and `conflux.recover`, after validation by `recovery.js`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
@@ -31,7 +31,7 @@ struct Request {
     dry_run: bool,
 }
 
-/// Restores or recovers, and returns the result as JSON. Blocks, and needs the thread of JavaScript meanwhile.
+/// Restores or recovers, and returns the result as JSON. Blocks, and needs the JavaScript thread to keep running jobs.
 pub(crate) fn run(place: (&Arc<Queue>, u32), request: &str) -> Result<String, String> {
     let Request { program, id, disk, machine, backup, moved, changed, ignore_actions, dry_run } =
         serde_json::from_str(request).map_err(|error| error.to_string())?;

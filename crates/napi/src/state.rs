@@ -1,4 +1,4 @@
-//! A state, by the number that it has in the thread of JavaScript.
+//! Numbered handles to states that live on the JavaScript thread.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::queue::Queue;
 
-/// A state that JavaScript holds for as long as this is held. A copy is the same one: states never change.
+/// A handle that keeps a state alive in JavaScript. States are immutable, so clones share the same one.
 #[derive(Clone)]
 pub(crate) struct JsState(Arc<Held>);
 
@@ -25,7 +25,7 @@ impl Drop for Held {
 }
 
 impl JsState {
-    /// A number for what a job is about to make.
+    /// Allocates a handle for the state that a job is about to produce.
     pub(crate) fn to_come(queue: &Arc<Queue>) -> JsState {
         JsState(Arc::new(Held { queue: queue.clone(), number: queue.next_state() }))
     }
@@ -34,17 +34,18 @@ impl JsState {
         self.0.number
     }
 
-    /// Returns its JSON text. With `is_shown`, a state of an earlier edition is converted, as readers see it.
+    /// Returns the state's JSON text. With `is_shown`, a state of an earlier edition is converted to the form that
+    /// readers see.
     fn text(&self, is_shown: bool) -> Result<String, PayloadError> {
         let Held { queue, number } = &*self.0;
         let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown}]")));
         let said = said.map_err(|_| PayloadError::new("the thread of JavaScript has ended"))?;
-        // Where it is not there, its reducer failed.
+        // An empty answer means that the state does not exist because its reducer failed.
         if said.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(said) }
     }
 }
 
-/// Bytes: its JSON text.
+/// A state is encoded as its JSON text.
 impl Payload for JsState {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         bytes.extend_from_slice(self.text(false)?.as_bytes());

@@ -12,7 +12,7 @@ pub(crate) struct Teller {
     queue: Arc<Queue>,
     /// The number of the node.
     node: u32,
-    /// The index and the number of the last state in a notification.
+    /// The index and number of the last state sent.
     told: Mutex<Option<(Index, u64)>>,
 }
 
@@ -21,16 +21,17 @@ impl Teller {
         Teller { queue, node, told: Mutex::default() }
     }
 
-    /// Notifies of a state, unless JavaScript has this one or a later one.
+    /// Sends a state, unless JavaScript already has it or a later one.
     pub(crate) fn tell(&self, state: &Snapshot<JsState>) {
-        // For as long as it is locked, no other state comes in between.
+        // Hold the lock while posting, so that states are sent in order.
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if is_news(&mut told, state) {
             self.queue.post(|jobs| self.write(jobs, state));
         }
     }
 
-    /// Answers performs, as [`outcome`](crate::outcome) writes it. First comes the state: a caller sees the effect of its perform there.
+    /// Sends answers in the format of [`outcome`](crate::outcome). The state is sent first, so that a caller sees the
+    /// effect of its call.
     pub(crate) fn answer(&self, state: &Snapshot<JsState>, answers: &str) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         self.queue.post(|jobs| {
@@ -47,7 +48,7 @@ impl Teller {
     }
 }
 
-/// Whether this state is another one than the last, and no older.
+/// Returns whether this state differs from the last one sent and is not older. If so, records it as sent.
 fn is_news(told: &mut Option<(Index, u64)>, state: &Snapshot<JsState>) -> bool {
     if told.is_some_and(|(index, number)| state.index() < index || state.number() == number) {
         return false;
