@@ -1,4 +1,4 @@
-//! What a line is answered with: one JSON object on one line.
+//! The reply to an input line, printed as one line of JSON.
 
 use conflux::json::JsonOutcome;
 use conflux::text::printable;
@@ -10,12 +10,12 @@ pub(crate) enum Answer {
         method: String,
         outcome: JsonOutcome,
     },
-    /// What became of an earlier perform that was asked for again.
+    /// The outcome of an earlier call, looked up by its request id.
     Asked {
         request_id: String,
         outcome: JsonOutcome,
     },
-    /// The line was no request, or asked for what cannot be. 0 where lines have no numbers.
+    /// The line was malformed or its request was invalid. `line` is 0 if lines are not numbered.
     Bad {
         line: u64,
         error: String,
@@ -24,7 +24,7 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
-    /// Whether it makes the program end with status 1. A rejection is an answer.
+    /// Whether this answer makes the program exit with status 1. A rejection does not.
     pub(crate) fn is_bad(&self) -> bool {
         match self {
             Answer::Outcome { outcome, .. } | Answer::Asked { outcome, .. } => {
@@ -35,7 +35,7 @@ impl Answer {
         }
     }
 
-    /// The id to ask again by, of a perform of which it is not known what became.
+    /// Returns the request id of a call whose outcome is unknown or not yet visible.
     pub(crate) fn unknown(&self) -> Option<&str> {
         match self {
             Answer::Outcome {
@@ -63,13 +63,13 @@ impl Answer {
     }
 }
 
-/// What an outcome is shown as; `key` says what it is the outcome of.
+/// Formats an outcome as JSON. `key` and `of` identify the call.
 fn outcome_value(key: &str, of: &str, outcome: JsonOutcome) -> Value {
     match outcome {
         JsonOutcome::Committed { index, action } => json!({key: of, "index": index, "action": action}),
         JsonOutcome::Rejected { message, rejection, .. } => {
             let mut value = json!({key: of, "rejected": message});
-            // Where it is no more than its message, that has been said.
+            // Omit a rejection that only repeats its message.
             if !rejection.is_null() && rejection != message.as_str() && rejection != json!({"message": message}) {
                 value["rejection"] = rejection;
             }

@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments and help text.
 
 use std::path::PathBuf;
 
@@ -296,7 +296,7 @@ Examples:
   conflux restore old.backup app.js --id a --data ./a     version 0.1.0 wrote it, without the script
   conflux restore monday.backup new.js --id a --data ./a --changed     the container was changed since";
 
-/// What a replay does, and how it ends; in between is what else there is to say for this program.
+/// The help text of `replay`. `$between` is the program-specific part before the exit statuses.
 macro_rules! replay_help {
     ($between:literal) => {
         concat!(
@@ -365,7 +365,7 @@ pub(crate) struct DevOptions {
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = seed)]
     pub(crate) seed: Option<u64>,
     /// Keep the nodes' disks here, a directory each, and go on from what is there [in memory]
-    // A seed draws the incarnations, too, and those of nodes on a disk must never come again.
+    // The seed also determines incarnations, which must never repeat for nodes with a persistent disk.
     #[arg(long, value_name = "DIR", conflicts_with = "seed")]
     pub(crate) data: Option<PathBuf>,
     /// Continue with the existing data although the container has changed. The old data are set aside

@@ -1,4 +1,4 @@
-//! TypeScript and imports of packages, through the bundler of the npm package.
+//! Supports TypeScript and package imports through the bundler of the npm package.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::exit::Refusal;
 
-/// One script, made of a container and all that it imports.
+/// A single script that contains a container and all its imports.
 #[derive(Deserialize)]
 pub(crate) struct Bundle {
     pub(crate) name: String,

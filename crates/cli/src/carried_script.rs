@@ -1,4 +1,4 @@
-//! The script that a backup carries, as files again.
+//! Extracts the script files stored in a backup.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::exit::Refusal;
 use crate::new_file;
 
-/// The files of a script. No name leads out of their directory.
+/// The files of a script. No file name escapes their directory.
 #[derive(Deserialize)]
 pub(crate) struct CarriedScript {
     entry: String,
@@ -29,7 +29,7 @@ impl CarriedScript {
         }
     }
 
-    /// Overwrites no file. Gives the path of the one that a node is started with.
+    /// Writes the files without overwriting any. Returns the path of the entry file.
     pub(crate) fn write(&self, directory: &Path) -> Result<PathBuf, Refusal> {
         for (name, text) in &self.files {
             let path = directory.join(name);

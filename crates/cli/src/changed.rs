@@ -1,8 +1,8 @@
-//! The nodes' disks in `dev`, when the container is not what made what is on them.
+//! Migrates the nodes' disks in `dev` when the container differs from the one that wrote them.
 //!
-//! Going on with a data directory begins a cluster of one from the node that holds the most, in a directory beside the
-//! others. Only when that is done are the others renamed, and it takes its place; a start that finds it finishes what was
-//! cut off. What was there before is never changed and never deleted: to go back is to rename it back.
+//! The most up-to-date node is recovered as a one-node cluster in a new directory next to the others. Only then are the
+//! old directories renamed and the new one moved into place. If this is interrupted, the next start completes it. The
+//! old data is never modified or deleted, so renaming it back undoes the migration.
 
 use std::fmt::Display;
 use std::fs;
@@ -18,7 +18,7 @@ use crate::output::tell;
 use crate::recover::{idle, lost, refuse_loss, refuse_older, taken_up};
 use crate::values::NODES_MAX;
 
-/// How much the user has agreed to.
+/// The changes that the user has allowed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Allowed {
     SameCode,
@@ -27,14 +27,14 @@ pub(crate) enum Allowed {
     LostActions,
 }
 
-/// What a container goes on with that other code made.
+/// The result of migrating data that other code wrote.
 pub(crate) struct TakenUp {
-    /// The node that held it, and goes on with it.
+    /// The node whose data was migrated and that continues with it.
     pub(crate) node: NodeName,
     pub(crate) index: Index,
-    /// How it came to its state, where other code had a part in that.
+    /// How the state was derived, if other code produced part of it.
     how: Option<String>,
-    /// What else somebody should know.
+    /// Further notes for the user.
     pub(crate) notes: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl TakenUp {
         TakenUp { node: name.clone(), index: planned.index, how, notes }
     }
 
-    /// Tells how `app` goes on.
+    /// Reports how `app` continues.
     pub(crate) fn tell(&self, app: &str) {
         if let Some(how) = &self.how {
             tell!("{app} goes on with what node {} held up to index {}; {how}", self.node, self.index);
@@ -58,7 +58,7 @@ impl TakenUp {
     }
 }
 
-/// Has the nodes of a data directory be of this container: refuses, unless they are or it is meant that they become it.
+/// Checks that a data directory matches this container, and migrates it if it does not and `allowed` permits that.
 pub(crate) fn settle<F: Factory>(
     factory: &F,
     data: &Path,
@@ -74,7 +74,7 @@ pub(crate) fn settle<F: Factory>(
         match found {
             Ok(found) => other = other.or(found),
             Err(error) if allowed != Allowed::SameCode => return Err(directory.refusal(name, &error)),
-            // The node tells it when it opens.
+            // The node reports this error when it opens.
             Err(_) => {}
         }
     }
@@ -113,7 +113,7 @@ pub(crate) fn settle<F: Factory>(
     Ok(Some(taken))
 }
 
-/// The same for disks in memory, on which nothing else is kept: gives the disk to go on with, and whose it is.
+/// Like `settle`, for in-memory disks, which keep no backup. Returns the migrated disk and the name of its node.
 pub(crate) fn begin_in_memory<F: Factory>(
     factory: &F,
     disks: &[(NodeName, MemoryDisk)],
@@ -128,8 +128,8 @@ pub(crate) fn begin_in_memory<F: Factory>(
     Ok(Some((name, fresh, taken)))
 }
 
-/// Refuses to run so few nodes that those of the directory would wait for a majority of theirs, or be left beside a new
-/// cluster.
+/// Fails if `size` nodes are not a majority of those in the directory. They would wait forever for a quorum, or found a
+/// new cluster next to the old data.
 pub(crate) fn enough(data: &Path, size: usize) -> Result<(), Refusal> {
     let names = Directory { path: data }.names();
     let run: Vec<NodeName> = (0..size).map(name_of).collect();
@@ -151,10 +151,11 @@ fn aside(name: &str, number: u64) -> String {
     format!("{name}.aside-{number}")
 }
 
-/// A node, and what would begin anew from its disk.
+/// A node and the preview of a recovery from its disk.
 type Begun<F> = (NodeName, Preview<<F as Factory>::Container>);
 
-/// The node with the most on its disk, as the engine's elections have it: by term, and then by index. None where all are empty.
+/// Returns the most up-to-date node, by term and then index as in Raft elections. Returns `None` if all disks are
+/// empty.
 fn fullest<F: Factory, D: Disk>(
     factory: &F,
     disks: impl Iterator<Item = (NodeName, D)>,
@@ -184,7 +185,7 @@ struct Directory<'a> {
 }
 
 impl Directory<'_> {
-    /// The nodes that have data here, of however many there were.
+    /// Returns the nodes that have data here, whatever the cluster's size was.
     fn names(&self) -> Vec<NodeName> {
         (0..NODES_MAX).map(name_of).filter(|name| self.path.join(&**name).join("disk").exists()).collect()
     }
@@ -199,14 +200,15 @@ impl Directory<'_> {
         if told.contains(&place) { Refusal::new(told) } else { Refusal::new(format!("{place}: {told}")) }
     }
 
-    /// Begins a cluster of one with what a node holds, beside it. Gives the number under which the others are set aside.
+    /// Recovers a node's data as a one-node cluster in a new directory. Returns the suffix number for the old
+    /// directories.
     fn begin<F: Factory>(&self, factory: &F, name: &str) -> Result<u64, Refusal> {
         let number = (1..)
             .find(|number| (0..NODES_MAX).all(|nth| !self.path.join(aside(&name_of(nth), *number)).exists()))
             .expect("numbers do not end");
         let part = self.path.join(format!("{name}.part"));
         if part.exists() {
-            // An attempt of ours that was cut off: all that is in it is still where it came from.
+            // Left by an interrupted attempt. It is safe to delete, because the source is unchanged.
             fs::remove_dir_all(&part).map_err(|error| Refusal::of_file(&part, &error))?;
         }
         let recovery = Recovery::new(factory.make()?, name).changed(true);
@@ -216,7 +218,7 @@ impl Directory<'_> {
         Ok(number)
     }
 
-    /// Puts what was begun in its place, if anything was, and sets aside what was there.
+    /// If a recovered directory is pending, renames the old directories and moves it into place.
     fn finish(&self) -> Result<(), Refusal> {
         let Some((name, number, next)) = self.next()? else { return Ok(()) };
         for other in self.names() {
@@ -225,7 +227,7 @@ impl Directory<'_> {
         self.rename(&next, &self.path.join(name))
     }
 
-    /// What was begun and is not in its place.
+    /// Finds a recovered directory that has not been moved into place yet.
     fn next(&self) -> Result<Option<(String, u64, PathBuf)>, Refusal> {
         let of_path = |error| Refusal::of_file(self.path, &error);
         for entry in fs::read_dir(self.path).map_err(of_path)? {
@@ -239,10 +241,10 @@ impl Directory<'_> {
         Ok(None)
     }
 
-    /// Durably: a later rename must not be there without an earlier one.
+    /// Renames durably, so that a later rename cannot survive a crash without an earlier one.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Refusal> {
         fs::rename(from, to).map_err(|error| Refusal::of_file(from, &error))?;
-        // Where directories cannot be synced, the file system's own order is all there is.
+        // Other platforms cannot sync directories, so they rely on the file system's ordering.
         if cfg!(unix) {
             let synced = fs::File::open(self.path).and_then(|directory| directory.sync_all());
             synced.map_err(|error| Refusal::of_file(self.path, &error))?;

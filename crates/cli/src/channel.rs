@@ -1,4 +1,4 @@
-//! Channels between nodes in processes of their own.
+//! Channels between nodes in separate processes.
 
 use conflux::NodeBuilder;
 use conflux::channel::redis::RedisChannel;
@@ -21,7 +21,7 @@ impl NodeChannel {
         }
     }
 
-    /// Where this process listens, or the server that it dials.
+    /// Returns the address that this process listens on, or that of the server it dials.
     pub(crate) fn address(&self) -> String {
         match self {
             NodeChannel::Tcp(channel) => channel.local_address().to_string(),
@@ -30,7 +30,7 @@ impl NodeChannel {
         }
     }
 
-    /// Leaves nothing open. Returns when what waited was sent, or a moment has passed.
+    /// Closes all connections. Returns once queued messages are sent, or after a short timeout.
     pub(crate) async fn close(&self) {
         match self {
             NodeChannel::Tcp(channel) => channel.close().await,

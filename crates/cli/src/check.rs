@@ -1,4 +1,4 @@
-//! `conflux check`: what would make nodes differ, found on one machine.
+//! `conflux check`: finds, on one machine, nondeterminism that would make nodes diverge.
 
 mod trial;
 
@@ -17,12 +17,12 @@ use crate::regression;
 
 use self::trial::{Answered, Trial};
 
-/// How many differences are told: what follows the first ones is mostly their echo.
+/// The maximum number of differences printed. Later ones mostly follow from the first.
 const DIFFERENCES_MAX: usize = 10;
 
-/// Loads a container, lists its methods, and makes every call of the lines again on a restored state.
+/// Loads a container, lists its methods, and repeats every call from `files` on a restored state.
 pub(crate) fn run<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
-    // What was not looked for may be there: it is not good because nobody reads on.
+    // If the reader closes the output, the check is incomplete and must not report success.
     look(factory, files).map_err(Refusal::unread)
 }
 
@@ -30,7 +30,7 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     let container = factory.make()?;
     let methods = container.methods();
     let listed = if methods.is_empty() { "none".to_owned() } else { methods.join(", ") };
-    // A file that cannot be read is told before anything is said.
+    // Report unreadable files before any other output.
     let sources = files.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()?;
     say!("{}: methods: {listed}", factory.name())?;
     let mut is_good = true;
@@ -62,7 +62,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
         let request = match line {
             Ok(Some(Line { body: Body::Request(request), .. })) => request,
             Ok(None) => continue,
-            // Commands are about clusters.
+            // Commands apply only to clusters.
             Ok(Some(Line { body: Body::Command(_), .. })) => {
                 counts.commands += 1;
                 continue;
@@ -112,10 +112,10 @@ struct Counts {
     rejections: usize,
     failed: usize,
     bad: usize,
-    /// Lines passed over because they are commands.
+    /// Lines skipped because they are commands.
     commands: usize,
     differences: usize,
-    /// How often the invariant began not to hold, or said something else.
+    /// How often the invariant started to fail, or failed with a new message.
     broken: usize,
     failed_wakes: usize,
 }
@@ -135,9 +135,9 @@ fn open(path: &Path) -> Result<Source, Refusal> {
         return Err(Refusal::of_file(path, &std::io::ErrorKind::IsADirectory.into()));
     }
     let mut lines = BufReader::new(file);
-    // No name of a method begins like that, and each line of a test does. One that lost them all is no file of lines.
+    // Every line of a test starts with `{`, and no method name does. The extension identifies an emptied test.
     let begin = lines.fill_buf().map_err(of_file)?;
-    // With a byte-order mark or without.
+    // With or without a byte-order mark.
     let tests: [&[u8]; 4] = [b"{", b"\xef\xbb\xbf{", b"\xff\xfe{", b"\xfe\xff\0{"];
     let is_test = tests.iter().any(|test| begin.starts_with(test));
     if is_test || path.to_string_lossy().ends_with(".replay.jsonl") {

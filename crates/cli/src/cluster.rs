@@ -1,4 +1,4 @@
-//! The nodes of one cluster, living and killed.
+//! The nodes of an in-process cluster, whether running or killed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::names::name_of;
 use crate::output::tell;
 use crate::text::shortened;
 
-/// How long founding may take before something is said.
+/// How long founding may take before a message is printed.
 const FOUNDING_QUIET: Duration = Duration::from_secs(3);
 
 const FOUNDING_WAIT: Duration = Duration::from_secs(30);
 
-/// How long nodes may take to catch up with each other before the table is made without it.
+/// How long to wait for nodes to catch up before the status table is built anyway.
 const SETTLE_WAIT: Duration = Duration::from_secs(5);
 
-/// The same, while a partition makes it unlikely.
+/// The same during a partition, when catching up is unlikely.
 const SETTLE_WAIT_PARTED: Duration = Duration::from_millis(500);
 
 /// A cluster's nodes in the order of their names.
@@ -37,20 +37,20 @@ pub(crate) struct Cluster {
     seats: Vec<Seat>,
     http: DevHttp,
     parted: bool,
-    /// The development check found something.
+    /// Whether the development check found a problem.
     found: AtomicBool,
 }
 
-/// A name, and the node that has it unless it was killed.
+/// A node's name, and the node unless it was killed.
 pub(crate) struct Seat {
     pub(crate) name: NodeName,
     pub(crate) node: Option<Arc<dyn JsonNode>>,
-    /// Its disk was emptied at some time.
+    /// Whether its disk was ever wiped.
     pub(crate) wiped: bool,
 }
 
 impl Cluster {
-    /// Opens `size` nodes, together: a cluster is founded by all of them.
+    /// Opens `size` nodes concurrently, because founding a cluster needs all of them.
     pub(crate) async fn open(factory: Box<dyn AnyFactory>, ground: Ground, size: usize) -> Result<Self, Refusal> {
         let names: Vec<NodeName> = (0..size).map(name_of).collect();
         let opened = future::join_all(names.iter().map(|name| factory.open(name, &ground))).await;
@@ -86,14 +86,14 @@ impl Cluster {
         &self.http
     }
 
-    /// Returns the name of the node that leads in the highest term.
+    /// Returns the name of the leader with the highest term.
     pub(crate) fn leader(&self) -> Result<String, Refusal> {
         let leaders = self.living().filter(|node| node.status().role == Role::Leader);
         let leader = leaders.max_by_key(|node| node.status().term).map(|node| node.id().to_owned());
         leader.ok_or_else(|| Refusal::new("no node leads at the moment; see `:status`"))
     }
 
-    /// Waits, within bounds, until every node knows a leader.
+    /// Waits, with a timeout, until every node knows a leader.
     pub(crate) async fn founded(&self) {
         let ready =
             |status: &Status| status.stopped.is_some() || status.role != Role::Waiting && status.leader.is_some();
@@ -123,12 +123,12 @@ impl Cluster {
         self.seats.iter().filter_map(|seat| seat.node.as_ref())
     }
 
-    /// Whether all nodes are up and hear each other.
+    /// Whether all nodes are up and there is no partition.
     pub(crate) fn is_whole(&self) -> bool {
         !self.parted && self.living().count() == self.seats.len()
     }
 
-    /// The node that is the furthest.
+    /// Returns the running node with the highest index.
     pub(crate) fn latest(&self) -> Option<&Arc<dyn JsonNode>> {
         self.living().max_by_key(|node| node.status().index)
     }
@@ -138,7 +138,7 @@ impl Cluster {
         self.living().next().map(|node| node.methods()).unwrap_or_default()
     }
 
-    /// The node that is meant: the named one, else the first that lives.
+    /// Returns the named node, or else the first running one.
     pub(crate) fn choose(&self, named: Option<&str>) -> Result<&Arc<dyn JsonNode>, Refusal> {
         match named {
             None => self.living().next().ok_or_else(|| {
@@ -152,7 +152,7 @@ impl Cluster {
         }
     }
 
-    /// Closes a node. What it had on its disk stays there.
+    /// Closes a node and keeps its disk.
     pub(crate) async fn kill(&mut self, name: &str) -> Result<(), Refusal> {
         let position = self.position(name)?;
         let Some(node) = self.seats[position].node.take() else {
@@ -163,7 +163,7 @@ impl Cluster {
         closed.map_err(|error| Refusal::new(format!("node {name:?} is down, but closed badly: {error}")))
     }
 
-    /// Opens a node again, closing it first if it lives; whether it did.
+    /// Reopens a node, closing it first if it is running. Returns whether it was running.
     pub(crate) async fn restart(&mut self, name: &str, wiped: bool) -> Result<bool, Refusal> {
         let position = self.position(name)?;
         let was_up = self.seats[position].node.is_some();
@@ -180,17 +180,19 @@ impl Cluster {
         Ok(was_up)
     }
 
-    /// Closes all nodes, which are up, and opens them with other code and the committed state. Where that code cannot use the
-    /// state, they are opened as before. A node that does not open is down, and that is told.
+    /// Restarts all nodes, which must be up, with other code and the committed state.
+    ///
+    /// If the new code cannot use the state, the nodes reopen with the old code. A node that fails to open is reported
+    /// and stays down.
     pub(crate) async fn change(&mut self, factory: Box<dyn AnyFactory>) -> Result<Option<TakenUp>, Refusal> {
-        // The new code takes the state of the snapshot as it is, and reduces the actions behind it. So there should be none.
+        // The new code loads the snapshot unchanged but reduces later actions itself, so there should be none.
         // A node without actions refuses to take a snapshot, and needs none.
         future::join_all(self.living().map(|node| node.compact())).await;
         self.close().await;
         let taken = factory.take_up(&self.ground);
         if let Ok(taken) = &taken {
             self.factory = factory;
-            // The others begin with nothing, and join.
+            // The other nodes start empty and join.
             let node = taken.as_ref().map(|taken| &taken.node);
             self.seats.iter_mut().for_each(|seat| seat.wiped |= node.is_some_and(|node| seat.name != *node));
         }
@@ -212,7 +214,7 @@ impl Cluster {
         taken
     }
 
-    /// Parts the nodes, and gives the groups that come of it: nodes that no group names are one more.
+    /// Partitions the nodes and returns the resulting groups. Unnamed nodes form one more group.
     pub(crate) fn partition(&mut self, mut groups: Vec<Vec<String>>) -> Result<Vec<Vec<String>>, Refusal> {
         let mut named = BTreeSet::new();
         for name in groups.iter().flatten() {
@@ -235,15 +237,15 @@ impl Cluster {
         self.parted = false;
     }
 
-    /// Waits, within bounds, until all living nodes are as far as anything that was answered, or say why they stopped.
+    /// Waits, with a timeout, until every running node has applied all answered calls or has stopped.
     pub(crate) async fn settle(&self) {
-        // A node that is about to say why it stopped follows nobody.
+        // A node that is about to stop has no leader.
         let is_settled = |status: Status| status.role == Role::Stopped || status.leader.is_some();
         if self.is_level() && self.living().all(|node| is_settled(node.status())) {
             return;
         }
         let bound = if self.parted { SETTLE_WAIT_PARTED } else { SETTLE_WAIT };
-        // A linearizable read returns when the node has caught up. One that has stopped never will.
+        // A linearizable read returns once the node has caught up. A stopped node never will.
         let lagging = self.living().filter(|node| node.status().role != Role::Stopped);
         let _ = timeout(bound, future::join_all(lagging.map(|node| node.linearizable_state()))).await;
     }
@@ -258,7 +260,7 @@ impl Cluster {
         self.living().map(|node| node.status().index).min().unwrap_or_default()
     }
 
-    /// Tells on standard error what the nodes' containers found wrong with themselves, each thing once.
+    /// Prints the containers' findings and advice to standard error, each only once.
     pub(crate) fn tell_findings(&self) {
         for finding in self.factory.findings() {
             tell!("{finding}");
@@ -273,7 +275,7 @@ impl Cluster {
         self.found.load(Ordering::Relaxed)
     }
 
-    /// Closes every node. What goes wrong is told, and does not stop the others.
+    /// Closes every node. An error is printed and does not affect the other nodes.
     pub(crate) async fn close(&self) {
         future::join_all(self.living().map(|node| async move {
             if let Err(error) = node.close().await {

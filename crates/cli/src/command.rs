@@ -1,13 +1,13 @@
-//! Commands: lines that begin with `:`.
+//! Parses meta commands: input lines that begin with `:`.
 
 use conflux_core::{CallError, Index};
 
 use crate::text::{WHITE_SPACE, shortened};
 
-/// How many actions `:log` shows unless told.
+/// The default number of actions that `:log` shows.
 pub(crate) const LOG_COUNT: usize = 10;
 
-/// All commands: how they are written, and what they do. The order is that of `:help`.
+/// The usage and description of each command, in the order of `:help`.
 pub(crate) const COMMANDS: [(&str, &str); 14] = [
     (":state", "the committed state, and its index"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
@@ -54,9 +54,9 @@ pub(crate) enum CommandError {
 }
 
 impl Command {
-    /// Reads what comes after the colon.
+    /// Parses the text after the colon.
     pub(crate) fn parse(text: &str) -> Result<Command, CommandError> {
-        // `|` parts groups with or without spaces around it.
+        // `|` separates groups, with or without spaces around it.
         let spaced = text.replace('|', " | ");
         let mut words = spaced.split(WHITE_SPACE).filter(|word| !word.is_empty());
         let name = if text.starts_with(WHITE_SPACE) { "" } else { words.next().unwrap_or_default() };
@@ -100,7 +100,7 @@ fn usage(name: &str) -> Option<&'static str> {
 
 fn unknown(name: &str) -> CommandError {
     let name = shortened(name, 40);
-    // The search for near names is the core's, over other names.
+    // Reuse the core's suggestions for misspelled methods.
     let names = names().map(|name| name[1..].to_owned()).collect();
     let near = match CallError::unknown_method(&name, names) {
         CallError::UnknownMethod { near, .. } if !name.is_empty() => {

@@ -1,4 +1,4 @@
-//! `conflux dev`: a cluster in one process, fed with lines.
+//! `conflux dev`: runs a cluster in one process and feeds it input lines.
 
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
@@ -23,10 +23,10 @@ use crate::prompt::{self, Vocabulary};
 use crate::session::Session;
 use crate::table::Table;
 
-/// How long a perform is tried unless told: the library's own default.
+/// The default deadline of a call. Matches the library's default.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long answers that are under way are waited for after an interrupt, and then nodes that are behind.
+/// After an interrupt, how long to wait for pending answers, and then again for lagging nodes.
 const INTERRUPTED_WAIT: Duration = Duration::from_millis(800);
 
 /// How long nodes may take to close after an interrupt.
@@ -81,7 +81,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     Ok(serve(session, lines, progress, edits, &interrupt).await)
 }
 
-/// Takes all lines, waits for their answers, and compares the nodes.
+/// Processes all lines, waits for their answers, and compares the nodes.
 async fn serve(
     mut session: Session,
     mut lines: mpsc::Receiver<InputLine>,
@@ -131,7 +131,7 @@ async fn serve(
     }
     interrupt.bound(INTERRUPTED_WAIT, cluster.settle()).await;
     cluster.tell_findings();
-    // An older state is made again from its actions, which may take longer than somebody waits who wants it to end.
+    // Rebuilding an older state from its actions may be too slow after an interrupt.
     let compared = interrupt.exit().is_none() || cluster.is_level();
     let table = if compared { Table::of(&cluster) } else { Table::uncompared(&cluster) };
     tell!("{table}");
@@ -140,9 +140,9 @@ async fn serve(
         _ if table.is_split() => Exit::Diverged,
         Some(exit) => exit,
         None if tally.bad > 0 || table.has_stopped() || cluster.has_findings() => Exit::BadLines,
-        // Whoever reads only the beginning (`| head`) is no fault, and nothing is said. But lines took effect whose answers
-        // nobody has, so it is no success either: the status is that of a program that SIGPIPE ended, as for `cat | head`.
-        // A program that only searches, as ripgrep, may say 0: it did nothing that the reader has to know of.
+        // A reader that stops early (`| head`) is not an error, so nothing is printed. But calls took effect whose
+        // answers were never read, so it is not a success either. Exit as if killed by SIGPIPE, like `cat | head`. A
+        // read-only program such as ripgrep can exit with 0, because it has no effects to report.
         None if tally.unread > 0 => Exit::Unread,
         None => Exit::Good,
     }

@@ -16,7 +16,7 @@ use crate::exit::Refusal;
 use crate::http_server::{HttpServer, check_pages, check_www};
 use crate::names::name_of;
 
-/// How long a server of a closed node answers open requests.
+/// How long the server of a closed node may take to finish pending requests.
 const GRACE: Duration = Duration::from_millis(200);
 
 /// The HTTP options of `dev`.
@@ -60,7 +60,7 @@ impl DevHttp {
             let failed = |error| refused(format!("port {port} for node {}: {error}", name_of(nth)));
             let listener = TcpListener::bind((first.ip(), port)).await.map_err(failed)?;
             let address = listener.local_addr().map_err(failed)?;
-            // A page that one node serves calls the other nodes, too.
+            // A page served by one node also calls the other nodes.
             cors.extend(
                 www.iter().flat_map(|_| [format!("http://{address}"), format!("http://localhost:{}", address.port())]),
             );

@@ -1,6 +1,7 @@
-//! A script that is edited while its nodes run: noticed, loaded, and taken up with the state that they hold.
+//! Hot reload: detects edits to a script, loads it, and restarts the nodes with their current state.
 //!
-//! The files are looked at over and over. A system tells nothing of changes in shared folders, and editors have many ways to save.
+//! The files are polled, because the operating system reports no changes in shared folders and editors save in many
+//! different ways.
 
 use std::future::pending;
 use std::path::{Path, PathBuf};
@@ -17,19 +18,19 @@ use crate::output::tell;
 use crate::prompt::News;
 use crate::session::Session;
 
-/// How long after a look the next one follows.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long files have to stay as they are before they are loaded: somebody may be writing them.
+/// How long files must stay unchanged before they are loaded, because a write may be in progress.
 const QUIET: Duration = Duration::from_millis(100);
 
-/// The least pause after a script that did not load. What it lacks may be in a file that is not known yet.
+/// The minimum delay before retrying a script that failed to load. The fix may be in a file that is not watched yet.
 const PAUSE_REFUSED: Duration = Duration::from_secs(1);
 
-/// The same, in terms of how long it took to say so: most of the time is left for others.
+/// The same delay as a multiple of the time that the failed load took, to limit CPU use.
 const PAUSE_OF_TRIAL: u32 = 10;
 
-/// How many differences of a state are shown.
+/// The maximum number of state differences shown.
 const SHOWN_MAX: usize = 5;
 
 type Edit = Result<ScriptFactory, Refusal>;
@@ -37,14 +38,14 @@ type Edit = Result<ScriptFactory, Refusal>;
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<Edit>,
     running: Digest,
-    /// Somebody is at a prompt.
+    /// Set if there is an interactive prompt.
     news: Option<News>,
-    /// Loaded while not all nodes could take it up.
+    /// An edit that is deferred until all nodes are up and connected.
     waiting: Option<ScriptFactory>,
 }
 
 impl Edits {
-    /// Looks for edits of a script that was loaded before, from now on.
+    /// Starts watching an already loaded script for edits.
     pub(crate) fn watch(path: &Path, check: bool, loaded: &ScriptFactory) -> Edits {
         let (sender, incoming) = mpsc::channel(1);
         let running = loaded.code();
@@ -53,12 +54,12 @@ impl Edits {
         Edits { incoming, running, news: None, waiting: None }
     }
 
-    /// Tells of edits so, where somebody is at a prompt.
+    /// Reports edits through the prompt, if there is one.
     pub(crate) fn told_by(self, news: Option<News>) -> Edits {
         Edits { news, ..self }
     }
 
-    /// The next edit that there is something to do about; never, where nobody looks.
+    /// Waits for the next edit to handle. Never completes if `edits` is `None`.
     pub(crate) async fn next(edits: &mut Option<Edits>, cluster: &Cluster) -> Edit {
         let Some(edits) = edits else { return pending().await };
         if cluster.is_whole()
@@ -72,7 +73,7 @@ impl Edits {
         }
     }
 
-    /// Has the nodes go on in the edited code, unless it cannot; and says so.
+    /// Switches the nodes to the edited code if possible, and reports the result.
     pub(crate) async fn take_up(&mut self, edit: Edit, session: &mut Session) {
         let text = match self.taken_up(edit, session).await {
             Ok(text) => text,
@@ -91,7 +92,7 @@ impl Edits {
         if code == self.running {
             return Ok(format!("{name} is again what the nodes run"));
         }
-        // The cluster begins anew from the fullest disk. That may be the disk of a node that is down.
+        // The cluster restarts from the most up-to-date disk, which may belong to a node that is down.
         if !session.cluster.is_whole() {
             self.waiting = Some(factory);
             return Ok(format!(
@@ -111,7 +112,7 @@ impl Edits {
     }
 }
 
-/// What an edit changed.
+/// Describes what an edit changed.
 fn told(
     name: &str,
     index: Index,
@@ -138,14 +139,14 @@ fn told(
     text
 }
 
-/// What can be told of a file without reading it.
+/// A file's modification time and length.
 type Stamp = Option<(SystemTime, u64)>;
 
 struct Watcher {
     path: PathBuf,
     check: bool,
     files: Vec<PathBuf>,
-    /// The files as they were when they were loaded, if that is known.
+    /// The stamps of the files when they were loaded, if known.
     seen: Option<Vec<Stamp>>,
     code: Digest,
 }
@@ -169,7 +170,7 @@ impl Watcher {
             let is_news = match &edit {
                 Ok(factory) => {
                     let files = factory.files();
-                    // Of a file that was not looked at before, it is not known whether it was edited since it was read.
+                    // A newly imported file has no stamp, so it may have changed since it was read.
                     self.seen = (files == self.files).then_some(found);
                     self.files = files;
                     let earlier = std::mem::replace(&mut self.code, factory.code());

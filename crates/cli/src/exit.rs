@@ -1,4 +1,4 @@
-//! How the program ends.
+//! Exit statuses and fatal errors.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -6,32 +6,33 @@ use std::process::ExitCode;
 
 use crate::text::shortened;
 
-/// What the exit status says.
+/// The exit status of the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// Everything was answered; rejections are answers.
+    /// Every line was answered. A rejection counts as an answer.
     Good = 0,
-    /// A line was bad, a call failed, the development check found something, an invariant broke, a replay stopped, or the
-    /// output could not be written.
+    /// A line was invalid, a call failed, the development check found a problem, an invariant was violated, a replay
+    /// stopped, or the output could not be written.
     BadLines = 1,
-    /// The command line, a file or an option was wrong: nothing ran.
+    /// The command line, a file or an option was invalid. Nothing ran.
     Usage = 2,
-    /// The one call that was asked for was rejected.
+    /// The single requested call was rejected.
     Rejected = 3,
-    /// It is not known what became of a call.
+    /// The outcome of a call is unknown.
     Unknown = 4,
     /// No node could be reached.
     Unreachable = 5,
-    /// Nodes hold different states at the same place or belong to several clusters, or a replay came to another state than the node.
+    /// Nodes have different states at the same index or belong to different clusters, or a replay reached a different
+    /// state than the node.
     Diverged = 6,
-    /// SIGHUP ended it: the terminal is gone.
+    /// Ended by SIGHUP: the terminal closed.
     HungUp = 129,
-    /// SIGINT ended it, by Ctrl-C.
+    /// Ended by SIGINT (Ctrl-C).
     Interrupted = 130,
-    /// Whoever read the output went away before all answers were written.
+    /// The reader closed the output before all answers were written.
     Unread = 141,
-    /// SIGTERM ended it.
+    /// Ended by SIGTERM.
     Terminated = 143,
 }
 
@@ -41,13 +42,13 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// How much of a path or of another part of a message is shown.
+/// The maximum number of characters shown of a path or another part of a message.
 const SHOWN_CHARS: usize = 200;
 
-/// Why the program could not do what it was asked: one line for people.
+/// A fatal error: a one-line message and an exit status.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// Nothing where nobody reads any more.
+    /// `None` if the reader has closed the output.
     message: Option<String>,
     exit: Exit,
 }
@@ -58,7 +59,7 @@ impl Refusal {
         Refusal { message: Some(message.to_string()), exit: Exit::Usage }
     }
 
-    /// An error of the library, whose options are told as the flags that they are here.
+    /// Wraps a library error, replacing the names of options with their command-line flags.
     pub(crate) fn in_flags(message: impl fmt::Display) -> Refusal {
         let named = [
             ("open it with `moved`", "say --moved"),
@@ -74,13 +75,13 @@ impl Refusal {
         Refusal::new(text)
     }
 
-    /// An error about what is in a file, with the file's name unless it has it already.
+    /// An error in a file's contents. Adds the file's name unless the message already starts with it.
     pub(crate) fn naming(path: &std::path::Path, error: &impl fmt::Display) -> Refusal {
         let (text, name) = (error.to_string(), path.display().to_string());
         if text.starts_with(&name) { Refusal::new(text) } else { Refusal::new(format!("{name}: {text}")) }
     }
 
-    /// An error about the bytes of a backup or an incident. To be kept, they are often compressed.
+    /// An error from decoding a backup or an incident. Detects compression, which is common for archived files.
     pub(crate) fn of_bytes(path: &std::path::Path, bytes: &[u8], error: &impl fmt::Display) -> Refusal {
         match conflux::text::compression(bytes) {
             Some(program) => {
@@ -90,24 +91,24 @@ impl Refusal {
         }
     }
 
-    /// The same, with the option that it is about.
+    /// Prefixes the message with the option that it concerns.
     pub(crate) fn of_option(self, option: &str) -> Refusal {
         Refusal { message: self.message.map(|message| format!("{option} {message}")), ..self }
     }
 
-    /// The error of a file, with its name.
+    /// An I/O error, with the file's name.
     pub(crate) fn of_file(path: &std::path::Path, error: &std::io::Error) -> Refusal {
         Refusal::new(format!("{}: {error}", shortened(&path.display().to_string(), SHOWN_CHARS)))
     }
 
-    /// Standard output cannot be written. A closed one is no fault: the program ends, and says nothing.
+    /// An error from writing standard output. A closed pipe ends the program silently and successfully.
     pub(crate) fn of_output(error: &std::io::Error) -> Refusal {
         let message = complaint(error);
         let exit = if message.is_some() { Exit::BadLines } else { Exit::Good };
         Refusal { message, exit }
     }
 
-    /// The same of a command whose answers matter: that the reader went away before all were written is no success.
+    /// Turns a closed pipe into `Exit::Unread`, for commands whose whole output matters.
     pub(crate) fn unread(self) -> Refusal {
         let exit = if self.is_quiet() { Exit::Unread } else { self.exit };
         Refusal { exit, ..self }
@@ -128,7 +129,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// What is said of an output that cannot be written. A closed one is how `head` says that it has enough: nothing is.
+/// Returns the message for an output error, or `None` for a closed pipe, which is normal with `head`.
 pub(crate) fn complaint(error: &io::Error) -> Option<String> {
     (error.kind() != ErrorKind::BrokenPipe).then(|| format!("standard output cannot be written: {error}"))
 }

@@ -1,4 +1,4 @@
-//! Where the nodes' containers come from.
+//! Factories that create a container for each node.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,13 +13,13 @@ use crate::exit::Refusal;
 pub(crate) trait Factory: Send + Sync + 'static {
     type Container: Container;
 
-    /// A container that shares nothing with the ones made before that could hide a difference between nodes.
+    /// Creates a container that shares nothing with earlier ones that could hide a divergence between nodes.
     fn make(&self) -> Result<Self::Container, Refusal>;
 
-    /// What is run, for people.
+    /// Returns the container's name for messages.
     fn name(&self) -> String;
 
-    /// Refuses a file that has to bring its script along, and does not.
+    /// Fails if the script has to come from `file`, but the file contains none.
     fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
         if carries_code || !self.is_of_the_data() {
             return Ok(());
@@ -27,28 +27,28 @@ pub(crate) trait Factory: Send + Sync + 'static {
         Err(Refusal::new(format!("{}: it holds no script, so name the one it is of, behind the file", file.display())))
     }
 
-    /// Refuses to go on with a state that this version saved, if the container is too old for it.
+    /// Fails if the container is older than the version that saved the state.
     fn check_version(&self, _saved_by: u32) -> Result<(), Refusal> {
         Ok(())
     }
 
-    /// Whether it stands for the script that data bring along.
+    /// Whether this is a placeholder for the script stored in the data.
     fn is_of_the_data(&self) -> bool {
         false
     }
 
-    /// What the containers found wrong with themselves since it was last asked, each thing once.
+    /// Returns the problems that the containers have found since the last call, each only once.
     fn findings(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// What could be written better in the containers, each thing once.
+    /// Returns suggestions for improving the containers' code, each only once.
     fn advice(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// Containers, each for as long as its node lives, and what they said.
+/// Tracks the containers of running nodes, and the messages already reported.
 pub(crate) struct Made<C> {
     alive: Mutex<Vec<Weak<C>>>,
     told: Mutex<BTreeSet<String>>,
@@ -67,7 +67,7 @@ impl<C> Made<C> {
         container
     }
 
-    /// What the containers say that was not told yet: every node finds the same.
+    /// Returns the messages not reported yet. Every node finds the same problems, so duplicates are dropped.
     pub(crate) fn news(&self, say: impl Fn(&C) -> Vec<String>) -> Vec<String> {
         let alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
         let said = alive.iter().filter_map(Weak::upgrade).flat_map(|container| say(&container));
@@ -76,18 +76,18 @@ impl<C> Made<C> {
     }
 }
 
-/// Stands for a script that is not known yet.
+/// A placeholder for a script that is not known yet.
 const OF_THE_DATA: &str = "export const initialState = null, methods = { none: () => null }, reduce = (state) => state";
 
 const OF_THE_DATA_NAME: &str = "the script in the data";
 
-/// A script: the file is read once, and each node runs it in a heap of its own.
+/// A factory for a script. The file is read once, and each node runs it in its own heap.
 pub(crate) struct ScriptFactory {
     first: ScriptContainer,
     name: String,
-    /// The files that it was made of.
+    /// The source files.
     files: Vec<PathBuf>,
-    /// It is noticed who copies large parts of the state.
+    /// Whether to detect code that copies large parts of the state.
     watches_copies: bool,
     made: Made<ScriptContainer>,
 }
@@ -98,13 +98,13 @@ impl ScriptFactory {
         Self::load_with(path, Options { check, ..Options::default() })
     }
 
-    /// Loads a file whose containers are looked at for what could be written better.
+    /// Loads a file and enables advice on its code.
     pub(crate) fn advising(path: &Path) -> Result<Self, Refusal> {
         Ok(ScriptFactory { watches_copies: true, ..Self::load(path, false)? })
     }
 
     pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
-        // A pipe would be read once and has nothing beside it; one without a writer would not even be read.
+        // A pipe can be read only once and has no directory for imports. Without a writer, reading it blocks.
         if std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
             let told = "it is a pipe or a device, whose bytes have no end that is known; a container is read from a file, and what it imports from beside it";
             return Err(Refusal::new(format!("{}: {told}", path.display())));
@@ -115,7 +115,7 @@ impl ScriptFactory {
                 let files = first.files().iter().map(|file| directory.join(file)).collect();
                 (first, files)
             }
-            // Only then: a script that runs as it is keeps its digest.
+            // Bundle only as a fallback, so that a script that runs unmodified keeps its digest.
             Err(error @ ScriptError::Unsupported { .. }) => {
                 let Bundle { name, text, files } = Bundle::of(path).unwrap_or_else(|| Err(Refusal::new(error)))?;
                 (ScriptContainer::of_bundle(path, &name, &text, options).map_err(Refusal::new)?, files)
@@ -125,7 +125,7 @@ impl ScriptFactory {
         Ok(ScriptFactory { first, name: path.display().to_string(), files, watches_copies: false, made: Made::new() })
     }
 
-    /// A file; without one, a container that takes up whatever script the data bring along.
+    /// Loads a file or, without one, creates a placeholder that runs the script stored in the data.
     pub(crate) fn named(path: Option<&Path>) -> Result<Self, Refusal> {
         let Some(path) = path else {
             let first = ScriptContainer::from_source("the script in the data", OF_THE_DATA).map_err(Refusal::new)?;
@@ -141,12 +141,12 @@ impl ScriptFactory {
         Self::load(path, false)
     }
 
-    /// The same for nodes whose history carries the files: a cluster can go on with other ones while it serves.
+    /// Stores the script's files in the history, so that the cluster can be upgraded while it serves.
     pub(crate) fn with_editions(self) -> Result<Self, Refusal> {
         Ok(ScriptFactory { first: self.first.with_editions().map_err(Refusal::new)?, ..self })
     }
 
-    /// The same; a script that is too large for a history runs as it is.
+    /// Like `with_editions`, but a script that is too large for the history runs without editions.
     pub(crate) fn for_nodes(self) -> Result<Self, Refusal> {
         match self.first.another().map_err(Refusal::new)?.with_editions() {
             Ok(first) => Ok(ScriptFactory { first, ..self }),
@@ -157,17 +157,17 @@ impl ScriptFactory {
         }
     }
 
-    /// The files as a history carries them.
+    /// Returns the files in the form stored in the history.
     pub(crate) fn edition(&self) -> Option<Arc<[u8]>> {
         self.first.edition()
     }
 
-    /// The files that it was made of.
+    /// Returns the source files.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         self.files.clone()
     }
 
-    /// What tells it from other code.
+    /// Returns the digest that identifies the code.
     pub(crate) fn code(&self) -> Digest {
         self.first.code()
     }
@@ -184,7 +184,7 @@ impl Factory for ScriptFactory {
         Ok(self.made.add(container))
     }
 
-    /// The state would keep its shape under the lower number, and a later script would convert it a second time.
+    /// Otherwise the state would keep its shape under a lower version, and a later script would migrate it twice.
     fn check_version(&self, saved_by: u32) -> Result<(), Refusal> {
         let (name, version) = (self.name(), self.first.version());
         if version >= saved_by {
@@ -213,7 +213,7 @@ impl Factory for ScriptFactory {
     }
 }
 
-/// A Rust container: the nodes share the one value.
+/// A factory for a Rust container. All nodes share the same value.
 pub(crate) struct SharedFactory<C> {
     container: Arc<C>,
     name: String,

@@ -1,4 +1,4 @@
-//! What the nodes of a cluster in this process stand on: the channel between them and a disk for each.
+//! The resources of an in-process cluster: the channel and one disk per node.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,14 +16,14 @@ use crate::exit::Refusal;
 use crate::factory::Factory;
 use crate::timing::Timing;
 
-/// How long a node may take to open before it is given up. It replays its disk first.
+/// The timeout for opening a node, which includes replaying its disk.
 const OPEN_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeOptions {
     pub(crate) timing: Timing,
     pub(crate) seed: Option<u64>,
-    /// Where each node has a directory of its name for its disk; in memory without it.
+    /// The parent of the nodes' data directories; `None` for in-memory disks.
     pub(crate) data: Option<PathBuf>,
 }
 
@@ -51,7 +51,7 @@ impl Ground {
         self.options.data.as_ref().map(|data| data.join(&**name))
     }
 
-    /// A node on its disk, to be opened.
+    /// Returns the builder for a node on its disk.
     pub(crate) fn describe<C: Container>(&self, name: &NodeName, container: C) -> NodeBuilder<C> {
         let (disk, opened) = {
             let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,7 +71,7 @@ impl Ground {
         }
     }
 
-    /// Puts an empty disk in place of the node's. The node is not open.
+    /// Replaces the node's disk with an empty one. The node must be closed.
     pub(crate) fn wipe(&self, name: &NodeName) -> Result<(), Refusal> {
         let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
         disks.entry(name.clone()).or_default().disk = MemoryDisk::new();
@@ -82,7 +82,7 @@ impl Ground {
         }
     }
 
-    /// Has the disks be those of other code: see [`AnyFactory::take_up`].
+    /// Migrates the disks to other code; see [`AnyFactory::take_up`].
     fn take_up<F: Factory>(&self, factory: &F) -> Result<Option<TakenUp>, Refusal> {
         if let Some(data) = &self.options.data {
             return changed::settle(factory, data, self.cluster_size, Allowed::OtherCode);
@@ -96,7 +96,7 @@ impl Ground {
         Ok(Some(taken))
     }
 
-    /// Splits the nodes into groups that do not hear each other.
+    /// Splits the nodes into groups that cannot reach each other.
     pub(crate) fn partition(&self, groups: &[Vec<String>]) {
         let groups: Vec<&[String]> = groups.iter().map(Vec::as_slice).collect();
         self.channel.partition(&groups);
@@ -107,7 +107,7 @@ impl Ground {
     }
 }
 
-/// Opens a node that was described.
+/// Opens a node, with a timeout.
 pub(crate) async fn open<C: Container>(name: &str, node: NodeBuilder<C>) -> Result<Node<C>, Refusal> {
     match timeout(OPEN_WAIT, node.open()).await {
         Ok(opened) => opened.map_err(Refusal::in_flags),
@@ -118,12 +118,12 @@ pub(crate) async fn open<C: Container>(name: &str, node: NodeBuilder<C>) -> Resu
     }
 }
 
-/// A factory of any containers. What drives a cluster in this process goes by it, and is compiled once for all programs.
+/// A type-erased `Factory`, so that the code that drives an in-process cluster is compiled once for all containers.
 pub(crate) trait AnyFactory: Send + Sync {
     fn open<'a>(&'a self, name: &'a NodeName, ground: &'a Ground) -> BoxFuture<'a, Result<Arc<dyn JsonNode>, Refusal>>;
 
-    /// Has this code go on with what other code put onto the nodes' disks, as one node that others join; none of them runs.
-    /// Where it cannot, the disks are as they were.
+    /// Migrates the data that other code wrote to a single node, which the others then join. All nodes must be closed.
+    /// On error, the disks are unchanged.
     fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal>;
 
     fn findings(&self) -> Vec<String>;
@@ -152,8 +152,8 @@ impl<F: Factory> AnyFactory for F {
     }
 }
 
-/// Nodes with one seed would draw the same election timeouts and split every vote; a node restarted with its old seed
-/// would draw its old incarnation.
+/// Derives a seed per node and start. With equal seeds, nodes would pick the same election timeouts and split every
+/// vote, and a restarted node would reuse its incarnation.
 fn seed_of(seed: u64, name: &str, opened: u64) -> u64 {
     name.bytes().fold(Random::new(seed ^ opened.rotate_left(32)).next_u64(), |seed, byte| {
         Random::new(seed ^ u64::from(byte)).next_u64()

@@ -38,9 +38,9 @@ impl HttpServer {
         HttpServer { address, access, opening, stop, server }
     }
 
-    /// Lets requests that are under way be answered.
+    /// Stops the server, letting requests in progress finish.
     pub(crate) async fn end(self) {
-        // The server may be gone.
+        // The server may have stopped already.
         let _ = self.stop.send(());
         let _ = self.server.await;
     }
@@ -53,7 +53,7 @@ pub(crate) fn access(access: &Access) -> &'static str {
     }
 }
 
-/// Checks `--cors`, and that it and `--www` come with `--http`.
+/// Validates `--cors`, and checks that `--cors` and `--www` are only used with `--http`.
 pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
     for (name, is_given) in [("--www", has_www), ("--cors", !cors.is_empty())] {
         if is_given && !has_http {
@@ -77,7 +77,7 @@ pub(crate) fn check_www(www: Option<&Path>) -> Result<(), Refusal> {
     }
 }
 
-/// Whether a browser would say this of a page: `https://app.example`, with no path behind it.
+/// Whether `text` is an origin as browsers send it: `https://app.example`, without a path.
 fn is_origin(text: &str) -> bool {
     let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     rest.is_some_and(|host| {

@@ -1,4 +1,4 @@
-//! `conflux init`: an application to start from.
+//! `conflux init`: creates a starter application.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,12 +38,12 @@ const REACT_FILES: [(&str, &str); 12] = react_files!(
 /// The version of the npm package in the template's `package.json`.
 const DEPENDENCY: &str = r#""conflux": "^2.0.0""#;
 
-/// How people call this program: npm has put it where only `npx` finds it.
+/// Returns the command that runs this program. If npm installed it, only `npx` finds it.
 fn command() -> &'static str {
     if std::env::var_os("npm_command").is_some() { "npx conflux" } else { "conflux" }
 }
 
-/// Writes the application into a directory, which is made.
+/// Creates the directory and writes the application into it.
 pub(crate) fn run(directory: &Path, react: bool) -> Result<Exit, Refusal> {
     if react { run_react(directory) } else { run_as(command(), directory) }
 }
@@ -59,7 +59,7 @@ fn run_as(command: &str, directory: &Path) -> Result<Exit, Refusal> {
 }
 
 fn run_react(directory: &Path) -> Result<Exit, Refusal> {
-    // The npm package sets it if it was installed from a file, and not from a registry.
+    // The npm package sets this variable if it was installed from a file instead of a registry.
     let file = std::env::var("CONFLUX_TGZ").ok();
     let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));
     write(directory, &REACT_FILES, |content| content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY)))?;
@@ -73,7 +73,7 @@ fn run_react(directory: &Path) -> Result<Exit, Refusal> {
 fn write(directory: &Path, files: &[(&str, &str)], adapted: impl Fn(&str) -> String) -> Result<(), Refusal> {
     let paths: Vec<PathBuf> =
         files.iter().map(|(name, _)| directory.join(name.replace("gitignore", ".gitignore"))).collect();
-    // All or none: half an application on top of somebody's own files helps nobody.
+    // Write all files or none, to avoid mixing half an application with the user's files.
     let existing: Vec<String> =
         paths.iter().filter(|path| path.symlink_metadata().is_ok()).map(|path| path.display().to_string()).collect();
     if !existing.is_empty() {
@@ -87,7 +87,7 @@ fn write(directory: &Path, files: &[(&str, &str)], adapted: impl Fn(&str) -> Str
         fs::create_dir_all(parent).map_err(|error| Refusal::of_file(parent, &error))?;
         new_file::write(path, &[&adapted(content)], false)?;
     }
-    // Only now: an output that nobody reads must not leave half an application.
+    // Print last, so that a closed output cannot leave half an application.
     for path in &paths {
         say!("wrote {}", path.display())?;
     }

@@ -1,4 +1,4 @@
-//! Text on its way in: whole files, and lines.
+//! Reads text input, as whole files or line by line.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -9,19 +9,19 @@ use tokio::sync::{mpsc, oneshot};
 use crate::exit::Refusal;
 use crate::line::{LINE_BYTES_MAX, LineError};
 
-/// How much of a line that is too long is read to find its end.
+/// The maximum number of bytes skipped to find the end of an overlong line.
 const SKIPPED_BYTES_MAX: u64 = 16 * LINE_BYTES_MAX as u64;
 
 const READ_AHEAD: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct InputLine {
-    /// From 1.
+    /// The line number, starting at 1.
     pub(crate) number: u64,
     pub(crate) text: Result<String, LineError>,
-    /// How much of the input it took.
+    /// The number of input bytes consumed.
     pub(crate) bytes: u64,
-    /// Somebody waits until the line is answered, and wants to know where the next one goes.
+    /// Set by the prompt, which waits for the answer and then receives the default node for the next line.
     pub(crate) answered: Option<oneshot::Sender<String>>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn text_of(path: &Path, bytes_max: u64) -> Result<String, Refusal> {
     text_file::read(path, bytes_max).map_err(|error| Refusal::of_file(path, &error))
 }
 
-/// Reads standard input in a thread of its own: a read that blocks must not keep the program from ending.
+/// Reads standard input on a separate thread, so that a blocked read cannot prevent exit.
 pub(crate) fn read_stdin() -> mpsc::Receiver<InputLine> {
     let (lines, receiver) = mpsc::channel(READ_AHEAD);
     std::thread::spawn(move || {
@@ -54,7 +54,7 @@ pub(crate) fn stdin_bytes() -> Option<u64> {
     None
 }
 
-/// The lines of a source, bounded in length; what is no text is an error in its place.
+/// An iterator over lines of bounded length. A line that is not valid text yields an error.
 pub(crate) struct Lines<R> {
     source: R,
     number: u64,
@@ -65,7 +65,7 @@ pub(crate) struct Lines<R> {
 #[derive(Clone, Copy)]
 enum Encoding {
     Utf8,
-    /// With the mark that says which byte of a character comes first. PowerShell writes files like that.
+    /// UTF-16 with this byte-order mark, as PowerShell writes it.
     Utf16([u8; 2]),
 }
 
@@ -86,7 +86,7 @@ impl<R: BufRead> Lines<R> {
         Lines { source, number: 0, ended: false, encoding: Encoding::Utf8 }
     }
 
-    /// Reads to the end of a line, or one byte more than a line may have.
+    /// Reads to the end of a line, or one byte past the length limit.
     fn read_bytes(&mut self) -> io::Result<Vec<u8>> {
         let limit = LINE_BYTES_MAX as u64 + 1;
         let mut bytes = Vec::new();
@@ -102,7 +102,7 @@ impl<R: BufRead> Lines<R> {
                 Encoding::Utf8 => true,
                 _ if bytes.last() != Some(&b'\n') => true,
                 Encoding::Utf16(Encoding::BIG_ENDIAN) => bytes.len() % 2 == 0 && bytes[bytes.len() - 2] == 0,
-                // The byte of a line's end is the first of its character.
+                // In little-endian, the newline byte comes first in its code unit.
                 Encoding::Utf16(_) if bytes.len() % 2 == 0 => false,
                 Encoding::Utf16(_) => {
                     let begun = bytes.len();
@@ -129,7 +129,7 @@ impl<R: BufRead> Lines<R> {
             }
             taken += skipped;
             if skipped >= SKIPPED_BYTES_MAX {
-                // Whatever this is, it is no list of lines.
+                // The input is not line-based, so stop reading.
                 self.ended = true;
                 return Ok(Some((Err(LineError::Endless), taken)));
             }

@@ -1,4 +1,4 @@
-//! Ctrl-C and the other ways to end a program: once to end cleanly, twice to end at once.
+//! Handles Ctrl-C and other termination signals. The first shuts down cleanly, and the second exits immediately.
 
 use std::future::{Future, pending};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::exit::Exit;
 use crate::signals::Signals;
 use crate::terminal::hang_up_is_ignored;
 
-/// How long a clean end may take. A container that computes without end must not keep the program.
+/// The time limit for a clean shutdown. A container in an endless loop must not prevent exit.
 const CLEAN_END_MAX: Duration = Duration::from_millis(2_500);
 
 #[derive(Clone)]
@@ -21,7 +21,7 @@ pub(crate) struct Interrupt {
     patience: Patience,
 }
 
-/// Somebody at a prompt waits for an answer: Ctrl-C then ends the waiting, not the program.
+/// While the prompt waits for an answer, Ctrl-C cancels the wait instead of ending the program.
 #[derive(Clone, Default)]
 pub(crate) struct Patience(Arc<Waiting>);
 
@@ -32,7 +32,7 @@ struct Waiting {
 }
 
 impl Patience {
-    /// Waits for the work, or until somebody will not wait any longer; whether it was done.
+    /// Waits for `work` or for Ctrl-C. Returns whether the work completed.
     pub(crate) async fn wait(&self, work: impl Future<Output = ()>) -> bool {
         self.0.waits.store(true, Ordering::Relaxed);
         let done = tokio::select! {
@@ -44,7 +44,7 @@ impl Patience {
         done
     }
 
-    /// Ends the waiting; `false` where nobody waits.
+    /// Cancels the wait. Returns `false` if there was none.
     fn lose(&self) -> bool {
         let waited = self.0.waits.swap(false, Ordering::Relaxed);
         if waited {
@@ -55,13 +55,13 @@ impl Patience {
 }
 
 impl Interrupt {
-    /// Listens from now on. The second signal ends the process here, and so does a clean end that takes too long.
+    /// Starts listening for signals. A second signal, or a shutdown that takes too long, exits the process.
     pub(crate) fn listen() -> Interrupt {
         let (first, end) = watch::channel(None);
         let patience = Patience::default();
         let impatient = patience.clone();
         tokio::spawn(async move {
-            // Where signals cannot be had, the system's own way to end a program stays.
+            // If the handlers cannot be installed, the default signal behavior remains.
             let Ok(mut signals) = Signals::listen(!hang_up_is_ignored()) else { return pending().await };
             let exit = loop {
                 match signals.next().await {
@@ -70,7 +70,7 @@ impl Interrupt {
                 }
             };
             first.send_replace(Some(exit));
-            // A thread: what blocks the runtime must not block this.
+            // Use a thread, so that this works even if the runtime is blocked.
             std::thread::spawn(move || {
                 std::thread::sleep(CLEAN_END_MAX);
                 std::process::exit(i32::from(exit as u8));
@@ -81,7 +81,7 @@ impl Interrupt {
         Interrupt { end, patience }
     }
 
-    /// Who waits at a prompt waits with it.
+    /// Returns the handle that the prompt uses to wait for answers.
     pub(crate) fn patience(&self) -> Patience {
         self.patience.clone()
     }
@@ -92,7 +92,7 @@ impl Interrupt {
         }
     }
 
-    /// Waits for the work; once the program was told to end, no longer than `rest`.
+    /// Waits for `work`, but for no longer than `rest` after a termination signal.
     pub(crate) async fn bound<T>(&self, rest: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut interrupt = self.clone();
         let late = async {
@@ -106,7 +106,7 @@ impl Interrupt {
         }
     }
 
-    /// How the program is to end, if it was told to.
+    /// Returns the exit status if a termination signal has arrived.
     pub(crate) fn exit(&self) -> Option<Exit> {
         *self.end.borrow()
     }

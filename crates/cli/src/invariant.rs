@@ -1,4 +1,4 @@
-//! Containers whose invariant is asked after each action.
+//! A container wrapper that checks the invariant after each action.
 
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,13 +13,13 @@ use serde_json::Value;
 use crate::exit::Refusal;
 use crate::factory::{Factory, Made};
 
-/// Makes the containers of another factory, each with its invariant asked.
+/// Wraps each container of another factory in `Guarded`.
 pub(crate) struct Guarding<F: Factory> {
     factory: F,
     made: Made<Guarded<F::Container>>,
 }
 
-/// A container; what its invariant says after each action that is applied is kept.
+/// A container that records invariant violations after each applied action.
 pub(crate) struct Guarded<C> {
     container: C,
     seen: Mutex<Seen>,
@@ -27,12 +27,12 @@ pub(crate) struct Guarded<C> {
 
 #[derive(Default)]
 struct Seen {
-    /// What the invariant said last, where it did not hold: that is told once.
+    /// The invariant's last error, kept so that it is reported only once.
     said: Option<String>,
     broken: Vec<Broken>,
 }
 
-/// A state on which the invariant does not hold, and did on the one before, or said something else.
+/// A new violation: the previous state satisfied the invariant, or violated it with another message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(crate) by: By,
@@ -41,9 +41,9 @@ pub(crate) struct Broken {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum By {
-    /// It is the initial one.
+    /// The initial state.
     Nothing,
-    /// It was saved.
+    /// A state restored from saved data.
     Saving,
     Action {
         index: Index,
@@ -200,7 +200,7 @@ impl<C: Container> Container for Guarded<C> {
         self.container.tells_when_long()
     }
 
-    // On each node each committed action is looked at.
+    // Make the leader reduce committed actions too, so that every node checks each of them.
     fn copies_at_once(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! The `conflux` program, and the same program around a container of your own.
+//! The `conflux` program, and the same command line for your own Rust container.
 //!
 //! ```no_run
 //! use conflux_core::{Container, Context, Never};
@@ -26,9 +26,9 @@
 //! fn main() -> std::process::ExitCode { conflux_cli::main(Counter) }
 //! ```
 //!
-//! Then `counter dev` is a prompt on a cluster of three nodes, `counter check lines.txt` looks for what would make
-//! nodes differ, and `counter bench --call 'add 1'` measures. `counter node` runs one node of a cluster, and
-//! `counter perform add 1`, `counter state` and others ask it.
+//! With this, `counter dev` opens a prompt on a three-node cluster, `counter check lines.txt` looks for nondeterminism,
+//! and `counter bench --call 'add 1'` measures performance. `counter node` runs one node of a cluster, and commands
+//! such as `counter perform add 1` and `counter state` send requests to it.
 
 mod answer;
 mod arguments;
@@ -112,13 +112,13 @@ use crate::shell::quoted_path;
 
 pub use crate::exit::Exit;
 
-/// What `node` makes of the text of a configuration file, in words, or what is wrong with it: for fuzzing.
+/// Fuzzing hook: parses the text of a `node` configuration file and returns the settings or the error as text.
 #[doc(hidden)]
 pub fn read_config(text: &str) -> Result<String, String> {
     node::of_text(text)
 }
 
-/// The `conflux` program: containers written in JavaScript.
+/// Runs the `conflux` program, for containers written in JavaScript.
 #[must_use]
 pub fn program() -> ExitCode {
     let name = "conflux".to_owned();
@@ -157,7 +157,7 @@ pub fn program() -> ExitCode {
             let check = format!("{name} check {}", app.as_deref().map(quoted_path).unwrap_or_default());
             replayed(factory, incident, options, &check)
         }
-        // The check here does what the container's own would do, and knows the lines.
+        // `check` replaces the container's own development check, and can report line numbers.
         ProgramCommand::Check { app, options } => check::run(&ScriptFactory::advising(&app)?, &options.files),
         ProgramCommand::Remote(command) => remote::run(&name, command),
         ProgramCommand::Init { directory, react } => init::run(&directory, react),
@@ -183,7 +183,8 @@ pub fn program() -> ExitCode {
     })
 }
 
-/// The program around one Rust container: all commands of `conflux` but `init`, without a file to name.
+/// Runs the program for one Rust container. It has the commands of `conflux` except `init`, `tls` and `relay`, and they
+/// take no script file.
 #[must_use]
 pub fn main<C: Container>(container: C) -> ExitCode {
     let name = own_name(std::env::args_os().next().as_deref());
@@ -206,14 +207,14 @@ pub fn main<C: Container>(container: C) -> ExitCode {
     })
 }
 
-/// Reads the command line, does what it asks for, and says what went wrong.
+/// Parses the command line, runs the command and prints any error.
 fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> ExitCode {
     signals::prepare();
     log::to_stderr();
     panics::place();
     let done = match paths::parsed_from(std::env::args_os()) {
         Ok(program) => work(program),
-        // Help and the version are no errors.
+        // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => {
             error.print().map(|()| Exit::Good).map_err(|error| Refusal::of_output(&error))
         }
@@ -236,7 +237,7 @@ fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> 
     exit.into()
 }
 
-/// Goes through an incident, or makes a test of it; `check` is the command that runs one, but for its file.
+/// Replays an incident or writes a test from it. `check` is the command that runs a test, without the file name.
 fn replayed<F: Factory>(factory: F, incident: Found, options: ReplayOptions, check: &str) -> Result<Exit, Refusal> {
     match &options.test {
         Some(directory) => regression::write(&factory, &incident, &options, directory, check),
@@ -249,7 +250,7 @@ fn measure<F: Factory>(factory: F, call: &str, options: BenchOptions) -> Result<
     block_on(options.threads, bench::run(factory, call, options))
 }
 
-/// Runs to the end on a runtime of so many threads; unless told, one for each core.
+/// Runs `work` on a new runtime with `threads` threads, by default one per core.
 fn block_on(threads: Option<usize>, work: impl Future<Output = Result<Exit, Refusal>>) -> Result<Exit, Refusal> {
     let mut builder = match threads {
         Some(1) => tokio::runtime::Builder::new_current_thread(),
@@ -263,7 +264,7 @@ fn block_on(threads: Option<usize>, work: impl Future<Output = Result<Exit, Refu
         .build()
         .map_err(|error| Refusal::new(format!("the system gives no threads to run on: {error}")))?;
     let exit = runtime.block_on(work);
-    // What still runs in the background (a write that blocks, say) must not keep the program from ending.
+    // Background work, such as a blocked write, must not prevent exit.
     runtime.shutdown_background();
     exit
 }

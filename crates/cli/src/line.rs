@@ -1,4 +1,4 @@
-//! One line of input: a call of a method, or a command.
+//! Parses one input line: a method call or a command.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ pub(crate) struct Request {
     pub(crate) arguments: Vec<Value>,
 }
 
-/// What may be meant by a comma.
+/// The hint for a stray comma.
 const COMMA_HINT: &str = "; arguments are separated by spaces, and decimals have a point, as in 9.50";
 
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -79,12 +79,12 @@ pub(crate) enum LineError {
 }
 
 impl LineError {
-    /// A line that is no text. Its number is told by whoever tells the error.
+    /// The error for a line that is not valid text. The caller adds the line number.
     pub(crate) fn of_encoding(error: &NotText) -> LineError {
         LineError::Encoding(error.to_string().replacen("line 1, ", "", 1))
     }
 
-    /// The method that the line names, if it got so far.
+    /// Returns the method named in the line, if parsing got that far.
     pub(crate) fn method(&self) -> Option<&str> {
         match self {
             LineError::Argument { method, .. }
@@ -100,9 +100,9 @@ impl LineError {
 }
 
 impl Line {
-    /// Reads a line; `None` for an empty one and for a comment.
+    /// Parses a line. Returns `None` for a blank line or a comment.
     pub(crate) fn parse(text: &str) -> Result<Option<Line>, LineError> {
-        // The line's end is no part of a string that is not closed.
+        // Keep the line ending out of an unterminated string.
         let text = text.trim_end_matches(['\r', '\n']);
         let body = text.trim_start_matches(WHITE_SPACE);
         if body.is_empty() || body.starts_with('#') {
@@ -132,7 +132,7 @@ impl Line {
 }
 
 impl Request {
-    /// `body` is the end of `line`, which serves to tell columns.
+    /// `body` is a suffix of `line`, which is used to compute columns.
     fn parse(line: &str, body: &str) -> Result<Request, LineError> {
         let (method, rest) = split_word(body);
         let column = |offset: usize| line[..line.len() - rest.len() + offset].chars().count() + 1;
@@ -227,7 +227,7 @@ fn split_word(text: &str) -> (&str, &str) {
     text.split_at(text.find(WHITE_SPACE).unwrap_or(text.len()))
 }
 
-/// What is wrong with an argument, and where in the text of all arguments.
+/// An error in an argument, and its offset in the text of all arguments.
 struct Fault {
     offset: usize,
     reason: String,
@@ -235,7 +235,7 @@ struct Fault {
 }
 
 impl Fault {
-    /// The argument begins at `start` of `text`.
+    /// `start` is the offset of the argument in `text`.
     fn of(error: &serde_json::Error, text: &str, start: usize) -> Fault {
         let argument = &text[start..];
         let (open, what) = innermost_open(argument);
@@ -261,7 +261,7 @@ impl Fault {
     }
 }
 
-/// What the JSON parser says, without the place: it counts from the arguments, we from the line.
+/// Returns the JSON parser's message without its position, which is relative to the arguments and not the line.
 fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let said = text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]);
@@ -276,13 +276,13 @@ fn reason(error: &serde_json::Error) -> String {
     .to_owned()
 }
 
-/// Where the character stands that the parser stopped at.
+/// Returns the byte offset at which the parser stopped.
 fn place(error: &serde_json::Error, text: &str) -> usize {
     let line: usize = text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
     text.floor_char_boundary((line + error.column().saturating_sub(1)).min(text.len()))
 }
 
-/// Where the innermost string, array or object begins that `text` leaves open, and which of them it is.
+/// Returns the offset and opening character of the innermost unclosed string, array or object.
 fn innermost_open(text: &str) -> (usize, Option<char>) {
     let mut open: Vec<(usize, char)> = Vec::new();
     let mut string = None;
@@ -306,10 +306,10 @@ fn innermost_open(text: &str) -> (usize, Option<char>) {
     }
 }
 
-/// What programs for letters make of plain quotes, and chats of what is typed there.
+/// Characters that word processors and chat programs substitute for plain quotes.
 pub(crate) const TYPOGRAPHIC_QUOTES: [char; 9] = ['“', '”', '„', '‟', '‘', '’', '‚', '«', '»'];
 
-/// Whether a character looks like a space or like nothing, and separates nothing. Web pages and keyboards give such ones.
+/// Whether a character is blank or invisible but is not a separator. Web pages and some keyboards produce these.
 fn is_invisible(character: char) -> bool {
     character.is_whitespace() && !WHITE_SPACE.contains(&character)
         || matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
@@ -323,7 +323,7 @@ pub(crate) fn code(character: char) -> String {
     format!("U+{:04X}", u32::from(character))
 }
 
-/// The most likely mistake is a bare word, or one in other quotes than JSON's.
+/// Suggests a fix. The most likely mistakes are a bare word and the wrong kind of quotes.
 fn hint(argument: &str) -> Option<String> {
     let (word, _) = split_word(argument);
     if let Some(character) = word.chars().next().filter(|character| is_invisible(*character)) {

@@ -1,4 +1,4 @@
-//! The log on standard error: what scripts say to their console, and what conflux warns of.
+//! Logs scripts' console output and conflux's warnings to standard error.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -14,33 +14,33 @@ use crate::output::{is_log, tell};
 
 const CONSOLE: &str = "conflux_script::console";
 
-/// What the development check finds is told by itself, once and not by every node.
+/// Findings of the development check are reported separately, once instead of once per node.
 const CHECK: &str = "conflux_script::check";
 
 /// Only the log of a server shows these. Other commands report upgrades themselves.
 const UPGRADES: &str = "conflux::upgrades";
 
-/// Notices of a node that are in its status, too.
+/// Targets of notices that also appear in the node's status.
 const NOTICES: [&str; 5] =
     ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
 
-/// Somebody tells the status as it changes.
+/// Whether status changes are already being printed.
 static STATUS_IS_TOLD: AtomicBool = AtomicBool::new(false);
 
-/// From now on what is in the status is not shown once more.
+/// Suppresses log events that duplicate the status from now on.
 pub(crate) fn status_is_told() {
     STATUS_IS_TOLD.store(true, Ordering::Relaxed);
 }
 
-/// Shows the log, unless this process has a log of its own.
+/// Installs the logger, unless the process already has one.
 pub(crate) fn to_stderr() {
     let _ = tracing::subscriber::set_global_default(Stderr::default());
 }
 
-/// For how long a line that is said again and again is shown once.
+/// A repeated line is shown only once in this interval.
 const REPEATS: Duration = Duration::from_secs(10);
 
-/// The most lines that are kept in mind for that.
+/// The maximum number of lines tracked for repeats.
 const KNOWN_MAX: usize = 256;
 
 #[derive(Default)]
@@ -52,7 +52,7 @@ struct Shown {
 }
 
 impl Repeats {
-    /// The line as it is to be shown; nothing where the same one was shown a moment ago.
+    /// Returns the line to show, or `None` if the same line was shown recently.
     fn sum_up(&self, line: String, now: Instant) -> Option<String> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= KNOWN_MAX && !known.contains_key(&line) {
@@ -77,7 +77,7 @@ impl Repeats {
     }
 }
 
-/// As little of a subscriber as is needed: no spans, one line an event.
+/// A minimal `tracing` subscriber: no spans, one line per event.
 #[derive(Default)]
 struct Stderr {
     repeats: Repeats,
@@ -95,7 +95,7 @@ impl Subscriber for Stderr {
     }
 
     fn event(&self, event: &Event<'_>) {
-        // Not in `enabled`, which is asked once for each place.
+        // Not in `enabled`, whose result is cached per call site.
         if STATUS_IS_TOLD.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
             return;
         }
@@ -109,7 +109,7 @@ impl Subscriber for Stderr {
         if crate::sim::log(&line) {
             return;
         }
-        // A script that says something twice means that.
+        // Never suppress a script's repeated console output.
         let shown = match event.metadata().target() {
             CONSOLE => Some(line),
             _ => self.repeats.sum_up(line, Instant::now()),

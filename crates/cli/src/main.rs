@@ -1,4 +1,4 @@
-//! The `conflux` program: see the library of this crate.
+//! The `conflux` binary. The implementation is in this crate's library.
 
 use std::process::ExitCode;
 

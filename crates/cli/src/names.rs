@@ -1,8 +1,8 @@
-//! What the nodes of one process are called.
+//! Names for the nodes of an in-process cluster.
 
 use conflux_core::NodeName;
 
-/// a, b, … z, aa, ab, … as columns of a sheet are named.
+/// Returns a, b, … z, aa, ab, …, like spreadsheet columns.
 pub(crate) fn name_of(nth: usize) -> NodeName {
     let mut name = Vec::new();
     let mut rest = nth + 1;

@@ -1,4 +1,4 @@
-//! Files that are written once, and never over another.
+//! Creates files without overwriting existing ones.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -6,8 +6,8 @@ use std::path::Path;
 
 use crate::exit::Refusal;
 
-/// Writes a new file; a secret one is for its owner only. Where not all of it can be written, none is left: it would be in the
-/// way of another try.
+/// Writes a new file, accessible only to its owner if `is_secret`. Removes a partly written file, which would block a
+/// retry.
 pub(crate) fn write(path: &Path, pieces: &[impl AsRef<[u8]>], is_secret: bool) -> Result<(), Refusal> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);

@@ -1,9 +1,9 @@
-//! What the program writes to standard output and standard error, where either may be closed or full.
+//! Writes to standard output and standard error, either of which may be closed or full.
 //!
-//! Control characters are escaped here, because any text may contain that of a caller.
+//! Control characters are escaped here, because any text may include input from a caller.
 //!
-//! One that was closed before the program began (`>&-`) is not noticed: Rust's start opens `/dev/null` in its place, and
-//! nothing safe tells that from one that was put there on purpose.
+//! A stream that was closed before the program started (`>&-`) is not detected. The Rust runtime opens `/dev/null` in
+//! its place, and safe code cannot tell that from a deliberate redirection.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -14,19 +14,19 @@ use conflux::text::{one_line, printable};
 
 use crate::exit::Refusal;
 
-/// Writes a line to standard output, formatted as by `format!`. Its error ends the program: see [`Refusal::of_output`].
+/// Writes a `format!`-style line to standard output. An error should end the program; see [`Refusal::of_output`].
 macro_rules! say {
     ($($argument:tt)*) => { $crate::output::line(format_args!($($argument)*)) };
 }
 
-/// Writes a line to standard error, formatted as by `format!`. Where nobody can be told, nobody is.
+/// Writes a `format!`-style line to standard error, ignoring errors.
 macro_rules! tell {
     ($($argument:tt)*) => { $crate::output::notice(format_args!($($argument)*)) };
 }
 
 pub(crate) use {say, tell};
 
-/// Behind [`say!`].
+/// The implementation of [`say!`].
 pub(crate) fn line(text: fmt::Arguments<'_>) -> Result<(), Refusal> {
     let mut output = io::stdout().lock();
     writeln!(output, "{}", printable(&text.to_string()))
@@ -34,7 +34,7 @@ pub(crate) fn line(text: fmt::Arguments<'_>) -> Result<(), Refusal> {
         .map_err(|error| Refusal::of_output(&error))
 }
 
-/// Behind [`tell!`].
+/// The implementation of [`tell!`].
 pub(crate) fn notice(text: fmt::Arguments<'_>) {
     let text = text.to_string();
     let line = match is_log() {
@@ -69,7 +69,7 @@ impl Drop for LogMode {
     }
 }
 
-/// Formats a time since 1970 as RFC 3339 does.
+/// Formats a Unix time as RFC 3339.
 fn timestamp(seconds: u64, millis: u32) -> String {
     let (mut year, mut month, mut days) = (1970_u64, 1, seconds / 86_400);
     loop {

@@ -1,4 +1,4 @@
-//! How many lines may be in flight: as many as the container answers in good time.
+//! Backpressure: limits the lines in flight to as many as the container can answer promptly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,23 +6,23 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// The most lines in flight: a batch holds no more calls.
+/// The maximum number of lines in flight. A batch holds no more calls than this.
 pub(crate) const IN_FLIGHT_MAX: usize = 1024;
 
-/// How many are in flight at first, before anything is known of the container.
+/// The initial limit, before any latency is known.
 const IN_FLIGHT_FIRST: usize = 8;
 
-/// An answer that takes longer says that too many are in flight.
+/// An answer slower than this means that too many lines are in flight.
 const SLOW: Duration = Duration::from_millis(500);
 
-/// How much of its deadline a call may wait behind others.
+/// A call may spend at most its deadline divided by this number behind other calls.
 const DEADLINE_SHARE: u32 = 8;
 
-/// Where a line takes its place in flight.
+/// Hands out permits for lines in flight.
 #[derive(Clone)]
 pub(crate) struct Entrance(Arc<Semaphore>);
 
-/// A line's place in flight, and since when it has it.
+/// A line's permit, and when it was acquired.
 #[derive(Debug)]
 pub(crate) struct Place {
     permit: OwnedSemaphorePermit,
@@ -36,21 +36,21 @@ impl Entrance {
     }
 }
 
-/// Opens more places while answers come soon, and halves them when one comes late: a call must not pass its deadline
-/// only because it waited behind others.
+/// Raises the limit while answers are fast and halves it when one is slow, so that queueing alone does not make a call
+/// miss its deadline.
 pub(crate) struct Pace {
     places: Arc<Semaphore>,
     slow: Duration,
     limit: usize,
-    /// How many places are to be taken away once they are free.
+    /// The number of permits to remove as they are released.
     surplus: usize,
-    /// How many answers are still to come that were in flight when the places were last halved: they are as late, and say
-    /// nothing new.
+    /// The number of outstanding answers that were in flight at the last halving. They will be slow too, so they are
+    /// ignored.
     stale: usize,
 }
 
 impl Pace {
-    /// For calls that are given up after `deadline`.
+    /// `deadline` is the deadline of each call.
     pub(crate) fn new(deadline: Duration) -> Pace {
         Pace {
             places: Arc::new(Semaphore::new(IN_FLIGHT_FIRST)),
@@ -65,7 +65,7 @@ impl Pace {
         Entrance(self.places.clone())
     }
 
-    /// A line was answered: its place is free again, or is given up.
+    /// Records an answer, adjusts the limit, and releases or removes the permit.
     pub(crate) fn answered(&mut self, place: Place) {
         let took = place.since.elapsed();
         if self.stale > 0 {
@@ -93,7 +93,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Answers every line that can enter, each so long after it entered; how many there were.
+    /// Admits as many lines as possible and answers each after `took`. Returns their number.
     async fn round(pace: &mut Pace, took: Duration) -> usize {
         let entrance = pace.entrance();
         let mut places = Vec::new();

@@ -1,9 +1,9 @@
-//! Where a container's panics happened.
+//! Records the source location of panics in containers.
 
 use std::panic;
 
-/// From now on, a panic of a method or reducer tells its place in the answer, and nowhere else; every other panic stays
-/// as loud as it was.
+/// Installs a panic hook. A panic in a method or reducer reports its location only in the call's answer. Other panics
+/// go to the previous hook.
 pub(crate) fn place() {
     let before = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -1,4 +1,4 @@
-//! Paths as people write them: one reader for all options and arguments of all commands, and for the configuration file.
+//! The path parser shared by all command-line arguments and the configuration file.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -6,13 +6,14 @@ use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 use clap::{Command, Parser};
 use conflux::secret;
 
-/// The options that name a file of secrets, or one that lies beside such a file.
+/// Options that name a secret file, or a file stored next to one.
 const OF_SECRETS: [&str; 6] = ["cluster-key-file", "room-token-file", "token-file", "tls-cert", "tls-key", "tls-ca"];
 
-/// What shells and Windows write for the home directory. Nothing replaces it in single quotes, in a file, or in `--data=~/a`.
+/// Shell and Windows spellings of the home directory. They are not expanded in single quotes, in a file or in
+/// `--data=~/a`.
 const HOME: [&str; 6] = ["~", "$HOME", "${HOME}", "%USERPROFILE%", "$env:USERPROFILE", "%HOMEPATH%"];
 
-/// Reads the path of an option, whose name has hyphens, as it is meant from a directory.
+/// Resolves the path of an option relative to `base`. `option` is the option's hyphenated name.
 pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBuf, String> {
     let plain = base.join(path);
     if OF_SECRETS.contains(&option) && !plain.exists() && secret::is_in_place_of_name(path) {
@@ -21,7 +22,7 @@ pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBu
     let mut parts = path.components();
     let Some(Component::Normal(first)) = parts.next() else { return Ok(plain) };
     let first = first.to_string_lossy();
-    // Versions that did not know these words made a directory of that name, and there may be data in it.
+    // Versions without this expansion created a directory with the literal name, which may contain data.
     if base.join(&*first).exists() {
         return Ok(plain);
     }
@@ -40,7 +41,7 @@ pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBu
     Ok(plain)
 }
 
-/// Whether a part of a path is a variable that no shell has replaced.
+/// Whether a path component is an unexpanded shell variable.
 fn is_variable(part: &str) -> bool {
     let braces = part.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
     let percent = part.strip_prefix('%').and_then(|rest| rest.strip_suffix('%'));
@@ -57,7 +58,7 @@ fn path_of(option: &str) -> impl TypedValueParser<Value = PathBuf> + use<> {
     PathBufValueParser::new().try_map(move |path| path_from(Path::new(""), &path, &option))
 }
 
-/// Has every path on a command line read in the same way, whichever command takes it.
+/// Applies this parser to every path argument of every subcommand.
 pub(crate) fn with_paths(command: Command) -> Command {
     let of_path = ValueParser::from(PathBufValueParser::new()).type_id();
     let command = command.mut_args(|argument| {
@@ -70,7 +71,7 @@ pub(crate) fn with_paths(command: Command) -> Command {
     command.mut_subcommands(with_paths)
 }
 
-/// Reads a command line, which begins with the program's name.
+/// Parses a command line whose first item is the program's name.
 pub(crate) fn parsed_from<P: Parser>(
     line: impl IntoIterator<Item = impl Into<std::ffi::OsString> + Clone>,
 ) -> Result<P, clap::Error> {

@@ -1,4 +1,4 @@
-//! Answers on their way to standard output, in the order of the lines they answer.
+//! Writes answers to standard output in the order of their input lines.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
@@ -17,7 +17,7 @@ use crate::pace::{Entrance, IN_FLIGHT_MAX, Pace, Place};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The end that answers are put into. The other end is a task that waits for each, and writes it.
+/// The sending side of the answer queue. A background task awaits each answer and writes it.
 pub(crate) struct Printer {
     queue: mpsc::Sender<Item>,
     entrance: Entrance,
@@ -29,9 +29,9 @@ pub(crate) struct Printer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) answers: u64,
-    /// Those of them that were bad lines or failed calls.
+    /// Answers that were invalid lines or failed calls.
     pub(crate) bad: u64,
-    /// Those that nobody read any more.
+    /// Answers lost because the output was closed or failed.
     pub(crate) unread: u64,
     pub(crate) is_broken: bool,
 }
@@ -43,7 +43,7 @@ enum Item {
 }
 
 impl Printer {
-    /// For calls that are given up after `deadline`.
+    /// `deadline` is the deadline of each call.
     pub(crate) fn new(output: impl AsyncWrite + Send + Unpin + 'static, deadline: Duration, prompted: bool) -> Printer {
         let (queue, items) = mpsc::channel(IN_FLIGHT_MAX);
         let tally = Tally::default();
@@ -63,18 +63,18 @@ impl Printer {
         Printer { queue, entrance, asked: AtomicU64::new(0), written, task: tokio::spawn(writer.run(items)) }
     }
 
-    /// Waits while too many lines are in flight. A call's deadline begins with the call, so this comes before it.
+    /// Waits while too many lines are in flight. Call this before starting a call, which also starts its deadline.
     pub(crate) async fn enter(&self) -> Place {
         self.entrance.enter().await
     }
 
-    /// Puts an answer behind those of earlier lines.
+    /// Queues an answer after those of earlier lines.
     pub(crate) async fn answer(&self, answer: Answer) {
         self.asked.fetch_add(1, Ordering::Relaxed);
         self.put(Item::Ready(answer)).await;
     }
 
-    /// Puts an answer that is still to come behind those of earlier lines.
+    /// Queues a pending answer after those of earlier lines.
     pub(crate) async fn perform(&self, place: Place, method: String, outcome: BoxFuture<'static, JsonOutcome>) {
         self.asked.fetch_add(1, Ordering::Relaxed);
         self.put(Item::Performing { method, outcome, place }).await;
@@ -84,16 +84,16 @@ impl Printer {
     pub(crate) async fn drain(&self) {
         let (reached, barrier) = oneshot::channel();
         self.put(Item::Barrier(reached)).await;
-        // The writer ends only with this handle, or by a panic that `finish` tells.
+        // The writer ends only with this handle, or by a panic that `finish` propagates.
         let _ = barrier.await;
     }
 
-    /// How many answers were put in, those still to come included.
+    /// Returns the number of answers queued so far, including pending ones.
     pub(crate) fn asked(&self) -> u64 {
         self.asked.load(Ordering::Relaxed)
     }
 
-    /// What has been written so far, also while the rest is waited for.
+    /// Returns a live tally of the answers written so far.
     pub(crate) fn written(&self) -> watch::Receiver<Tally> {
         self.written.clone()
     }
@@ -110,7 +110,7 @@ impl Printer {
     }
 
     async fn put(&self, item: Item) {
-        // The writer outlives the queue unless it panicked, which `finish` tells.
+        // The writer outlives the queue unless it panicked, which `finish` propagates.
         let _ = self.queue.send(item).await;
     }
 }
@@ -119,12 +119,11 @@ struct Writer<W> {
     output: W,
     buffer: Vec<u8>,
     held_back: u64,
-    /// What has been put into the buffer, or written.
+    /// Counts both buffered and written answers.
     tally: Tally,
     written: watch::Sender<Tally>,
     pace: Pace,
-    /// Somebody is at a prompt, and is told each time how to ask again for what became of a line. A program that reads the
-    /// answers is told once.
+    /// At a prompt, the `:outcome` hint follows every unknown outcome. Otherwise it is shown only once.
     prompted: bool,
     has_hinted: bool,
 }
@@ -132,7 +131,7 @@ struct Writer<W> {
 impl<W: AsyncWrite + Unpin> Writer<W> {
     async fn run(mut self, mut items: mpsc::Receiver<Item>) -> Tally {
         loop {
-            // Whenever there is something to wait for, what is known is written first.
+            // Flush before every wait.
             let item = match items.try_recv() {
                 Ok(item) => item,
                 Err(_) => {
@@ -159,7 +158,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
                 }
                 Item::Barrier(reached) => {
                     self.flush().await;
-                    // Nobody waits any more after an interrupt.
+                    // The receiver is gone after an interrupt.
                     let _ = reached.send(());
                     continue;
                 }
@@ -182,7 +181,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         }
     }
 
-    /// Writes what is held back. Once the reader is gone, answers are still waited for and counted.
+    /// Writes the buffer. After the reader has gone, answers are still awaited and counted.
     async fn flush(&mut self) {
         if self.buffer.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! How far a long work is.
+//! A progress bar for long-running work.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -8,21 +8,22 @@ use std::time::{Duration, Instant};
 
 use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 
-/// What is shorter is done before a bar could be read...
+/// The bar appears after this many items. Less work finishes before a bar could be read.
 const COUNT_BEFORE: u64 = 2_000;
 
-/// ...unless it takes so long.
+/// The bar also appears after this much time.
 const TIME_BEFORE: Duration = Duration::from_secs(2);
 
-/// How much is counted between two looks at the bar, unless that takes longer than from one drawing to the next.
+/// The number of items between updates of the bar. It is also updated after `DRAW_EVERY`.
 const COUNT_EVERY: u64 = 64;
 
-/// What is left is told by the rate of so long. A container may get slower as its state grows, and a partition be healed.
+/// The window for estimating the remaining time. The rate varies: a container may slow down as its state grows, and a
+/// partition may heal.
 const RECENT: Duration = Duration::from_secs(5);
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 
-/// How often the bar is drawn while no line is taken.
+/// The redraw interval while there is no progress.
 const DRAW_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -34,13 +35,13 @@ impl Recent {
             return;
         }
         self.0.push_back((now, bytes));
-        // The oldest that is kept is just beyond: what lies behind it is the whole of the time.
+        // Keep one sample just outside the window, so that the samples span all of it.
         while self.0.get(1).is_some_and(|(second, _)| now.saturating_duration_since(*second) >= RECENT) {
             self.0.pop_front();
         }
     }
 
-    /// How long the rest takes at that rate; `None` while nothing moves.
+    /// Estimates the remaining time at the recent rate. Returns `None` if there was no progress.
     fn left(&self, now: Instant, bytes: u64, total: u64) -> Option<Duration> {
         let (since, then) = self.0.front()?;
         let (took, done) = (now.saturating_duration_since(*since), bytes.saturating_sub(*then));
@@ -49,7 +50,7 @@ impl Recent {
     }
 }
 
-/// A bar on standard error; nothing where it would be in the way.
+/// A progress bar on standard error, hidden when it would interfere with other output.
 pub(crate) struct Progress {
     bar: Option<ProgressBar>,
     shown: bool,
@@ -62,10 +63,12 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// A bar that shows itself once the work proves long. `bytes_total` is how much it is, if known; `unit` is what is
-    /// counted; `has_answers` says that answers are written to standard output meanwhile.
+    /// Creates a bar that appears once the work turns out to be long.
+    ///
+    /// `bytes_total` is the total size, if known, and `unit` names the counted items. `has_answers` means that answers
+    /// are written to standard output at the same time.
     pub(crate) fn new(bytes_total: Option<u64>, unit: &str, has_answers: bool) -> Progress {
-        // Answers on the same terminal say themselves how far it is, and would tear the bar apart.
+        // Answers on the same terminal already show progress, and would garble the bar.
         let torn = has_answers && std::io::stdout().is_terminal();
         let visible = std::io::stderr().is_terminal() && !torn;
         let recent = Arc::new(Mutex::new(Recent::default()));
@@ -80,7 +83,7 @@ impl Progress {
             bar.with_style(style.with_key("left", move |state: &ProgressState, text: &mut dyn fmt::Write| {
                 let recent = shown.lock().unwrap_or_else(PoisonError::into_inner);
                 let left = recent.left(Instant::now(), state.pos(), state.len().unwrap_or_default());
-                // Whoever draws cannot be told.
+                // There is no way to report a write error here.
                 let _ = match left {
                     Some(left) => write!(text, "{}", HumanDuration(left)),
                     None => text.write_char('?'),
@@ -102,14 +105,14 @@ impl Progress {
             bar.set_draw_target(ProgressDrawTarget::stderr());
             bar.enable_steady_tick(DRAW_EVERY);
         }
-        // indicatif limits how often it draws, not how often it is told.
+        // indicatif limits the rate of drawing, but not the rate of updates.
         let is_due =
             before / COUNT_EVERY != self.count / COUNT_EVERY || now.saturating_duration_since(self.told) >= DRAW_EVERY;
         if self.shown && is_due {
             self.told = now;
             self.recent.lock().unwrap_or_else(PoisonError::into_inner).add(now, self.bytes);
             bar.set_message(self.count.to_string());
-            // A bar without a length is drawn by itself.
+            // A spinner is redrawn by its own ticker.
             if self.bytes_total.is_some() {
                 bar.set_position(self.bytes);
             }
@@ -139,7 +142,7 @@ mod tests {
         assert!((39.0..=41.0).contains(&seconds(recent.left(at(60.0), 600, 1_000))));
         (1..=10u32).for_each(|n| recent.add(at(60.0 + f64::from(n)), 600 + u64::from(n)));
         assert!((380.0..=400.0).contains(&seconds(recent.left(at(70.0), 610, 1_000))));
-        // Where nothing moves it gets longer, and no sample comes.
+        // Without progress there are no new samples, and the estimate grows.
         assert!(seconds(recent.left(at(90.0), 610, 1_000)) > 1_000.0);
         assert!(recent.0.len() < 60, "only what is recent is kept");
     }

@@ -1,4 +1,4 @@
-//! The prompt on a terminal: history, and completion of what can be said.
+//! The interactive prompt, with history and tab completion.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ pub(crate) struct Vocabulary {
 }
 
 impl Vocabulary {
-    /// What the word at the end of `before` may become, and where in `before` that word begins.
+    /// Returns the offset of the last word in `before`, and its completions.
     fn completions(&self, before: &str) -> (usize, Vec<String>) {
         let start = before.rfind(|c| WHITE_SPACE.contains(&c) || c == '|').map_or(0, |space| space + 1);
         let (earlier, word) = before.split_at(start);
@@ -53,7 +53,7 @@ impl Vocabulary {
         self.methods.iter().cloned().chain(command::names().map(str::to_owned)).collect()
     }
 
-    /// Three lines for somebody who sees this for the first time.
+    /// Returns the three-line introduction for new users.
     pub(crate) fn banner(&self, container: &str) -> String {
         let nodes = match self.nodes.as_slice() {
             [node] => format!("node {node}"),
@@ -69,7 +69,7 @@ impl Vocabulary {
     }
 }
 
-/// Speaks to somebody who may be typing: above the line, which stays.
+/// Prints messages above the prompt without disturbing the line being typed.
 #[derive(Clone)]
 pub(crate) struct News {
     voice: Arc<Mutex<Option<Voice>>>,
@@ -79,7 +79,7 @@ pub(crate) struct News {
 type Voice = Box<dyn FnMut(String) -> rustyline::Result<()> + Send>;
 
 impl News {
-    /// Says something after which these are the methods.
+    /// Prints a message and updates the methods offered for completion.
     pub(crate) fn tell(&self, text: &str, methods: Vec<String>) {
         self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner).methods = methods;
         let mut voice = self.voice.lock().unwrap_or_else(PoisonError::into_inner);
@@ -90,7 +90,7 @@ impl News {
     }
 }
 
-/// Reads lines at the prompt, in a thread of its own, until the user ends the input.
+/// Reads lines from the prompt on a separate thread, until the user ends the input.
 pub(crate) fn read(vocabulary: Vocabulary, first_node: String) -> (mpsc::Receiver<InputLine>, News) {
     let (lines, receiver) = mpsc::channel(1);
     let news = News { voice: Arc::default(), vocabulary: Arc::new(Mutex::new(vocabulary)) };
@@ -115,7 +115,7 @@ fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyl
         let say: Voice = Box::new(move |text| printer.print(text));
         *news.voice.lock().unwrap_or_else(PoisonError::into_inner) = Some(say);
     }
-    // A history that cannot be read or written is no reason not to work.
+    // Errors in reading or writing the history are not fatal.
     let history = history_path();
     if let Some(path) = &history {
         let _ = editor.load_history(path);
@@ -140,7 +140,7 @@ fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyl
             Err(error) => return Err(error),
         };
         cleared = None;
-        // What is pasted may be several lines.
+        // Pasted text may contain several lines.
         for text in text.lines() {
             number += 1;
             if !text.trim().is_empty() {
@@ -164,7 +164,7 @@ fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyl
     }
 }
 
-/// `conflux/history` in the user's data directory, which is made.
+/// Returns the path of `conflux/history` in the user's data directory, creating its parent.
 fn history_path() -> Option<PathBuf> {
     let from = |variable| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
     let data = if cfg!(windows) {
@@ -181,7 +181,7 @@ fn history_path() -> Option<PathBuf> {
 
 struct Assistant {
     vocabulary: Arc<Mutex<Vocabulary>>,
-    /// Whether nothing is typed: an interrupt does not say what it interrupted.
+    /// Whether the line is empty. rustyline does not return the text of an interrupted line.
     empty: Cell<bool>,
 }
 
@@ -196,7 +196,7 @@ impl Completer for Assistant {
 impl Hinter for Assistant {
     type Hint = String;
 
-    /// Asked for whenever the line has changed. It hints at nothing, and looks at the line.
+    /// Called whenever the line changes. Offers no hint, and only records whether the line is empty.
     fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<String> {
         self.empty.set(line.is_empty());
         None

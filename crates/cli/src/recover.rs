@@ -1,4 +1,4 @@
-//! `conflux recover` and `conflux restore`: a cluster is begun anew, while none of it runs.
+//! `conflux recover` and `conflux restore`: start a new cluster from old data while all nodes are stopped.
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -25,11 +25,11 @@ pub(crate) fn disk(data: &Path, moved: bool, machine: Option<&str>) -> FileDisk 
     }
 }
 
-/// Begins a cluster of one with what a data directory holds.
+/// Starts a one-node cluster from the contents of a data directory.
 pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> Result<Exit, Refusal> {
     let RecoverArguments { place: Place { id, data, machine }, moved, changed, dry_run, yes, ignore_actions } =
         arguments;
-    // Opening a directory makes it.
+    // Opening a missing directory would create it.
     if !data.is_dir() {
         return Err(Refusal::new(format!("{} is no directory: name the data directory of {id:?}", data.display())));
     }
@@ -76,7 +76,7 @@ fn shown(state: &impl Payload) -> String {
     }
 }
 
-/// Refuses code that is too old for the saved state. Without one, it makes the whole state anew.
+/// Refuses code that is older than the saved state. Without a saved state, the code rebuilds everything from the log.
 pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Result<(), Refusal> {
     let saved = planned.changed.as_ref().filter(|made| made.saved > Index(0));
     saved.map_or(Ok(()), |made| factory.check_version(made.version))
@@ -102,7 +102,7 @@ pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
     (!all.is_empty()).then(|| format!("{} no longer {do_} anything by the code at hand", all.join(" and ")))
 }
 
-/// Says of which types some actions do nothing, if there are any.
+/// Describes the action types of which only some actions have no effect, if there are any.
 pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
     let named = |(name, idle, all): &(String, u64, u64)| {
         let (space, do_) = (if name.is_empty() { "" } else { " " }, if *idle == 1 { "does" } else { "do" });
@@ -181,7 +181,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     let backup = Backup::decode(&bytes).map_err(|error| Refusal::of_bytes(file, &bytes, &error))?;
     factory.check_code(file, backup.carries_code())?;
     let container = factory.make()?;
-    // The backup's own script would run in the place of the named one.
+    // Otherwise the backup's own script would run instead of the given one.
     if backup.carries_code()
         && !(*changed || factory.is_of_the_data())
         && let Ok(made) = backup.origins()

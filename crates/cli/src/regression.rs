@@ -1,4 +1,4 @@
-//! A test that is made of an incident, by `replay --test`, and run by `check`.
+//! Regression tests, which `replay --test` generates from incidents and `check` runs.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -17,8 +17,8 @@ use crate::output::{say, tell};
 use crate::replay::{self, Found};
 use crate::shell::quoted_path;
 
-/// Writes a test into a directory, which is made: the incident, and what it has to come to. `check` is the command that runs
-/// it, but for its file.
+/// Writes the incident and its expected results into `directory`, creating it if needed. `check` is the command that
+/// runs a test, without the file name.
 pub(crate) fn write<F: Factory>(
     factory: &F,
     Found { path, incident }: &Found,
@@ -57,7 +57,7 @@ pub(crate) fn write<F: Factory>(
         Err(error) => return Err(Refusal::naming(path, &error)),
     };
     fs::create_dir_all(directory).map_err(|error| Refusal::of_file(directory, &error))?;
-    // As incidents are, for their owner only: what is in both is what the users of the cluster entrusted to it.
+    // Both files contain user data, so only their owner may read them, as with incidents.
     if !is_kept {
         new_file::write(&kept, &incident.pieces(), true)?;
     }
@@ -76,7 +76,7 @@ pub(crate) fn write<F: Factory>(
     Ok(Exit::BadLines)
 }
 
-/// Whether a file is this incident already. Another one is never overwritten.
+/// Whether the file already contains this incident. Fails if it has other contents, which are never overwritten.
 fn holds(path: &Path, incident: &Incident) -> Result<bool, Refusal> {
     match fs::read(path) {
         Ok(bytes) => match Incident::decode(&bytes.into()).as_ref() == Ok(incident) {

@@ -1,4 +1,4 @@
-//! `conflux relay`: passes on what nodes send that can only dial out.
+//! `conflux relay`: forwards messages between nodes that can only make outbound connections.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ pub(crate) async fn run(listen: &str, token_file: Option<&Path>, insecure: bool)
     }
     let mut interrupt = Interrupt::listen();
     let relay = Relay::bind(options).await.map_err(Refusal::new)?;
-    // It serves, whoever reads that.
+    // Keep serving even if the output cannot be written.
     if let Err(refusal) = say!("relays at ws://{}/ROOM", relay.local_address())
         && !refusal.is_quiet()
     {

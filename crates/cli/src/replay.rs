@@ -1,4 +1,4 @@
-//! `conflux replay`: what an incident holds is gone through again, action by action.
+//! `conflux replay`: replays an incident, action by action.
 
 use std::fs::File;
 use std::io::{BufWriter, Read, Write};
@@ -29,7 +29,7 @@ use crate::text::shortened;
 
 const INCIDENT_BYTES_MAX: u64 = 64 << 30;
 
-/// As many bytes as tell an incident of this format from everything else.
+/// The number of leading bytes that identify an incident of this format.
 const BEGIN_BYTES: u64 = 9;
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -43,10 +43,10 @@ pub(crate) struct Found {
     pub(crate) incident: Incident,
 }
 
-/// Reads an incident. What is none is not read to its end.
+/// Reads an incident. Other kinds of file are rejected after their first bytes.
 pub(crate) fn read(path: &Path) -> Result<Found, Refusal> {
     let of_file = |error| Refusal::of_file(path, &error);
-    // Before it is opened: a pipe without a writer would not even open.
+    // Check before opening, which would block on a pipe without a writer.
     let found = std::fs::metadata(path).map_err(of_file)?;
     if found.is_dir() {
         return Err(of_file(std::io::ErrorKind::IsADirectory.into()));
@@ -75,14 +75,14 @@ pub(crate) fn read(path: &Path) -> Result<Found, Refusal> {
     Ok(Found { path: path.to_owned(), incident })
 }
 
-/// Goes through an incident, prints its actions or the state at the end, and compares that with what was recorded.
+/// Replays an incident, prints its actions or the final state, and compares the result with the recorded digest.
 pub(crate) async fn run<F: Factory>(factory: F, found: Found, options: ReplayOptions) -> Result<Exit, Refusal> {
     let interrupt = Interrupt::listen();
-    // A thread of its own, so that signals are heard meanwhile.
+    // Replay on a separate thread, so that signals are still handled.
     let factory = Guarding::new(factory);
     let work = tokio::task::spawn_blocking(move || replay(&factory, &found, &options, &interrupt));
     match work.await {
-        // What was not gone through may differ: it is not good because nobody reads on.
+        // If the reader closes the output, the replay is incomplete and must not report success.
         Ok(done) => done.map_err(Refusal::unread),
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
@@ -175,11 +175,11 @@ pub(crate) fn describe(path: &Path, incident: &Incident) {
     tell!("  it held {snapshot} and {entries} {} of the log", if entries == 1 { "entry" } else { "entries" });
 }
 
-/// Whose code the container is. Another one than the node's is told.
+/// Determines whether the container has the code that the node ran. Prints a warning if not.
 pub(crate) fn code_of<C: Container>(name: &str, container: &C, incident: &Incident) -> Code {
     let (version, code) = (container.version(), container.code());
     if container.edition().is_some() {
-        // The incident brings the code along, or says that it does not.
+        // The incident either contains the code or reports that it does not.
         return Code::Same;
     }
     if Halt::check_code(container, incident.container_version, incident.code).is_ok() {
@@ -204,40 +204,40 @@ struct Walk<'a, F: Factory, W: Write> {
     output: W,
     progress: Progress,
     skipped: u64,
-    /// The place and the digest that are to be those of the incident.
+    /// The replayed index and digest to compare with the incident's.
     compared: Option<(Index, Result<Digest, String>)>,
-    /// The first states on which the invariant broke, in words.
+    /// Descriptions of the first invariant violations.
     unheld: Vec<String>,
     unheld_count: usize,
-    /// Up to where it was asked: what is gone through twice is told once.
+    /// The index up to which the invariant was checked, so that actions replayed twice are reported once.
     asked: Index,
 }
 
-/// The container, whose invariant is asked after each action.
+/// The container, wrapped to check its invariant after each action.
 type Asked<F> = Arc<Guarded<<F as Factory>::Container>>;
 type State<F> = <<F as Factory>::Container as Container>::State;
 
 struct End<F: Factory> {
     index: Index,
-    /// The state there; none after a batch that broke the reducer in a way that cannot be found out.
+    /// The state at `index`; `None` if the reducer failed in a batch and the failing action could not be identified.
     state: Option<Arc<State<F>>>,
     why: Why,
 }
 
 enum Why {
     Through,
-    /// At the index that was named.
+    /// Reached the index given by `--to`.
     Asked,
     Interrupted,
     Stopped(String),
 }
 
 struct Broken<C: Container> {
-    /// Those of its batch before it.
+    /// The earlier actions of the same batch.
     passed: Vec<Committed<C>>,
     action: Committed<C>,
     failure: Failure,
-    /// What they came to.
+    /// The state after those actions.
     before: Option<Arc<C::State>>,
 }
 
@@ -283,18 +283,18 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Ok(self.here(Why::Through))
     }
 
-    /// The end, after the last batch that was applied.
+    /// Ends after the last applied batch.
     fn here(&self, why: Why) -> End<F> {
         End { index: self.store.index(), state: Some(self.store.state().clone()), why }
     }
 
-    /// The end before a batch that was not applied. Its calls may have been counted; the state is untouched.
+    /// Ends before a batch that was not applied. Its calls may have been counted, but the state is unchanged.
     fn halted(&self, id: EntryId, before: Index, halt: Halt) -> End<F> {
         let why = Why::Stopped(format!("stopped after index {before}: {}", ReplayError::Halt { id, halt }));
         End { index: before, state: Some(self.store.state().clone()), why }
     }
 
-    /// Goes through a batch up to an index that lies inside it.
+    /// Replays a batch up to an index inside it.
     fn part(&mut self, id: EntryId, batch: &Batch<Asked<F>>, to: Index, known: bool) -> Result<End<F>, Refusal> {
         let (before, header) = (self.store.index(), &batch.header);
         let is_allowed = match self.code {
@@ -317,8 +317,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    /// Finds out which action of a batch the reducer failed at. The store was left in the middle of it, so another one goes
-    /// the same way up to there.
+    /// Finds the action of a batch at which the reducer failed. The store was left mid-batch, so a new store replays up
+    /// to that batch.
     fn broken(&mut self, id: EntryId, before: Index, failure: &Failure, known: bool) -> Result<End<F>, Refusal> {
         match self.again(id) {
             Some(broken) => self.broken_at(id, *broken, known),
@@ -361,7 +361,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Ok(End { index: before, state: broken.before, why: Why::Stopped(why) })
     }
 
-    /// Prints actions, unless it is the state that is asked for.
+    /// Prints actions, unless `--state` was given.
     fn show(&mut self, actions: &[Committed<Asked<F>>], is_committed: bool) -> Result<(), Refusal> {
         if self.options.state {
             return Ok(());
@@ -377,7 +377,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Ok(())
     }
 
-    /// Keeps what the invariant says of the state that it begins with.
+    /// Records an invariant violation in the starting state.
     fn note_beginning(&mut self) {
         drop(self.store.container().take_broken());
         if let Err(said) = holds(&**self.store.container(), self.store.state()) {
@@ -390,7 +390,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    /// Keeps what the invariant said of the states that the actions of an entry led to.
+    /// Records the invariant violations caused by an entry's actions.
     fn note(&mut self, id: EntryId) {
         for Unheld { by, said } in self.store.container().take_broken() {
             let By::Action { index, action, origin } = by else { continue };
@@ -421,7 +421,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    /// Takes the digest that is to be the incident's, once, when all that the node had applied was gone through.
+    /// Records the digest to compare, once, after replaying everything that the node had applied.
     fn compare_here(&mut self) {
         if self.compared.is_none() && self.is_comparable() {
             let digest = self.store.digest().map_err(|halt| halt.to_string());
@@ -431,11 +431,11 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 
     fn is_comparable(&self) -> bool {
         let begin = self.incident.snapshot.as_ref().and_then(|snapshot| snapshot.last);
-        // A snapshot that was being put in place is newer than what was recorded.
+        // A snapshot that was being installed is newer than the recorded digest.
         self.incident.digest.is_some() && begin <= self.incident.applied
     }
 
-    /// Prints the state if it is asked for, and says what it came to.
+    /// Prints the state if requested, and reports the result of the replay.
     fn end(mut self, end: End<F>) -> Result<Exit, Refusal> {
         self.output.flush().map_err(|error| Refusal::of_output(&error))?;
         self.tell_unheld();
@@ -502,7 +502,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Refusal::new(format!("--to {to} is not in the incident: it goes to index {reached}{hint}"))
     }
 
-    /// Says whether the state came out as it was recorded; `None` where that was not compared.
+    /// Prints and returns whether the state matches the recorded digest. Returns `None` if it was not compared.
     fn tell_compared(&self) -> Option<bool> {
         let ((index, digest), recorded) = (self.compared.as_ref()?, self.incident.digest?);
         let (of, place) = (&self.incident, self.incident.index);
@@ -522,7 +522,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Some(false)
     }
 
-    /// Says where it ended, where that is not where it was compared.
+    /// Reports the final index and digest, when that index was not the one compared.
     fn tell_place(&self, end: &End<F>, digest: Option<Result<Digest, String>>) {
         let digest = match digest {
             Some(Ok(digest)) => format!("the state has digest {digest}"),
@@ -538,7 +538,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 }
 
-/// The actions, and what they make of the state of a store, one by one; or the first at which the reducer fails.
+/// Reduces the actions one by one on a copy of the store's state. Returns them with the result, or the first failure.
 #[expect(clippy::type_complexity, reason = "a pair of what was given and what came of it")]
 fn through<C: Container>(
     store: &Store<C>,
@@ -551,7 +551,7 @@ fn through<C: Container>(
     };
     let mut state = (**store.state()).clone();
     let Some((nth, failure)) = reduce(&mut state, &actions) else { return Ok((actions, state)) };
-    // It may have left the state half-written.
+    // The failed action may have left the state half-modified.
     let mut before = (**store.state()).clone();
     let is_before = reduce(&mut before, &actions[..nth]).is_none();
     actions.truncate(nth + 1);
@@ -559,15 +559,15 @@ fn through<C: Container>(
     Err(Box::new(Broken { passed: actions, action, failure, before: is_before.then(|| Arc::new(before)) }))
 }
 
-/// A text that came from elsewhere, on one line and not too long.
+/// Shortens external text and replaces its control characters, so that it fits on one line.
 fn shown(text: &str) -> String {
     shortened(&text.replace(|c: char| c.is_control(), " "), SHOWN_CHARS)
 }
 
-/// An instant in milliseconds since 1970, as a date and a time.
+/// Formats milliseconds since the Unix epoch as a UTC date and time.
 fn utc(time_ms: u64) -> String {
     let since = Duration::from_millis(time_ms).try_into().ok();
-    // A file may say anything, also what lies behind the year 9999.
+    // The file may contain any value, including one after the year 9999.
     let Some(time) = since.and_then(|since| date_time_ymd(1970, 1, 1).checked_add(since)) else {
         return format!("{time_ms} ms after 1970");
     };

@@ -1,4 +1,4 @@
-//! What commands show: JSON for programs, text for people.
+//! The output of meta commands, as JSON or as human-readable text.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -60,18 +60,18 @@ impl Report {
     }
 }
 
-/// The place of a difference, as JavaScript would write it.
+/// Returns the path of a difference in JavaScript syntax.
 fn path(difference: &Difference) -> String {
     format!("state{}", difference.path)
 }
 
-/// A committed action, as every command shows it.
+/// Returns the JSON form of a committed action that all commands use.
 pub(crate) fn change_value(change: &JsonChange) -> Value {
     let JsonChange { index, action, origin, time_ms } = change;
     json!({"index": index, "action": action, "origin": origin, "time_ms": time_ms})
 }
 
-/// A state and its place, as `state` shows it: on one line for programs, on several for people.
+/// Formats a state and its index for `state`: pretty-printed on a terminal, otherwise on one line.
 pub(crate) fn state_text(index: Index, state: &Value) -> String {
     let shown = json!({"index": index, "state": state});
     if std::io::stdout().is_terminal() { format!("{shown:#}") } else { shown.to_string() }

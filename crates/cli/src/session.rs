@@ -1,4 +1,4 @@
-//! Lines onto a cluster: the heart of `dev`.
+//! The core of `dev`: runs input lines against a cluster.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ use crate::printer::Printer;
 use crate::report::Report;
 use crate::table::{LET_IN, Table};
 
-/// How long an answer is waited for at a prompt before another line can be given.
+/// How long the prompt waits for an answer before it accepts another line.
 const WAIT_QUIET: Duration = Duration::from_secs(1);
 
 pub(crate) struct Session {
     pub(crate) cluster: Cluster,
     pub(crate) printer: Printer,
-    /// Where the last line performed: a node keeps the order of its own calls only.
+    /// The node used by the last call. A node preserves the order of its own calls only.
     last: Option<NodeName>,
-    /// Somebody is at a prompt. Commands show text, not JSON; and a line is not held up by an earlier one whose answer
-    /// that somebody would not wait for any longer.
+    /// Set at an interactive prompt. Commands then print text instead of JSON, and a line does not wait for earlier
+    /// answers that the prompt has stopped waiting for.
     prompt: Option<Patience>,
 }
 
@@ -41,8 +41,7 @@ impl Session {
         Session { cluster, printer, last: None, prompt }
     }
 
-    /// Does what a line asks for. Performs are left in flight; everything else waits for them. Breaks when the line says
-    /// that it is the last.
+    /// Runs one line. Calls are left in flight, and commands wait for them. Returns `Break` on `:quit`.
     pub(crate) async fn take(&mut self, input: InputLine) -> ControlFlow<()> {
         let line = input.text.and_then(|text| Line::parse(&text));
         let mut flow = ControlFlow::Continue(());
@@ -60,14 +59,14 @@ impl Session {
         };
         let is_perform = asks && done.is_ok();
         if let Err(error) = done {
-            // At a prompt nobody has counted the lines.
+            // Lines at a prompt are not numbered.
             let line = if self.prompt.is_some() { 0 } else { input.number };
             self.show(Answer::Bad { line, error: error.to_string() }).await;
         }
         if let Some(answered) = input.answered {
             self.wait_for_answer(is_perform).await;
             self.cluster.tell_findings();
-            // The prompt may have been given up by an interrupt, and is not asked for another line after the last.
+            // An interrupt may have ended the prompt. After `:quit`, do not ask it for another line.
             if flow.is_continue() {
                 let _ = answered.send(self.default_node());
             }
@@ -75,7 +74,7 @@ impl Session {
         flow
     }
 
-    /// Waits until what was asked for is answered, or nobody waits any more.
+    /// Waits until the line is answered or the prompt stops waiting.
     async fn wait_for_answer(&self, is_perform: bool) {
         match &self.prompt {
             None => self.printer.drain().await,
@@ -83,7 +82,8 @@ impl Session {
                 let quiet = timeout(WAIT_QUIET, self.printer.drain());
                 let answered = async { drop(quiet.await) };
                 let patient = patience.wait(answered).await;
-                // Nobody is kept at a line that may wait for a majority: what it waits for may be another line.
+                // Do not block the prompt on a call that waits for a quorum: restoring the quorum may need another
+                // line.
                 if self.owes() {
                     let told = if patient { "no answer yet" } else { "not waited for any longer" };
                     tell!(
@@ -91,7 +91,7 @@ impl Session {
                     );
                 }
             }
-            // What was asked for was shown already.
+            // The answer has already been shown.
             Some(_) => {}
         }
     }
@@ -100,7 +100,7 @@ impl Session {
         self.printer.asked() > self.printer.written().borrow().answers
     }
 
-    /// Shows an answer in its turn; at a prompt, before those that are not waited for any longer.
+    /// Shows an answer in order. At a prompt, it goes ahead of answers that are no longer awaited.
     async fn show(&self, answer: Answer) {
         if self.prompt.is_none() {
             return self.printer.answer(answer).await;
@@ -111,7 +111,7 @@ impl Session {
         }
         let mut bytes = Vec::new();
         answer.write(&mut bytes);
-        // Where nobody reads any more, the printer notices by itself.
+        // The printer detects a closed output itself.
         let _ = say!("{}", String::from_utf8_lossy(&bytes).trim_end());
     }
 
@@ -122,7 +122,7 @@ impl Session {
         }
     }
 
-    /// Lets what is under way be answered before the nodes are closed; at a prompt, not for long.
+    /// Waits for pending answers before the nodes are closed. At a prompt, waits only briefly.
     pub(crate) async fn pause(&mut self) {
         self.last = None;
         match self.prompt {
@@ -131,7 +131,7 @@ impl Session {
         }
     }
 
-    /// What is wrong with a line: first of all its method, if there is no such one.
+    /// Converts a parse error, reporting an unknown method in preference to errors in its arguments.
     fn explained(&self, error: LineError) -> Refusal {
         let methods = self.cluster.methods();
         match error.method() {
@@ -214,8 +214,8 @@ impl Session {
     }
 }
 
-/// The outcome of a perform at a node whose disk was emptied. It knows of no cluster, and would say that it waits to found
-/// one; we know better, as in the table.
+/// Corrects the outcome of a call at a wiped node, as the status table does. The node knows no cluster, so it would
+/// report that it is waiting to found one instead of to rejoin.
 async fn told_by_us(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
     match outcome.await {
         JsonOutcome::NeverProposed(reason)

@@ -1,8 +1,8 @@
-//! Words of commands that people copy to a shell.
+//! Shell quoting for commands that users copy.
 
 use std::path::Path;
 
-/// A word as a shell reads it back.
+/// Quotes a word for a POSIX shell, if necessary.
 pub(crate) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !text.is_empty() && text.chars().all(plain) {

@@ -1,4 +1,4 @@
-//! Signals, where the program listens to them, and what they do where it does not.
+//! Signal listeners, and the behavior of signals when no listener is installed.
 
 use std::io;
 
@@ -12,19 +12,19 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit::Exit;
 
-/// Signals that end a program end this one at once, until it listens to them.
+/// Termination signals exit immediately until a listener is installed.
 #[cfg(unix)]
 static END_AT_ONCE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
 
-/// Has signals do what people expect of them where the program does not listen.
+/// Sets up the conventional behavior of signals for commands that install no listener.
 #[cfg(unix)]
 pub(crate) fn prepare() {
     use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
     use signal_hook::flag::{register, register_conditional_shutdown};
 
-    // Unheard, it ends a process that writes more to a file than `ulimit -f` allows. Heard, the write fails, as on a full disk.
+    // By default, SIGXFSZ kills a process that exceeds `ulimit -f`. With a handler, the write fails as on a full disk.
     let _ = register(SIGXFSZ, Arc::default());
-    // The system passes over signals to the first process of a container, unless that hears them.
+    // The kernel ignores signals to a container's PID 1 unless it has a handler for them.
     if std::process::id() == 1 {
         let hang_up = (!crate::terminal::hang_up_is_ignored()).then_some((SIGHUP, Exit::HungUp));
         let ends = [(SIGTERM, Exit::Terminated), (SIGINT, Exit::Interrupted)];
@@ -34,11 +34,11 @@ pub(crate) fn prepare() {
     }
 }
 
-/// Elsewhere the system does.
+/// Other platforms need no setup.
 #[cfg(not(unix))]
 pub(crate) fn prepare() {}
 
-/// The signals that the program listens to: none of them ends the process by itself any more.
+/// Listeners for termination signals. Once they are installed, these signals no longer end the process.
 #[cfg(unix)]
 pub(crate) struct Signals {
     interrupt: Signal,
@@ -58,7 +58,7 @@ impl Signals {
         Ok(signals)
     }
 
-    /// How the next signal ends a program.
+    /// Waits for the next signal and returns its exit status.
     pub(crate) async fn next(&mut self) -> Exit {
         let Signals { interrupt, terminate, hang_up } = self;
         let hung_up = async {
@@ -76,7 +76,7 @@ impl Signals {
     }
 }
 
-/// Elsewhere there is Ctrl-C only.
+/// Other platforms have only Ctrl-C.
 #[cfg(not(unix))]
 pub(crate) struct Signals;
 

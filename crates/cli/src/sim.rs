@@ -1,4 +1,4 @@
-//! `conflux sim`: a container's life on a cluster under faults, from one seed to many.
+//! `conflux sim`: runs a container on a simulated cluster with injected faults, for one seed or many.
 
 mod far;
 mod trace;
@@ -26,7 +26,7 @@ use crate::values::{number_between, seconds, seed, threads};
 use self::far::Far;
 use self::trace::TraceFile;
 
-/// The longest file of calls: they are held in memory.
+/// The maximum size of a file of calls, which is held in memory.
 const CALLS_BYTES_MAX: u64 = 1 << 30;
 
 /// Options of `sim`.
@@ -63,7 +63,7 @@ pub(crate) struct SimOptions {
     threads: Option<usize>,
 }
 
-/// The help of `sim`, but for the examples.
+/// The help text of `sim`, followed by `$examples`.
 macro_rules! sim_help {
     ($examples:literal) => {
         concat!(
@@ -117,10 +117,10 @@ fn part(text: &str) -> Result<Kept, String> {
     }
 }
 
-/// The seeds are run: what is logged is a part of their trace.
+/// Set once the simulation starts. Log lines then go to its trace.
 static IS_SIMULATED: AtomicBool = AtomicBool::new(false);
 
-/// Takes a line of the log that belongs to simulated nodes, and says whether it does.
+/// Adds a log line to the trace if a simulation is running. Returns whether it did.
 pub(crate) fn log(line: &str) -> bool {
     let is_simulated = IS_SIMULATED.load(Ordering::Relaxed);
     if is_simulated {
@@ -129,15 +129,16 @@ pub(crate) fn log(line: &str) -> bool {
     is_simulated
 }
 
-/// Simulates a script. What comes of a call must not depend on how fast the machine is: it is stopped after so many steps.
+/// Simulates a script. Calls are limited by steps instead of time, so that results do not depend on the machine's
+/// speed.
 pub(crate) fn run_script(app: &Path, options: SimOptions, again: &str) -> Result<Exit, Refusal> {
     let factory = ScriptFactory::load_with(app, Options { count_steps: true, ..Options::default() })?;
-    // A call that went over a limit would take as long each time.
+    // Exceeding a limit is fatal, because that call would be just as slow every time.
     run(factory, options, Some(app), went_over_a_limit, again)
 }
 
-/// Runs what the options say. `app` is the container's file, where it has one; `is_fatal` says which failures end a run;
-/// `again` is the command line as far as a container is named.
+/// Runs the simulation. `app` is the container's file, if any, and `is_fatal` selects the failures that end a run.
+/// `again` is the command line up to and including the container.
 pub(crate) fn run<F: Factory>(
     factory: F,
     mut options: SimOptions,
@@ -181,17 +182,17 @@ pub(crate) fn run<F: Factory>(
         None => many(simulation, options, trace, again),
     };
     told.map_err(|refusal| match refusal.exit() {
-        // That status says that a promise was broken, and not that the output cannot be written.
+        // Here status 1 means a violated guarantee, so an output error must use another status.
         Exit::BadLines => Refusal::new(refusal),
         _ => refusal.unread(),
     })
 }
 
-/// What cannot happen with so few nodes is told before it is waited for.
+/// Rejects faults that cannot happen with so few nodes, before any seed is run.
 fn refuse_impossible(faults: &[FaultKind], nodes: Option<usize>) -> Result<(), Refusal> {
     let Some(nodes) = nodes else { return Ok(()) };
     let joins = nodes > 1 && faults.contains(&FaultKind::Join);
-    // Whoever joins counts, but where a node loses its memory: that must be one of the founders.
+    // A joining node counts, except for faults that lose or ruin a node's disk: those only affect founders.
     let have = |kind: FaultKind| nodes + usize::from(joins && !kind.takes_memory());
     match faults.iter().find(|kind| kind.nodes_min() > have(**kind)) {
         Some(kind) => Err(Refusal::new(format!(
@@ -246,7 +247,7 @@ fn one<C: Container>(
         None => {
             let mut passed = Passed::default();
             passed.add(&run);
-            // Of a part that leaves faults out, that is no news.
+            // With `--keep`, some faults are left out on purpose.
             if let (Some(faults), None) = (&options.faults, &options.keep) {
                 passed.missing = passed.tally.missing(faults);
             }
@@ -312,7 +313,7 @@ fn command(broken: &Broken, options: &SimOptions, again: &str) -> String {
     format!("{again} --seed {}{keep}{}", broken.seed, with_options(options))
 }
 
-/// What decides what a seed is, as it was given.
+/// Returns the given options that determine what a seed does, as command-line text.
 fn with_options(options: &SimOptions) -> String {
     let mut command = String::new();
     if let Some(nodes) = options.nodes {

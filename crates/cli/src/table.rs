@@ -1,4 +1,4 @@
-//! The nodes in a table, and whether they agree.
+//! The status table of an in-process cluster, including whether the nodes' states agree.
 
 use std::fmt;
 
@@ -11,12 +11,12 @@ use crate::cluster::Cluster;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Table {
-    /// The place at which the digests were taken.
+    /// The index at which the digests were taken.
     pub(crate) at: Index,
     pub(crate) rows: Vec<Row>,
 }
 
-/// A node, and how it is unless it is down.
+/// A node, and its status unless it is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
     pub(crate) id: String,
@@ -28,22 +28,22 @@ pub(crate) struct Up {
     pub(crate) role: String,
     pub(crate) term: u64,
     pub(crate) index: Index,
-    /// Absent where the node does not hold so old a state any more.
+    /// `None` if the node no longer holds a state that old.
     pub(crate) digest: Option<Digest>,
     pub(crate) notice: Option<String>,
-    /// Whether it has a vote; only a node that runs has one.
+    /// Whether it is a voter. A stopped node is not.
     pub(crate) votes: bool,
     pub(crate) stopped: bool,
 }
 
 impl Table {
-    /// The nodes as they are, compared at the highest place that all of them have reached.
+    /// Builds the table, comparing the states at the highest index that all nodes have reached.
     pub(crate) fn of(cluster: &Cluster) -> Table {
         let at = cluster.lowest();
         Table::with(cluster, at, |node| node.digest_at(at))
     }
 
-    /// The nodes as they are, without the digests of their states.
+    /// Builds the table without state digests.
     pub(crate) fn uncompared(cluster: &Cluster) -> Table {
         Table::with(cluster, cluster.lowest(), |_| None)
     }
@@ -131,14 +131,14 @@ fn votes(role: Role) -> bool {
     matches!(role, Role::Leader | Role::Follower | Role::Candidate)
 }
 
-/// What a node waits for whose disk was emptied.
+/// Describes what a wiped node is waiting for.
 pub(crate) const LET_IN: &str = "to be let in again as a new node, for which a majority of the cluster must be up";
 
-/// What is to be said of a node besides its row.
+/// Returns the note printed below the table for a node.
 fn notice(status: Status, wiped: bool) -> Option<String> {
     match status.role {
         _ if status.stopped.is_some() => status.stopped,
-        // It knows of no cluster; we do.
+        // The wiped node does not know that the cluster exists.
         Role::Waiting if wiped => Some(format!("waits {LET_IN}")),
         role if wiped && !votes(role) => {
             let waits = status.notice.map(|notice| format!(": {notice}")).unwrap_or_default();

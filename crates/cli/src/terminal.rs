@@ -1,13 +1,13 @@
-//! The terminal that the program was started from, and what becomes of the program when it is gone.
+//! Detects the controlling terminal, `nohup` and a closed output.
 
-/// Whether SIGHUP was ignored when the program began, as `nohup` has it: then it is to outlive its terminal. To be asked
-/// before anything listens to that signal.
+/// Whether SIGHUP was ignored at startup, as under `nohup`, so that the program should outlive its terminal. Call this
+/// before installing a SIGHUP handler.
 #[cfg(target_os = "linux")]
 pub(crate) fn hang_up_is_ignored() -> bool {
     std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores_hang_up(&status))
 }
 
-/// Elsewhere only unsafe code can ask. `nohup` leaves nothing of the terminal but its name.
+/// Other platforms need unsafe code to query this, so infer it: `nohup` redirects both outputs away from the terminal.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn hang_up_is_ignored() -> bool {
     use std::io::{IsTerminal, stderr, stdout};
@@ -21,12 +21,12 @@ fn ignores_hang_up(status: &str) -> bool {
     ignored.and_then(|set| u64::from_str_radix(set.trim(), 16).ok()).is_some_and(|set| set & 1 == 1)
 }
 
-/// Whether there is a terminal from which the process can be told something.
+/// Whether the process has a controlling terminal.
 pub(crate) fn is_there() -> bool {
     std::fs::File::open("/dev/tty").is_ok()
 }
 
-/// Ends the program as soon as nobody reads its output any more: the next thing that it waits for may never come.
+/// Exits as soon as the reader closes standard output, because the next write may never happen.
 #[cfg(unix)]
 pub(crate) fn end_with_the_reader() {
     use rustix::event::{PollFd, PollFlags, poll};
@@ -34,7 +34,7 @@ pub(crate) fn end_with_the_reader() {
 
     std::thread::spawn(|| {
         let output = std::io::stdout();
-        // That the other end is gone is told unasked.
+        // `poll` reports errors and hang-ups even with no requested events.
         let mut watched = [PollFd::new(&output, PollFlags::empty())];
         while poll(&mut watched, None) == Err(Errno::INTR) {}
         if watched[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
@@ -43,7 +43,7 @@ pub(crate) fn end_with_the_reader() {
     });
 }
 
-/// Elsewhere it ends at the next thing that it writes.
+/// On other platforms, the program ends at its next write.
 #[cfg(not(unix))]
 pub(crate) fn end_with_the_reader() {}
 

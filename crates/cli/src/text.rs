@@ -1,9 +1,9 @@
-//! Text of people, as it is read and shown.
+//! Helpers for parsing and showing user text.
 
-/// What separates the parts of a line: JSON's own white space, so that both parsers agree.
+/// The separators within a line. They match JSON's white space, so that both parsers agree.
 pub(crate) const WHITE_SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
-/// At most `chars_max` characters of what came, so that an error stays a line.
+/// Truncates `text` to `chars_max` characters, so that an error fits on one line.
 pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         None => text.to_owned(),

@@ -1,4 +1,4 @@
-//! The times of nodes that this program runs.
+//! Timeout and retention options for the nodes that this program runs.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -33,10 +33,10 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    /// Has a node keep to these times.
+    /// Applies these options to a node's builder.
     pub(crate) fn give<C: Container>(&self, mut builder: NodeBuilder<C>) -> NodeBuilder<C> {
         if self.election_timeout_min.is_some() || self.election_timeout_max.is_some() {
-            // Where only one end is given, the other is the library's default.
+            // If only one bound is given, the other is the library's default.
             let min = self.election_timeout_min.unwrap_or(Duration::from_millis(300));
             builder = builder.election_timeout(min, self.election_timeout_max.unwrap_or(Duration::from_millis(500)));
         }

@@ -29,7 +29,7 @@ struct Output {
     secret: bool,
 }
 
-/// Makes an authority, or takes the one in the directory, and has it sign a certificate for each name.
+/// Creates an authority, or loads the one in the directory, and signs a certificate for each name.
 pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit, Refusal> {
     let (ca, ca_key) = (directory.join("ca.pem"), directory.join("ca-key.pem"));
     let mut outputs = Vec::new();
@@ -69,11 +69,11 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
         written.push(&output.path);
         Ok(())
     });
-    // An authority whose key is not its own signs what nobody takes.
+    // If the authority's key does not match its certificate, peers would reject everything it signs.
     let done = done.and_then(|()| made.iter().try_for_each(|(name, files)| files.check(name).map_err(Refusal::new)));
     if let Err(refusal) = done {
         for path in written {
-            // The first error counts; whatever is left would be named by the next attempt.
+            // Keep the first error. The next attempt will report any files left behind.
             let _ = fs::remove_file(path);
         }
         return Err(refusal);
@@ -99,7 +99,7 @@ fn make_authority() -> Result<(String, Issuer<'static, KeyPair>), Refusal> {
     let mut params = params(AUTHORITY_DAYS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    // Two authorities must not have one name: what they sign could not be told apart.
+    // Give each authority a unique name, so that their certificates can be told apart.
     let id: String = params.key_identifier(&key).iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     params.distinguished_name.push(DnType::CommonName, format!("conflux authority {id}"));
     let certificate = params.self_signed(&key).map_err(cannot_make)?;
@@ -131,7 +131,7 @@ fn make_certificate(name: &str, issuer: &Issuer<'_, KeyPair>, days: u32) -> Resu
     Ok((certificate.pem(), key.serialize_pem()))
 }
 
-/// What all certificates have: they begin a day ago, for machines whose clocks differ.
+/// Returns the parameters common to all certificates. Validity starts a day ago, to allow for clock skew.
 fn params(days: u32) -> Result<CertificateParams, Refusal> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.map_err(|_| Refusal::new("this machine's clock is before 1970: set it"))?;
@@ -146,7 +146,7 @@ fn cannot_make(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(format!("a certificate cannot be made: {error}"))
 }
 
-/// A name as part of a file's name: as in a URI, so that no two names have one file.
+/// Percent-encodes a name for use in a file name, so that different names get different files.
 fn file_stem(name: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let mut stem = String::new();
@@ -160,7 +160,7 @@ fn file_stem(name: &str) -> String {
     stem
 }
 
-/// All or none: nothing that is there is written over, and no file is for two.
+/// Fails, before anything is written, if a file already exists or two outputs have the same path.
 fn refuse_overwriting(outputs: &[Output]) -> Result<(), Refusal> {
     let existing: Vec<String> =
         outputs.iter().filter(|output| exists(&output.path)).map(|output| output.path.display().to_string()).collect();
@@ -184,7 +184,7 @@ fn refuse_overwriting(outputs: &[Output]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// How a node is started with its files; the nodes are taken to be on this machine.
+/// Returns the command that starts a node with its files, assuming that all nodes are on this machine.
 fn command(at: usize, name: &str, files: &TlsFiles, names: &[String]) -> String {
     let port = |at: usize| 7001 + at;
     let others: Vec<String> = names

@@ -1,4 +1,4 @@
-//! `conflux upgrade`: a cluster goes on with another script while it serves.
+//! `conflux upgrade`: switches a running cluster to another script.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -75,13 +75,13 @@ pub(crate) struct UpgradeFlags {
     at: At,
 }
 
-/// Runs the command to its end. `name` is the program's.
+/// Runs the command. `name` is the program's name.
 pub(crate) fn run(name: &str, options: &UpgradeOptions) -> Result<Exit, Refusal> {
     let factory = options.app.as_deref().map(loaded).transpose()?;
     finish(name, ask(&options.flags, factory.as_ref(), options.back, options.tested_on.as_deref()))
 }
 
-/// The same for a program with its own container: there is no script to name.
+/// Like `run`, for a program with a built-in container, which has no script to name.
 pub(crate) fn run_own(name: &str, flags: &UpgradeFlags) -> Result<Exit, Refusal> {
     finish(name, ask(flags, None, false, None))
 }
@@ -128,7 +128,7 @@ fn ask(
         None if is_back => "the script from before".into(),
         None => "what the asked node was started with".into(),
     };
-    // On a copy first: a `migrate` that fails or never ends makes no call wait.
+    // Try on a copy first, so that a failing or endless `migrate` blocks no calls.
     tell!("trying {what} on a copy of the state ...");
     let (trial, others) = client.try_upgrade_with_warnings(&upgrade)?;
     let warnings = warnings(&trial, &others);
@@ -140,7 +140,7 @@ fn ask(
                 short(&present.code)
             ))?;
         }
-        // As `recover --dry-run`: what would lose data is no success.
+        // As with `recover --dry-run`, a result that would lose data is a failure.
         return Ok(if warnings.is_empty() && trial.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
     for warning in warnings {
@@ -160,7 +160,7 @@ fn short(code: &str) -> String {
     code.chars().take(12).collect()
 }
 
-/// Who asks, for the list.
+/// Returns the user's name, for the list of editions.
 fn who() -> String {
     let named = ["USER", "USERNAME"].iter().find_map(|name| std::env::var(name).ok());
     // Containers and scheduled jobs set neither.
@@ -215,7 +215,7 @@ fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
         .collect()
 }
 
-/// How long ago a time was, in the largest unit that fits.
+/// Formats the time since `time_ms` in the largest unit that fits.
 fn ago(time_ms: u64) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = now.saturating_sub(Duration::from_millis(time_ms)).as_secs();

@@ -1,4 +1,4 @@
-//! Usage errors, for people.
+//! Formats command-line usage errors.
 
 use std::error::Error;
 
@@ -8,14 +8,14 @@ use conflux::address::shown;
 use conflux::secret::NOT_A_NAME;
 use conflux_core::CallError;
 
-/// A usage error on one line, and where the help is that serves: that of the command that was named, if one was.
+/// Formats a usage error on one line, and points to the help of the given subcommand, if any.
 pub(crate) fn told<P: CommandFactory>(error: &clap::Error, name: &str, arguments: &[String]) -> String {
     let top = P::command();
     let mut told = in_place_of_name(error, arguments).unwrap_or_else(|| one_line(error));
     if let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand)
         && error.get(ContextKind::SuggestedSubcommand).is_none()
     {
-        // clap knows what begins alike; two letters that changed places are the commoner slip.
+        // clap suggests names with a similar start, but swapped letters are the more common typo.
         let names = top.get_subcommands().map(|known| known.get_name().to_owned()).collect();
         if let CallError::UnknownMethod { near, .. } = CallError::unknown_method(wrong, names)
             && let Some(near) = near.first()
@@ -32,23 +32,23 @@ pub(crate) fn told<P: CommandFactory>(error: &clap::Error, name: &str, arguments
     format!("{told} (see `{path} --help`)")
 }
 
-/// What to say of a secret that stands where its file's name is wanted; clap would show it.
+/// Returns the message for a secret passed in place of a file name. clap's message would show the secret.
 fn in_place_of_name(error: &clap::Error, arguments: &[String]) -> Option<String> {
     let is_refused = error.source().is_some_and(|source| source.to_string() == NOT_A_NAME);
     if is_refused && let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg) {
         let option = option.split(' ').next().unwrap_or_default();
         return Some(format!("{option}: {NOT_A_NAME}"));
     }
-    // One that begins with hyphens passes for an option.
+    // A PEM block starts with hyphens, so clap takes it for an option.
     let at = arguments.iter().position(|argument| argument.starts_with("-----BEGIN"))?;
     let option = at.checked_sub(1).and_then(|before| arguments.get(before)).filter(|before| before.starts_with("--"));
     Some(option.map_or_else(|| NOT_A_NAME.to_owned(), |option| format!("{option}: {NOT_A_NAME}")))
 }
 
-/// A usage error on one line; clap's own takes several.
+/// Joins clap's multi-line error into one line.
 fn one_line(error: &clap::Error) -> String {
     let text = match error.get(ContextKind::InvalidValue) {
-        // An address that was mistyped, with a password in it.
+        // A mistyped address may contain a password.
         Some(ContextValue::String(value)) if value.contains('@') => error.to_string().replace(value, &shown(value)),
         _ => error.to_string(),
     };

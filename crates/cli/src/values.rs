@@ -1,4 +1,4 @@
-//! Values as they stand on a command line.
+//! Parsers for command-line values.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use conflux::text::trimmed;
 use crate::exit::Refusal;
 pub(crate) use crate::paths::path;
 
-/// The most nodes that one process runs: as many as found a cluster.
+/// The maximum number of nodes in one process, which is also the maximum number of founders.
 pub(crate) const NODES_MAX: usize = 64;
 
-/// What is longer cannot be added to a clock.
+/// A longer duration could overflow a clock.
 const TIME_MAX: Duration = Duration::from_nanos(u64::MAX);
 
 pub(crate) fn number_between(text: &str, what: &str, min: usize, max: usize) -> Result<usize, String> {
@@ -30,17 +30,17 @@ pub(crate) fn node_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Where something listens or is dialled, as `HOST:PORT`. `scheme` may stand before it.
+/// Parses a listen or dial address into `HOST:PORT`. The input may start with `scheme`.
 pub(crate) fn socket(option: &str, came: &str, scheme: &'static str, listens: bool) -> Result<String, Refusal> {
     Address::socket(came, scheme, listens).map_err(|error| bad_address(option, came, &error))
 }
 
-/// Where others are to dial this node, as `HOST:PORT`.
+/// Parses the address that peers use to dial this node into `HOST:PORT`.
 pub(crate) fn advertised(option: &str, came: &str) -> Result<String, Refusal> {
     address::advertised(came, "tcp").map_err(|error| bad_address(option, came, &error))
 }
 
-/// Whether two addresses that a program listens at, each `HOST:PORT`, may be one socket.
+/// Whether two `HOST:PORT` listen addresses may refer to the same socket.
 pub(crate) fn meet(one: &str, other: &str) -> bool {
     let (Ok(one), Ok(other)) = (Address::parse(one, "tcp"), Address::parse(other, "tcp")) else { return false };
     let is_all = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified());
@@ -58,8 +58,8 @@ fn bad_address(option: &str, came: &str, error: &AddressError) -> Refusal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peers(pub(crate) Vec<(String, String)>);
 
-/// `b=127.0.0.1:7002,c=127.0.0.1:7003`; semicolons and spaces separate them, too. A name may have spaces, an address has
-/// none.
+/// Parses `b=127.0.0.1:7002,c=127.0.0.1:7003`. Semicolons and spaces also separate peers. A name may contain spaces,
+/// but an address may not.
 pub(crate) fn peers(text: &str) -> Result<Peers, String> {
     let is_separator = |c: char| matches!(c, ',' | ';') || c.is_whitespace();
     let form = || "peers are written as b=127.0.0.1:7002,c=127.0.0.1:7003".to_owned();
@@ -90,7 +90,7 @@ pub(crate) fn index(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "an index is a whole number, 0 or more".to_owned())
 }
 
-/// `300ms`, `1.5s`, `2m`, `1h`. A plain number is refused: it would be milliseconds to one and seconds to another.
+/// Parses `300ms`, `1.5s`, `2m` or `1h`. A bare number is rejected, because its unit would be ambiguous.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);

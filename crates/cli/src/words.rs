@@ -1,4 +1,4 @@
-//! The container of this crate's tests: words, and the faults that are looked for.
+//! The container for this crate's tests: a list of words, with deliberate bugs for the checks to find.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Default)]
 pub(crate) struct Words {
-    /// What no other node has.
+    /// State outside the replicated state, which makes nodes diverge.
     hidden: AtomicU64,
 }
 

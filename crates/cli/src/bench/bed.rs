@@ -1,4 +1,4 @@
-//! The cluster that one row is measured on.
+//! The cluster on which one benchmark row is measured.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,25 +19,25 @@ use crate::names::name_of;
 
 const LEADER_WAIT: Duration = Duration::from_secs(30);
 
-/// Before a node that may not lead yet is asked again.
+/// The delay before retrying a failed leadership transfer.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(50);
 
-/// How many calls a node takes at once however few the callers are: the library's own default.
+/// The minimum in-flight limit of a node, however few callers there are. Matches the library's default.
 const IN_FLIGHT_MIN: usize = 65_536;
 
-/// Nodes with a leader, in this process or partly in others.
+/// A cluster with an elected leader. Some nodes may run in child processes.
 pub(super) struct Bed<C: Container> {
-    /// Those in this process.
+    /// The nodes in this process.
     nodes: Vec<Node<C>>,
-    /// The one that callers perform at; without it, all of this process.
+    /// The node that callers use; `None` for all nodes in this process.
     at: Option<Node<C>>,
-    /// The others, and the channel to them.
+    /// The nodes in child processes, and the channel to them.
     members: Vec<Member>,
     channel: Option<NodeChannel>,
 }
 
 impl<C: Container> Bed<C> {
-    /// Starts the nodes, with their disks below `data`, and waits for the leader that is wanted.
+    /// Starts the nodes with their disks under `data`, and waits for the required leader.
     pub(super) async fn make<F>(
         factory: Arc<F>,
         callers: usize,
@@ -47,7 +47,7 @@ impl<C: Container> Bed<C> {
     where
         F: Factory<Container = C>,
     {
-        // All callers may perform at one node.
+        // All callers may use the same node.
         let in_flight_max = callers.max(IN_FLIGHT_MIN);
         let names: Vec<NodeName> = (0..options.nodes).map(name_of).collect();
         let mut bed = match (&options.channel, data) {
@@ -71,7 +71,7 @@ impl<C: Container> Bed<C> {
         Ok(bed)
     }
 
-    /// A node here, and the others in processes of their own.
+    /// Starts one node in this process and the others in child processes.
     async fn processes<F: Factory<Container = C>>(
         factory: &F,
         names: &[NodeName],
@@ -105,7 +105,7 @@ impl<C: Container> Bed<C> {
         Ok(Bed { nodes: vec![node], at: None, members, channel: Some(channel) })
     }
 
-    /// Waits for the node that callers are to perform at. Where leadership is in the way of that, it is handed over.
+    /// Waits until a local node has the role that `at` asks for, transferring leadership if necessary.
     async fn place(&self, at: BenchAt) -> Option<Node<C>> {
         let first = &self.nodes[0];
         loop {
@@ -122,7 +122,7 @@ impl<C: Container> Bed<C> {
             match found {
                 Some(node) => return Some(node.clone()),
                 None => {
-                    // It may have to catch up first.
+                    // The target may have to catch up first.
                     if first.transfer_leadership(Some(wanted)).await.is_err() {
                         sleep(TRANSFER_PAUSE).await;
                     }

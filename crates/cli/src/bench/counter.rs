@@ -1,4 +1,4 @@
-//! The container that benchmarks run: as little of its own work as can be.
+//! The default benchmark container, which does as little work as possible.
 
 use conflux_core::{Container, Context, Never};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The rows of a benchmark, for people or for programs.
+//! Prints benchmark results as a table or as JSON.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use crate::bench::options::{BenchAt, BenchOptions};
 use crate::exit::Refusal;
 use crate::output::{say, tell};
 
-/// Shows rows as they come; for programs, one object at the end.
+/// Prints table rows as they finish, or one JSON object at the end.
 pub(crate) struct Figures {
     container: String,
     nodes: usize,
@@ -74,7 +74,7 @@ impl Figures {
         say!("{object}")
     }
 
-    /// Says what the machine can do, and how far one caller is from it.
+    /// Prints the machine's baselines, and compares the latency of a single caller with them.
     fn compare(&self, limits: &Limits) -> Result<(), Refusal> {
         say!("{:<36}  {:>10}  {:>10}  {:>10}", "limits of this machine", "p50", "p99", "p999")?;
         for (what, times) in named(limits) {

@@ -1,4 +1,4 @@
-//! How long performs took, counted by each thread for itself.
+//! Per-thread latency histograms.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -6,18 +6,20 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// Few machines have more threads than that at work; those beyond share.
+/// Few machines run more worker threads than this. Further threads share a shard.
 const SHARDS: usize = 16;
 
-/// The longest time that is told apart, in nanoseconds: ten minutes.
+/// The largest recordable latency in nanoseconds: ten minutes.
 const NANOS_MAX: u64 = 600_000_000_000;
 
 pub(crate) fn empty() -> Histogram<u64> {
     Histogram::new_with_bounds(1, NANOS_MAX, 3).expect("the bounds are in order")
 }
 
-/// A histogram for each thread. One for each caller would take more memory than what is measured, and one that threads share
-/// would go from core to core with each answer: at a million answers a second, that is half of the time.
+/// One histogram per thread.
+///
+/// One per caller would use more memory than the system being measured. A shared one would move between cores on every
+/// call, which takes half of the time at a million calls per second.
 pub(crate) struct Latencies(Vec<Mutex<Histogram<u64>>>);
 
 impl Latencies {

@@ -1,4 +1,4 @@
-//! What the machine itself can do, measured beside the performs: no synced perform is faster.
+//! Hardware baselines, measured alongside the benchmark. They are a lower bound for a synced call.
 
 use std::hint::black_box;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -11,36 +11,36 @@ use hdrhistogram::Histogram;
 
 use super::latencies::empty;
 
-/// How much is written before each sync, in bytes.
+/// Bytes written before each sync.
 const BLOCK: usize = 4096;
 
-/// How much goes each way of a round trip, in bytes: a small batch and its frame.
+/// Bytes sent each way in a round trip: a small batch and its frame.
 const MESSAGE: usize = 128;
 
-/// How much memory is copied at once, in bytes: more than caches hold.
+/// Bytes per memory copy, chosen to exceed the CPU caches.
 const COPIED: usize = 64 << 20;
 
-/// How long each limit is measured, each time.
+/// The duration of each measurement.
 const TIME: Duration = Duration::from_millis(300);
 
-/// How long each thing took, in nanoseconds, over all times that it was measured.
+/// The duration of each operation in nanoseconds, accumulated over all measurements.
 #[derive(Debug)]
 pub(crate) struct Limits {
-    /// 4 KiB written over what is there, and `fdatasync`.
+    /// A 4 KiB overwrite followed by `fdatasync`.
     pub(crate) overwrite: Histogram<u64>,
-    /// 4 KiB appended, and `fdatasync`.
+    /// A 4 KiB append followed by `fdatasync`.
     pub(crate) append: Histogram<u64>,
-    /// There and back by TCP on loopback, between two threads that block.
+    /// A loopback TCP round trip between two blocking threads.
     pub(crate) round_trip: Histogram<u64>,
-    /// [`COPIED`] bytes copied from one place in memory to another.
+    /// A memory copy of [`COPIED`] bytes.
     pub(crate) copy: Histogram<u64>,
-    /// What is performed, encoded [`TIMES`](Self::TIMES) times, and decoded as often.
+    /// Encoding the method [`TIMES`](Self::TIMES) times. `decode` is the same for decoding.
     pub(crate) encode: Histogram<u64>,
     pub(crate) decode: Histogram<u64>,
 }
 
 impl Limits {
-    /// What takes nanoseconds is measured so many times at once.
+    /// Repetitions per sample for operations that take only nanoseconds.
     pub(crate) const TIMES: u64 = 1000;
 
     pub(crate) fn new() -> Limits {
@@ -48,7 +48,7 @@ impl Limits {
         Limits { overwrite, append, round_trip, copy, encode, decode }
     }
 
-    /// Measures all of them once more, the disk's in `directory`, encoding with `method`. Blocks.
+    /// Measures every baseline once more, using `directory` for the disk and `method` for encoding. Blocks.
     pub(crate) fn measure<M: Payload>(&mut self, directory: &Path, method: &M) -> io::Result<()> {
         sync(&mut self.overwrite, directory, true)?;
         sync(&mut self.append, directory, false)?;
@@ -57,21 +57,21 @@ impl Limits {
         code(&mut self.encode, &mut self.decode, method)
     }
 
-    /// How many bytes of memory are copied in a second.
+    /// Returns the memory bandwidth in bytes per second.
     pub(crate) fn copied_per_second(&self) -> u64 {
         let nanos = u128::from(self.copy.value_at_quantile(0.5).max(1));
         u64::try_from(COPIED as u128 * 1_000_000_000 / nanos).unwrap_or(u64::MAX)
     }
 
-    /// The least that a synced perform on another node's disk takes, in nanoseconds: an append that is synced, and two
-    /// round trips.
+    /// Returns the lower bound in nanoseconds for a call synced to another node's disk: one synced append and two round
+    /// trips.
     pub(crate) fn floor(&self) -> u64 {
         self.append.value_at_quantile(0.5) + 2 * self.round_trip.value_at_quantile(0.5)
     }
 }
 
 fn sync(times: &mut Histogram<u64>, directory: &Path, over: bool) -> io::Result<()> {
-    // It has no name, and goes with its handle.
+    // The file is unnamed and is deleted when closed.
     let mut file = tempfile::tempfile_in(directory)?;
     let block = [0x5a; BLOCK];
     file.write_all(&block)?;
@@ -94,7 +94,7 @@ fn round_trip(times: &mut Histogram<u64>) -> io::Result<()> {
     std::thread::scope(|scope| {
         scope.spawn(move || {
             let mut message = [0; MESSAGE];
-            // Ends with the connection.
+            // Echo until the connection closes.
             while far.read_exact(&mut message).is_ok() && far.write_all(&message).is_ok() {}
         });
         let mut message = [0x5a; MESSAGE];
@@ -109,7 +109,7 @@ fn round_trip(times: &mut Histogram<u64>) -> io::Result<()> {
 
 fn copy(times: &mut Histogram<u64>) -> io::Result<()> {
     let from = vec![0x5a_u8; COPIED];
-    // Pages are there before it is timed.
+    // Touch the pages before timing starts.
     let mut to = vec![0xa5_u8; COPIED];
     repeat(times, || {
         to.copy_from_slice(black_box(&from));

@@ -1,7 +1,7 @@
-//! The other nodes of a measured cluster, each in a process of its own: this very program, told to be a member.
+//! Runs the other benchmark nodes as child processes of this same program.
 //!
-//! A member says where it listens, is told where the others do, a line each, and ends when nothing more can come: it does
-//! not outlive the one that measures.
+//! A child prints its address, then reads the addresses of its peers from standard input, one per line. It exits when
+//! its input closes, so it cannot outlive the parent.
 
 use std::io::{BufRead, BufReader, Write, stdin};
 use std::path::Path;
@@ -27,7 +27,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 const LISTENS: &str = "listens at ";
 
-/// A node in another process. It is killed where it is not [`end`](Self::end)ed.
+/// A node in a child process. It is killed if dropped without [`end`](Self::end).
 pub(super) struct Member {
     pub(super) name: NodeName,
     pub(super) address: String,
@@ -36,7 +36,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Starts this program once more, with the same arguments and a name. Blocks until the member listens.
+    /// Runs this program again with the same arguments plus the member's name. Blocks until the member listens.
     pub(super) fn start(name: NodeName, directory: &Path) -> Result<Member, Refusal> {
         let failed = |error| Refusal::new(format!("node {name:?} cannot be run as a process: {error}"));
         let program = std::env::current_exe().map_err(failed)?;
@@ -70,11 +70,11 @@ impl Member {
         self.process.id()
     }
 
-    /// Has it end, and waits for that. Blocks.
+    /// Closes the child's input and blocks until it exits.
     pub(super) fn end(mut self) {
         self.input = None;
         let deadline = Instant::now() + END_WAIT;
-        // Whoever does not end is killed.
+        // After the deadline, `drop` kills the child.
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(LOOK_EVERY);
         }
@@ -83,13 +83,13 @@ impl Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // No harm where it has ended.
+        // Harmless if the child has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Listens on loopback, or looks at the address of a server.
+/// Binds a loopback port, or validates the address of the Redis server.
 pub(super) async fn open(channel: &BenchChannel) -> Result<NodeChannel, Refusal> {
     match channel {
         BenchChannel::Redis(url) => {
@@ -101,7 +101,7 @@ pub(super) async fn open(channel: &BenchChannel) -> Result<NodeChannel, Refusal>
     }
 }
 
-/// Says where another node is reached, where that is not the same for all.
+/// Registers a peer's address. Only TCP needs this.
 pub(super) fn dial(channel: &NodeChannel, name: &str, address: &str) -> Result<(), Refusal> {
     match channel {
         NodeChannel::Tcp(channel) => channel.set_peer(name, address).map_err(Refusal::new),
@@ -109,7 +109,7 @@ pub(super) fn dial(channel: &NodeChannel, name: &str, address: &str) -> Result<(
     }
 }
 
-/// Is a member: runs the node `name` until its input ends.
+/// The child's entry point: runs the node `name` until standard input closes.
 pub(super) async fn run<F: Factory>(
     factory: F,
     name: &str,
@@ -133,7 +133,7 @@ pub(super) async fn run<F: Factory>(
     Ok(Exit::Good)
 }
 
-/// The lines of the input, read on a thread of their own: a read there cannot be called off.
+/// Reads standard input on a separate thread, because such a read cannot be cancelled.
 fn lines() -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(16);
     std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! `conflux bench`: performs a second, how long one takes, memory.
+//! `conflux bench`: measures throughput, latency and memory.
 
 mod bed;
 mod counter;
@@ -31,10 +31,10 @@ use self::figures::Figures;
 use self::limits::Limits;
 use self::run::Length;
 
-/// After so long it is told how far the filling of a state is, and then each time that it has taken twice as long.
+/// When the progress of `--fill` is first reported. It is reported again each time the elapsed time doubles.
 const FILL_TOLD: Duration = Duration::from_secs(5);
 
-/// How long a row runs at most before it is measured.
+/// The longest warm-up before a row is measured.
 const WARM_UP: Duration = Duration::from_millis(300);
 
 fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Method, Refusal> {
@@ -46,7 +46,7 @@ fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Metho
     }
 }
 
-/// Measures a row for each number of callers, each on a new cluster: no row inherits another's memory of its past.
+/// Measures one row per number of callers. Each row gets a new cluster, so it inherits no state from earlier rows.
 pub(crate) async fn run<F: Factory>(factory: F, call: &str, options: BenchOptions) -> Result<Exit, Refusal> {
     let method = parse(&factory.make()?, "--call", call)?;
     if let (Some(name), Some(data)) = (&options.member, &options.member_data) {
@@ -63,7 +63,7 @@ pub(crate) async fn run<F: Factory>(factory: F, call: &str, options: BenchOption
     let mut interrupt = Interrupt::listen();
     tokio::select! {
         biased;
-        // What was started ends with what it was started by, and the disks go.
+        // Dropping `rows` kills the child processes and deletes the disks.
         () = interrupt.happened() => Ok(interrupt.exit().unwrap_or(Exit::Interrupted)),
         done = rows(Arc::new(factory), method, options) => done.map_err(Refusal::unread),
     }
@@ -100,7 +100,7 @@ async fn rows<F: Factory>(
     Ok(if failed { Exit::BadLines } else { Exit::Good })
 }
 
-/// Performs a method until there is nothing to do for it.
+/// Performs a method repeatedly until it returns no action.
 async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Refusal> {
     let (begun, mut told) = (Instant::now(), FILL_TOLD);
     for actions in 0_u64.. {
@@ -120,7 +120,7 @@ async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Re
     Ok(())
 }
 
-/// A directory for the disks, which goes when all is measured; none where disks are in memory.
+/// Creates a temporary directory for the disks. Returns `None` if the disks are in memory.
 fn directory(options: &BenchOptions) -> Result<Option<TempDir>, Refusal> {
     let parent = match (&options.data, &options.channel) {
         (Some(data), _) => data.clone(),
@@ -132,7 +132,7 @@ fn directory(options: &BenchOptions) -> Result<Option<TempDir>, Refusal> {
     made.map(Some).map_err(|error| Refusal::of_file(&parent, &error))
 }
 
-/// Measures the limits once more, where the disks are or would be.
+/// Measures the baselines again, in the disks' directory or else in the temporary directory.
 async fn measure<C: Container>(
     limits: Option<Limits>,
     directory: Option<&Path>,

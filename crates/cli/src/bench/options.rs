@@ -63,19 +63,19 @@ pub(crate) struct BenchOptions {
     pub(crate) member_data: Option<PathBuf>,
 }
 
-/// How the nodes of a benchmark talk.
+/// The channel between benchmark nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BenchChannel {
-    /// In this process.
+    /// In memory, within this process.
     Memory,
-    /// By TCP on loopback.
+    /// TCP on loopback.
     Tcp,
-    /// By the Redis server at this address.
+    /// The Redis server at this address.
     Redis(String),
 }
 
 impl BenchChannel {
-    /// Its name, without an address: there may be a password in it.
+    /// Returns the channel's name without the address, which may contain a password.
     pub(crate) fn word(&self) -> &'static str {
         match self {
             BenchChannel::Memory => "memory",
@@ -89,7 +89,7 @@ fn bench_channel(word: &str) -> Result<BenchChannel, String> {
     match word {
         "memory" => Ok(BenchChannel::Memory),
         "tcp" => Ok(BenchChannel::Tcp),
-        // Whether it can be one is said later, without the password that may be in it.
+        // Validated later, so that the error does not show a password in the URL.
         _ if word.contains("://") => Ok(BenchChannel::Redis(word.to_owned())),
         _ => Err("it is memory, tcp or redis://HOST/?channel=NAME".to_owned()),
     }
@@ -107,7 +107,7 @@ pub(crate) enum BenchAt {
     All,
 }
 
-/// The most callers of a benchmark: as many calls as a node takes at once.
+/// The maximum number of callers: as many calls as a node accepts at once.
 const CALLERS_MAX: usize = conflux_core::session::OUTCOMES_MAX / 2;
 
 pub(crate) fn callers(text: &str) -> Result<usize, String> {

@@ -1,4 +1,4 @@
-//! One row of a benchmark: so many callers, for so long or so often.
+//! Runs one benchmark row: a number of callers, for a fixed time or number of calls.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -12,14 +12,14 @@ use tokio::task::JoinSet;
 use super::latencies::Latencies;
 use super::usage::{busy, resident_bytes};
 
-/// How many memory figures a row of so many performs gets.
+/// The number of memory samples in a row with a fixed number of calls.
 const POINTS: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Length {
-    /// After a time, which a warm-up precedes.
+    /// Ends after `measured`, which follows a warm-up.
     Time { warm_up: Duration, measured: Duration },
-    /// After so many performs, all of them measured.
+    /// Ends after this many calls, all of which are measured.
     Performs(u64),
 }
 
@@ -27,23 +27,23 @@ pub(crate) enum Length {
 pub(crate) struct Row {
     pub(crate) callers: usize,
     pub(crate) elapsed: Duration,
-    /// How long each perform took, in nanoseconds.
+    /// The latency of each call, in nanoseconds.
     pub(crate) latency: Histogram<u64>,
-    /// Performs that got no answer, and what the first of them was told.
+    /// The number of failed calls, and the first error.
     pub(crate) failed: u64,
     pub(crate) failure: Option<String>,
-    /// Performs that made no action, and what the first of them that was refused was told.
+    /// The number of calls that produced no action, and the first rejection.
     pub(crate) idle: u64,
     pub(crate) refusal: Option<String>,
-    /// How long the processes ran on a core meanwhile.
+    /// The CPU time that the processes used during the row.
     pub(crate) busy: Option<Duration>,
     pub(crate) memory: Option<u64>,
-    /// Resident memory after so many performs, along the way.
+    /// Samples of the number of calls and the resident memory.
     pub(crate) points: Vec<(u64, Option<u64>)>,
 }
 
-/// Lets `callers` tasks perform `method`, each awaiting its answer before the next, spread over `nodes`. `others` are the
-/// processes of nodes that are not in this one.
+/// Runs `callers` tasks, spread over `nodes`, that each perform `method` one call at a time. `others` holds the process
+/// ids of the nodes in child processes.
 pub(crate) async fn run<C: Container>(
     nodes: &[Node<C>],
     method: &C::Method,
@@ -65,7 +65,7 @@ pub(crate) async fn run<C: Container>(
         run.enter(Phase::Over);
     }
     let mut over = (Instant::now(), busy(&run.others));
-    // The answers that are still under way are not measured, but awaited: the next row starts with idle nodes.
+    // Await outstanding calls without measuring them, so that the next row starts with idle nodes.
     while let Some(ended) = tasks.join_next().await {
         if let Err(panic) = ended.map_err(tokio::task::JoinError::try_into_panic) {
             std::panic::resume_unwind(panic.expect("no caller is cancelled"));
@@ -90,7 +90,7 @@ async fn call<C: Container>(node: Node<C>, method: C::Method, run: Arc<Run>) {
         let failed = matches!(end, End::Failed(_));
         run.record(begun.elapsed(), end);
         if failed {
-            // One that is refused at once must not keep the others from their answers.
+            // A caller that fails immediately must not starve the others.
             tokio::task::yield_now().await;
         }
     }
@@ -113,18 +113,18 @@ enum Phase {
 
 struct Run {
     phase: AtomicU8,
-    /// How many performs were begun, where their number ends the row.
+    /// The number of calls started, if the row has a fixed number.
     begun: AtomicU64,
     limit: Option<u64>,
     answered: AtomicU64,
     latencies: Latencies,
-    /// How many failed, and what the first of them was told.
+    /// The number of failed calls, and the first error.
     failures: Mutex<(u64, Option<String>)>,
-    /// How many made no action, and what the first of them that was refused was told.
+    /// The number of calls that produced no action, and the first rejection.
     idle: AtomicU64,
     refusal: OnceLock<String>,
     points: Mutex<Vec<(u64, Option<u64>)>>,
-    /// Processes whose memory counts too.
+    /// Child processes whose resource usage is included.
     others: Vec<u32>,
 }
 

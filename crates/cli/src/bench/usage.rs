@@ -1,33 +1,33 @@
-//! What processes use of the machine.
+//! The CPU and memory usage of processes.
 
 use std::time::Duration;
 
-/// The resident memory of this process and of `others`, by their process ids, in bytes, where the system tells.
+/// Returns the total resident bytes of this process and the process ids in `others`, if available.
 pub(crate) fn resident_bytes(others: &[u32]) -> Option<u64> {
     sum(others, "status", of_status)
 }
 
-/// How long this process and `others`, by their process ids, have run on a core so far, where the system tells.
+/// Returns the total CPU time of this process and the process ids in `others`, if available.
 pub(crate) fn busy(others: &[u32]) -> Option<Duration> {
     sum(others, "stat", of_stat)
 }
 
-/// What a file of the kernel's says of each, all together.
+/// Sums a value from each process's file in `/proc`.
 fn sum<T: std::iter::Sum>(others: &[u32], file: &str, of: impl Fn(&str) -> Option<T>) -> Option<T> {
     let read = |process: String| of(&std::fs::read_to_string(format!("/proc/{process}/{file}")).ok()?);
     let all = std::iter::once("self".to_owned()).chain(others.iter().map(u32::to_string));
-    // Only Linux has these files as they are read here.
+    // Only Linux has these files in this format.
     if cfg!(target_os = "linux") { all.map(read).sum() } else { None }
 }
 
 fn of_stat(stat: &str) -> Option<Duration> {
-    // The name of the program, which comes second, may hold anything.
+    // The second field, the program's name, may contain any character.
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
     let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     Some(Duration::from_millis(user.checked_add(system)?.checked_mul(MILLIS_A_TICK)?))
 }
 
-/// The kernel shows a hundred ticks a second, however often it ticks.
+/// The kernel reports 100 ticks per second, whatever its real tick rate.
 const MILLIS_A_TICK: u64 = 10;
 
 fn of_status(status: &str) -> Option<u64> {

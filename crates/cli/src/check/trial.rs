@@ -1,4 +1,4 @@
-//! Calls made twice: as they come, and again by a new container on a restored state.
+//! Runs each call twice: once in sequence, and again in a new container on a restored state.
 
 use std::fmt;
 
@@ -14,14 +14,14 @@ use crate::exit::Refusal;
 use crate::factory::Factory;
 use crate::text::shortened;
 
-/// How many calls are made again one by one, each in a new heap: what a call leaves behind shows with the next one.
+/// The number of initial calls that are each repeated in a new heap. State leaked by one call shows in the next.
 const ALONE: u64 = 128;
 
-/// How many calls are made again together after that: a new heap has its price.
+/// The number of later calls that are repeated together, because a new heap is expensive.
 const STEPS_MAX: usize = 64;
 
-/// How many calls a new container makes for nothing before it makes those again that are checked: else it would be in
-/// step with one that was new itself.
+/// The number of throwaway calls that a new container runs before the checked ones. Without them, its hidden state
+/// would match that of a first container that was also new.
 const PRIMING: usize = 8;
 
 const PATHS_MAX: usize = 3;
@@ -32,7 +32,7 @@ type State<F> = <<F as Factory>::Container as Container>::State;
 type Method<F> = <<F as Factory>::Container as Container>::Method;
 type Action<F> = <<F as Factory>::Container as Container>::Action;
 
-/// A container without a cluster, and what has not been made again yet.
+/// A container without a cluster, and the calls that have not been repeated yet.
 pub(crate) struct Trial<'a, F: Factory> {
     factory: &'a F,
     container: F::Container,
@@ -41,11 +41,11 @@ pub(crate) struct Trial<'a, F: Factory> {
     index: Index,
     calls: u64,
     state: State<F>,
-    /// The bytes of the state before the first of `steps`.
+    /// The serialized state before the first of `steps`.
     saved: Vec<u8>,
     steps: Vec<Step<F>>,
     differences: Vec<Difference>,
-    /// What the invariant said last, where it did not hold: that is told once.
+    /// The invariant's last error, kept so that it is reported only once.
     broken: Option<String>,
     /// The same for `wake`.
     wake_failure: Option<Failure>,
@@ -59,7 +59,7 @@ pub(crate) enum Answered {
     Failed(Failure),
 }
 
-/// A call, and what came of it the first time.
+/// A call and the result of its first run.
 struct Step<F: Factory> {
     line: u64,
     text: String,
@@ -70,10 +70,10 @@ struct Step<F: Factory> {
     digest: Digest,
 }
 
-/// A call that came out otherwise the second time, or broke the invariant or `wake`.
+/// A call that gave a different result when repeated, or that broke the invariant or `wake`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
-    /// 0 for what is wrong before the first line.
+    /// The line number, or 0 for the initial state.
     line: u64,
     text: String,
     container: String,
@@ -82,17 +82,17 @@ pub(crate) struct Difference {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Parted {
-    /// The method made something else.
+    /// The method returned a different action.
     Decision { first: String, again: String },
-    /// The reducer led to another state.
+    /// The reducer produced a different state.
     State { action: String, paths: Vec<String> },
     /// A call without an action changed the state.
     Changed { paths: Vec<String> },
-    /// The second time broke.
+    /// The second run failed.
     Failed(Failure),
-    /// The invariant does not hold on the state that it led to; what the invariant says.
+    /// The resulting state violates the invariant, with this message.
     Broken(String),
-    /// `wake` fails on the state that it led to.
+    /// `wake` fails on the resulting state.
     Wake(Failure),
 }
 
@@ -130,7 +130,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         Ok(trial)
     }
 
-    /// Asks the container's invariant and `wake` about the state; each complaint is told once.
+    /// Runs the invariant and `wake` on the state. Reports each failure once.
     fn examine_state(&mut self, line: u64, text: &str) {
         let said = holds(&self.container, &self.state).err();
         if let Some(said) = said.clone().filter(|_| self.broken != said) {
@@ -144,7 +144,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         self.wake_failure = failure;
     }
 
-    /// Makes a call. The outer error ends the check; the inner one is the caller's.
+    /// Runs a call. The outer error aborts the check; the inner one means that the call is invalid.
     pub(crate) fn call(
         &mut self,
         line: u64,
@@ -158,7 +158,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         };
         self.calls += 1;
         self.origin.number = CallNumber(self.calls);
-        // A clock of its own: the same lines, the same check.
+        // A fake clock keeps the check reproducible.
         self.stamps.time_ms += 1;
         self.stamps.elapsed += std::time::Duration::from_millis(1);
         let batch = BatchContext { base: self.index, stamps: self.stamps, seed: self.calls };
@@ -174,7 +174,7 @@ impl<'a, F: Factory> Trial<'a, F> {
             Decision::Action(action) => (Answered::Action, Some(action)),
             Decision::Nothing => (Answered::Nothing, None),
             Decision::Rejected(_) => (Answered::Rejected, None),
-            // What broke is told by itself; there is nothing to compare.
+            // The caller reports the failure. There is nothing to compare.
             Decision::Failed(failure) => return Ok(Ok(Answered::Failed(failure))),
         };
         let digest = digest(&self.state)?;
@@ -192,12 +192,12 @@ impl<'a, F: Factory> Trial<'a, F> {
         Ok(Ok(answered))
     }
 
-    /// Makes again what has not been made again yet.
+    /// Repeats the remaining calls.
     pub(crate) fn finish(&mut self) -> Result<(), Refusal> {
         self.again()
     }
 
-    /// The differences found since it was last asked.
+    /// Returns the differences found since the last call.
     pub(crate) fn take_differences(&mut self) -> Vec<Difference> {
         std::mem::take(&mut self.differences)
     }
@@ -213,7 +213,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         for step in steps {
             if let Some(parted) = self.step_again(&fresh, &mut state, &step)? {
                 self.differ(step.line, &step.text, parted);
-                // Whatever follows on a state that is wrong is wrong.
+                // Later steps would only repeat this difference.
                 break;
             }
         }
@@ -242,7 +242,7 @@ impl<'a, F: Factory> Trial<'a, F> {
             return Ok(Some(Parted::Decision { first, again }));
         }
         let Some(action) = action else { return Ok(None) };
-        // Followers reduce what came over the wire, not what the method returned.
+        // Followers reduce the decoded action, not the value that the method returned.
         let mut bytes = Vec::new();
         action.encode(&mut bytes).map_err(|error| unusable("the action", &error))?;
         let action = <Action<F>>::decode(&bytes).map_err(|error| unusable("the action", &error))?;
@@ -296,7 +296,7 @@ fn digest<T: Payload>(state: &T) -> Result<Digest, Refusal> {
     state.digest().map_err(|error| unusable("the state", &error))
 }
 
-/// Where two states differ, with what the first and the second have there; what JSON cannot show differs somewhere.
+/// Returns the paths at which two states differ, with both values, or a placeholder if JSON shows no difference.
 fn paths<T: Payload>(first: &T, again: &T) -> Result<Vec<String>, Refusal> {
     let json = |state: &T| state.to_json().map_err(|error| unusable("the state", &error));
     let differences = paths_that_differ(&json(first)?, &json(again)?);
@@ -330,7 +330,7 @@ mod tests {
     use crate::factory::SharedFactory;
     use crate::words::Words;
 
-    /// Makes calls, each a method and a word if it takes one.
+    /// Runs the calls, each a method and an optional word, and returns the differences.
     fn differences(calls: &[(&str, Option<&str>)]) -> Vec<Difference> {
         let factory = SharedFactory::new(Words::default(), "words".into());
         let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");

@@ -1,4 +1,4 @@
-//! Sessions as scripts.
+//! Tests that run `dev` sessions on scripted input.
 
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
@@ -8,7 +8,7 @@ use crate::factory::SharedFactory;
 use crate::input::Lines;
 use crate::words::Words;
 
-/// What a session printed, and its exit.
+/// Runs a session and returns its output and exit status.
 async fn served(size: usize, options: NodeOptions, text: &str) -> Result<(Vec<Value>, Exit), Refusal> {
     let factory = SharedFactory::new(Words::default(), "words".into());
     let cluster = Cluster::open(Box::new(factory), Ground::new(size, options), size).await?;
@@ -173,7 +173,7 @@ async fn names_that_are_long_are_shortened() {
 #[tokio::test(start_paused = true)]
 async fn what_is_said_to_be_the_last_line_is() {
     for quit in [":quit", ":exit"] {
-        // What comes behind it would be a bad line.
+        // The lines after it would be errors if they were read.
         assert_eq!(answers(&format!("append \"a\"\n{quit}\nnonsense\nnonsense\n")).await.1, Exit::Good);
     }
 }
@@ -191,7 +191,7 @@ async fn another_state_on_one_node_is_the_end_of_trust() {
     assert_eq!(answers("hidden\nnonsense\n").await.1, Exit::Diverged);
 }
 
-// Disks take their time on threads of their own, which the simulated clock does not wait for.
+// Disks run on their own threads, which the simulated clock does not wait for.
 #[tokio::test]
 async fn with_a_directory_it_goes_on_where_it_was() {
     let place = tempfile::tempdir().expect("there is a directory for temporary files");
@@ -200,14 +200,14 @@ async fn with_a_directory_it_goes_on_where_it_was() {
     };
     let (answers, _) = run("append \"one\"\nappend \"two\"\n").await.expect("nodes open");
     assert_eq!(answers, [appended(1, "one"), appended(2, "two")]);
-    // The second time a node is wiped: it comes back as a new one, and the third time it is still there.
+    // The second run wipes a node. It rejoins as a new node and is still a member in the third run.
     let text = "@b append \"three\"\n:restart c --wiped\n@c append \"four\"\n";
     let (answers, _) = run(text).await.expect("all nodes were closed");
     assert_eq!((&answers[0], &answers[2]), (&appended(3, "three"), &appended(4, "four")));
     let (answers, exit) = run("@c append \"five\"\n@c :state\n").await.expect("all nodes were closed");
     assert_eq!(answers[1]["state"], json!(["one", "two", "three", "four", "five"]));
     assert_eq!(exit, Exit::Good);
-    // What is damaged is said, and nothing is opened.
+    // A damaged disk is reported, and the cluster does not open.
     let disk = place.path().join("a/disk");
     let bytes = std::fs::read(&disk).expect("it is there");
     std::fs::write(&disk, &bytes[1..]).expect("it can be written");

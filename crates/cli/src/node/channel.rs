@@ -1,4 +1,4 @@
-//! The channel that a node is told to talk by.
+//! Opens the channel configured for a node.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use super::settings::{Medium, Settings};
 use crate::channel::NodeChannel;
 use crate::exit::Refusal;
 
-/// Listens, or looks at the address and the key of a channel that is dialed when the node opens. Says how the node talks, too.
+/// Binds the TCP listener, or validates the address and key of a channel that is dialed when the node opens. Also
+/// returns a description of the channel.
 pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChannel, String), Refusal> {
     let (channel, key_file) = match &settings.medium {
         Medium::Tcp { listen, advertise, peers, tls } => {

@@ -1,4 +1,4 @@
-//! `conflux node`: one node of a cluster, in a process of its own.
+//! `conflux node`: runs one node of a cluster in its own process.
 
 mod channel;
 mod ports;
@@ -34,27 +34,27 @@ use crate::output::{LogMode, say, tell};
 use crate::recover::disk;
 use crate::values::meet;
 
-/// How long a leader that is told to end waits for another one to lead.
+/// How long a leader that is shutting down waits for the leadership transfer.
 const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
 
-/// How long a node that is told to end answers requests that are under way.
+/// How long shutdown waits for requests in progress.
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 
-/// How long a node takes to end, at most. Docker and others kill 10 s after they have told it.
+/// The time limit for shutdown. Docker and others kill the process 10 s after signalling it.
 const END_MAX: Duration = Duration::from_secs(7);
 
-/// What is waited for longer than this is said.
+/// Shutdown steps that take longer than this are logged.
 const MOMENT: Duration = Duration::from_millis(500);
 
-/// How long a channel that cannot be reached at the start is left alone.
+/// The delay between attempts to reach the channel at startup.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Says what would be run, after the same steps that a start takes up to the point where other nodes would notice it.
+/// Prints what would run. Takes the same steps as a start, but stops before other nodes could notice.
 async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refusal> {
-    // What listens here is let go again at once.
+    // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
     let http = http(settings, Ports::MayBeTaken).await?;
-    // Opening a directory would make it.
+    // Opening a missing directory would create it.
     let data = settings.data.clone().filter(|data| data.exists());
     if let (Some(missing), None) = (&settings.data, &data) {
         can_be_made(missing)
@@ -90,19 +90,19 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
     Ok(Exit::Good)
 }
 
-/// Makes a directory, and removes again what was made for it.
+/// Tests whether a directory can be created, and removes the directories that the test created.
 fn can_be_made(directory: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing: Vec<&Path> = directory.ancestors().take_while(is_missing).collect();
     let made = std::fs::create_dir_all(directory);
     for path in missing {
-        // Another program may have put something there meanwhile.
+        // This fails if another program has added files in the meantime.
         let _ = std::fs::remove_dir(path);
     }
     made
 }
 
-/// Runs a node until it is told to end, or cannot go on; or only says what would be run.
+/// Runs a node until it is signalled or stops by itself. With `--check`, only prints what would run.
 pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Exit, Refusal> {
     if settings.check {
         return check(factory, &settings).await;
@@ -112,10 +112,10 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
         Signals::listen(reloads).map_err(|error| Refusal::new(format!("signals cannot be heard: {error}")))?;
     let (channel, talks) = channel::open(&settings, Ports::Needed).await?;
     let http = http(&settings, Ports::Needed).await?;
-    // From the first moment: what is logged while it opens is in its first status.
+    // Set this before opening: notices logged during the open also appear in the first status.
     crate::log::status_is_told();
     let _log = LogMode::begin();
-    // And whoever asks whether it is alive, or why it is not ready, is answered.
+    // Serve HTTP before opening too, so that health and readiness probes get an answer.
     let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref(), settings.private_files()));
     let Some(node) = open(&factory, &settings, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http), &mut signals).await;
@@ -145,18 +145,18 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
                 _ = seconds.tick() => diary.look_at_memory(id),
                 status = watch.next() => match status {
                     Some(status) => diary.tell(&status),
-                    // It has said why.
+                    // The node has stopped, and the reason has been printed.
                     None => break false,
                 },
             }
         }
     };
     end(id, close(id, Some(&node), &channel, http), &mut signals).await;
-    // One that stopped by itself has said why: whoever runs it is to know that, too.
+    // If the node stopped by itself, the exit status must tell its supervisor.
     Ok(if is_told { Exit::Good } else { Exit::BadLines })
 }
 
-/// Ends as cleanly as the time allows, or at once for whoever says so again. What was answered is on the disk in any case.
+/// Shuts down as cleanly as time allows, or immediately on a second signal. Answered calls are on disk either way.
 async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals) {
     let again = async { while signals.next().await != Told::End {} };
     tokio::select! {
@@ -167,8 +167,8 @@ async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals)
     }
 }
 
-/// Opens the node as soon as its channel can be reached: after a power failure, the server may come back after us. `None`
-/// when it is told to end before.
+/// Opens the node once its channel is reachable. After a power failure, the channel's server may start later than the
+/// node. Returns `None` if a termination signal arrives first.
 async fn open<F: Factory>(
     factory: &F,
     settings: &Settings,
@@ -180,7 +180,7 @@ async fn open<F: Factory>(
     let mut told = None;
     loop {
         let builder = channel.give(describe(factory.make()?, settings));
-        // Reading all data, or reaching a server, may take longer than somebody waits who wants it to end.
+        // Reading the data or connecting may be slow, so stay responsive to signals.
         let opened = tokio::select! {
             biased;
             () = told_to_end(id, channel, signals) => return Ok(None),
@@ -228,7 +228,7 @@ fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) ->
     ))
 }
 
-/// The node as the library takes it, but for its channel.
+/// Returns the node's builder, without the channel.
 fn describe<C: Container>(container: C, settings: &Settings) -> NodeBuilder<C> {
     let mut builder = Node::builder(container, &settings.id);
     builder = match &settings.founders {
@@ -249,7 +249,7 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     };
     let access = settings.token_file.as_deref().map_or(Ok(Access::Loopback), tokens)?;
     let in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
-    // No other program has to hold that port for it to be taken.
+    // If the node's own channel uses this port, a conflict is an error even for `--check`.
     let is_own = matches!(&settings.medium, Medium::Tcp { listen, .. } if meet(listen, wanted));
     let ports = if is_own { Ports::Needed } else { ports };
     let refused = |error: io::Error| match is_own && in_use(&error) {
@@ -273,7 +273,7 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     Ok(Some((listener, address, Options { access, cors: settings.cors.clone().into(), limits, ..Options::default() })))
 }
 
-/// Waits until the node is told to end, and reads its certificates again whenever it is told to.
+/// Waits for a termination signal, reloading the certificates on each reload signal.
 async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
     while signals.next().await == Told::Reload {
         let NodeChannel::Tcp(channel) = channel else { continue };
@@ -284,10 +284,10 @@ async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
     }
 }
 
-/// Hands leadership on, lets requests that are under way be answered, and leaves everything clean.
+/// Transfers leadership, finishes requests in progress, and closes the node and the channel.
 async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeChannel, http: Option<HttpServer>) {
     if let Some(node) = node.filter(|node| node.status().role == Role::Leader && node.status().voters.len() > 1) {
-        // Before requests are waited for: others serve meanwhile.
+        // Transfer first, so that other nodes serve while requests drain.
         let handing_over = timeout(HAND_OVER_WAIT, node.transfer_leadership(None));
         waits(id, "another node to lead", async { drop(handing_over.await) }).await;
     }
@@ -300,7 +300,7 @@ async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeCha
     waits(id, "its connections", channel.close()).await;
 }
 
-/// Waits for a part of the end, and says so when that takes longer than a moment.
+/// Awaits a shutdown step, and logs it if it takes longer than `MOMENT`.
 async fn waits(id: &str, what: &str, part: impl Future<Output = ()>) {
     let mut part = pin!(part);
     if timeout(MOMENT, &mut part).await.is_err() {
@@ -346,7 +346,7 @@ impl Diary {
             tell!("{id}: {position}, term {}", status.term);
             self.position = position;
         }
-        // While a node is replaced, both of its name vote.
+        // While a node is being replaced, two voters have its name.
         let mut names: Vec<&str> = status.voters.iter().map(|name| &**name).collect();
         names.sort_unstable();
         names.dedup();

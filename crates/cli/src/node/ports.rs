@@ -1,19 +1,19 @@
-//! Ports that may be taken: a start needs them, a check may run beside the node that it is about.
+//! Handles ports in use. A start needs its ports, but `--check` may run next to the node that it checks.
 
 use crate::output::tell;
 
-/// What comes of a port that is taken.
+/// How to handle a port that is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ports {
-    /// The node cannot run.
+    /// Fail.
     Needed,
-    /// It is said, and the rest is tried at another port.
+    /// Warn, and continue on another port.
     MayBeTaken,
 }
 
 impl Ports {
-    /// Binds an address, `HOST:PORT`. Where its port is taken and that is no matter, gives the address as well, and what is
-    /// bound is another port of that host.
+    /// Binds `HOST:PORT`. If the port is in use and that is allowed, binds another port on the same host and also
+    /// returns the original address.
     pub(super) async fn bind<T, E>(
         self,
         address: &str,

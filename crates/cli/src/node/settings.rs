@@ -1,4 +1,4 @@
-//! What one node is told, by flags and by a file; flags win.
+//! The configuration of a node, from flags and a file. Flags take precedence.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -126,7 +126,7 @@ struct File {
     request_ids_max: Option<NonZeroUsize>,
 }
 
-/// A time, written as on the command line.
+/// A duration, in the same syntax as on the command line.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
 struct Span(Duration);
@@ -154,7 +154,7 @@ pub(crate) struct Settings {
     pub(crate) insecure: bool,
     pub(crate) moved: bool,
     pub(crate) check: bool,
-    /// What the machine is called, in place of its id.
+    /// A name that replaces the machine's id.
     pub(crate) machine: Option<String>,
     pub(crate) timing: Timing,
 }
@@ -181,7 +181,7 @@ pub(crate) enum Medium {
     Tcp {
         listen: String,
         advertise: Option<String>,
-        /// Without this node.
+        /// Excludes this node.
         peers: BTreeMap<String, String>,
         tls: Option<Tls>,
     },
@@ -224,7 +224,7 @@ pub(crate) struct Tls {
 }
 
 impl Settings {
-    /// Puts flags and file together. `app` is the container's file, if one was named.
+    /// Merges the flags with the configuration file. `app` is the container's file, if one was given.
     pub(crate) fn of(app: Option<PathBuf>, arguments: NodeArguments) -> Result<Settings, Refusal> {
         let (path, file) = match &arguments.config {
             Some(path) => (Some(path.clone()), File::read(path).map_err(|error| error.of_option("--config"))?),
@@ -235,7 +235,7 @@ impl Settings {
     }
 }
 
-/// What a node is told by the text of a file alone, in words: for fuzzing.
+/// Fuzzing hook: returns the settings from a file's text alone, formatted as a string.
 pub(crate) fn of_text(text: &str) -> Result<String, String> {
     let file = File::parse(text)?;
     let settings = merge(None, NodeArguments::default(), None, file).map_err(|refusal| refusal.to_string())?;
@@ -246,7 +246,7 @@ impl File {
     fn read(path: &Path) -> Result<File, Refusal> {
         let text = input::text_of(path, FILE_BYTES_MAX)?;
         let mut file = File::parse(&text).map_err(|why| Refusal::new(format!("{}: {why}", path.display())))?;
-        // Paths in a file are meant from where the file is.
+        // Paths in the file are relative to its directory.
         let base = path.parent().unwrap_or_else(|| Path::new(""));
         let paths = [
             ("app", &mut file.app),
@@ -274,7 +274,7 @@ impl File {
             let what = plain(error.message());
             let Some(line) = error.span().map(|span| line_of(span.start)) else { return what };
             let written = text.lines().nth(line - 1).unwrap_or_default();
-            // What stands in a string is no mistake. Of one that is not closed, the end may be.
+            // Ignore characters inside strings, unless a string is unterminated: its closing quote may be the mistake.
             let is_closed = written.matches('"').count().is_multiple_of(2);
             let bare: String = written.split('"').step_by(if is_closed { 2 } else { 1 }).collect();
             match (bare.matches(TYPOGRAPHIC_QUOTES).next(), invisible(&bare)) {
@@ -289,7 +289,7 @@ impl File {
         })?;
         for (name, address) in &file.peers {
             let at = name.span().start;
-            // Somebody who writes the name in quotes, or behind `peers.`, means a node.
+            // A name in quotes or after `peers.` always means a node.
             let begins_line = text[..at].rsplit('\n').next().is_some_and(|before| before.trim().is_empty());
             let name = name.as_ref();
             let is_meant = || is_option(name) && (takes_address(name) || !is_address(address));
@@ -316,7 +316,7 @@ impl File {
     }
 }
 
-/// Whether an option of this name can stand in a file, however it is spelled. Some are for command lines only, as `check` is.
+/// Whether `name`, in any spelling, is an option of the file. Some options, such as `check`, exist only as flags.
 fn is_option(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('_', "-");
     let alone = toml::from_str::<File>(&format!("{name} = 0"));
@@ -328,12 +328,12 @@ fn takes_address(name: &str) -> bool {
     ["http", "listen", "advertise", "channel"].iter().any(|option| name.eq_ignore_ascii_case(option))
 }
 
-/// Whether a node may be dialled there: then `app = "10.0.0.2:7001"` names no script.
+/// Whether the value is a dialable address. If so, `app = "10.0.0.2:7001"` names a peer and not a script.
 fn is_address(value: &toml::Value) -> bool {
     value.as_str().is_some_and(|text| conflux::address::Address::socket(text, "tcp", false).is_ok())
 }
 
-/// What to write where a text has no quotes, or a path of Windows the wrong ones. Nothing of the value is shown.
+/// Suggests a fix for an unquoted string or a Windows path in double quotes. Never shows the value.
 fn unquoted(line: &str, what: &str) -> Option<String> {
     let (name, value) = line.split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
@@ -351,7 +351,7 @@ fn unquoted(line: &str, what: &str) -> Option<String> {
     (is_text && !is_other).then(|| format!("a text stands in quotes: write {name} = \"...\""))
 }
 
-/// What is wrong with a value, without the types of the program.
+/// Rewrites a deserialization error without Rust type names.
 fn plain(message: &str) -> String {
     let rest = message.strip_prefix("invalid type: ").or_else(|| message.strip_prefix("invalid value: "));
     let Some((came, expected)) = rest.and_then(|rest| rest.rsplit_once(", expected ")) else {
@@ -361,7 +361,7 @@ fn plain(message: &str) -> String {
         "usize" => "a whole number",
         "a string" | "path string" => "a text in quotes",
         "a boolean" => "true or false",
-        // Only the peers are one.
+        // `peers` is the only map.
         "a map" => "a table, as in [peers] with a line b = \"10.0.0.2:7001\",",
         expected => expected,
     };
@@ -375,7 +375,7 @@ fn merge(
     file: File,
 ) -> Result<Settings, Refusal> {
     let id = arguments.id.clone().or_else(|| file.id.clone());
-    // A variable that was read from a file of Windows has characters around it that nobody sees.
+    // A variable read from a Windows file may have invisible characters around it.
     let id = id.map(|id| trimmed(&id).to_owned()).filter(|id| !id.is_empty());
     let id = id.ok_or_else(|| missing("id", "name this node, as in --id a"))?;
     let size = arguments.cluster_size.or(file.cluster_size);
@@ -436,7 +436,7 @@ fn merge(
     })
 }
 
-/// By what the nodes talk, and who is named to be one of them, this one included.
+/// Returns the channel settings and, for TCP, the names of all nodes including this one.
 fn medium(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Option<Vec<String>>), Refusal> {
     let dials = arguments.listen.is_some() || arguments.advertise.is_some() || !arguments.peers.is_empty();
     let of_file = if dials { None } else { file.channel.as_ref() };
@@ -483,7 +483,7 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
         Some("ws") if ca.is_some() => Err(Refusal::new("--tls-ca is for wss://; ws:// goes without TLS")),
         Some("ws" | "wss") => Ok(Medium::Relay { url, key_file, token_file, ca }),
         Some("tcp") => Err(Refusal::new("nodes that dial each other take --listen tcp://HOST:PORT and --peers")),
-        // Not as it came: there may be a password in it.
+        // Do not echo the URL, which may contain a password.
         _ => Err(Refusal::new(
             "--channel takes redis://HOST/?channel=NAME, ws://HOST:PORT/ROOM or wss://HOST/ROOM, and it is none of these",
         )),
@@ -501,11 +501,11 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
         return Err(Refusal::new(format!("--{name} {told}")));
     }
     let mut peers: BTreeMap<String, String> = BTreeMap::new();
-    // Named on the command line, they are all that is meant.
+    // Peers on the command line replace those in the file.
     let of_flags = arguments.peers.iter().flat_map(|peers| &peers.0).map(|(name, address)| (&**name, &**address));
     let named: Vec<(&str, &str)> = if arguments.peers.is_empty() { file.peers().collect() } else { of_flags.collect() };
     for (name, address) in named {
-        // Where this node is dialled it listens, and may leave the port open.
+        // This node's own entry is a listen address, so its port may be left open.
         let address = socket(&format!("the address of {name:?} in --peers"), address, "tcp", name == id)?;
         if peers.insert(name.to_owned(), address).is_some() {
             return Err(Refusal::new(format!("--peers names {name:?} twice")));
@@ -514,7 +514,7 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
     let own = peers.remove(id);
     let listen = match arguments.listen.as_ref().or(file.listen.as_ref()) {
         Some(address) => socket("--listen", address, "tcp", true)?,
-        // One list of peers serves all nodes.
+        // Fall back to this node's own entry, so that all nodes can share one list of peers.
         None => own.ok_or_else(|| {
             let what = "say where others reach this node, as in tcp://127.0.0.1:7001, or give --channel URL";
             let peers: Vec<&str> = peers.keys().map(String::as_str).collect();
@@ -734,7 +734,7 @@ mod tests {
         assert_eq!(error("check = true"), "line 5: the address of \"check\" is a text in quotes, and boolean came");
         let named = merged(&[], &file("\"http\" = \"h:3\"")).expect("a node may be called so");
         assert_eq!(named.founders.to_string(), "a, b, http");
-        // No script and no directory is called so: these lines name nodes.
+        // These values are addresses and not paths, so the lines name nodes.
         let named = merged(&[], &file("app = \"h:3\"\ncheck = \"h:4\"\nconfig = \"h:5\"\ndata = \"10.0.0.2:7001\""))
             .expect("nodes may be called so");
         assert_eq!(named.founders.to_string(), "a, app, b, check, config, data");

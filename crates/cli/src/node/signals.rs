@@ -1,4 +1,4 @@
-//! What the system tells a node that runs by itself: to end, or to read its certificates again.
+//! Signals for a standalone node: shut down, or reload the certificates.
 
 use std::io;
 
@@ -7,20 +7,20 @@ use crate::{signals, terminal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// SIGTERM, Ctrl-C, or a terminal that is gone.
+    /// Shut down: SIGTERM, Ctrl-C, or a closed terminal.
     End,
-    /// To read its certificates again: SIGHUP.
+    /// Reload the certificates: SIGHUP.
     Reload,
 }
 
-/// What SIGHUP means. A terminal sends it when it goes, and whoever runs a service when there are new certificates.
+/// Decides what SIGHUP means. A terminal sends it on closing, and an operator sends it after renewing certificates.
 #[derive(Clone, Copy)]
 struct HangUp {
-    /// There are certificates that can be read again.
+    /// Whether there are certificates to reload.
     reloads: bool,
-    /// Somebody has the node outlive its terminal.
+    /// Whether SIGHUP was ignored at startup, as under `nohup`.
     is_ignored: bool,
-    /// The node was started from one.
+    /// Whether the node was started from a terminal.
     had_terminal: bool,
 }
 
@@ -41,9 +41,9 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// `reloads` says that there are certificates to be read again.
+    /// `reloads` says whether there are certificates to reload.
     pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
-        // Asked before anything listens.
+        // Check this before installing any handler.
         let (is_ignored, had_terminal) = (terminal::hang_up_is_ignored(), terminal::is_there());
         Ok(Signals { heard: signals::Signals::listen(true)?, hang_up: HangUp { reloads, is_ignored, had_terminal } })
     }
@@ -72,10 +72,10 @@ mod tests {
         // A service with certificates, and one without.
         assert_eq!(hang_up(true, false, false).told(false), Some(Told::Reload));
         assert_eq!(hang_up(false, false, false).told(false), Some(Told::End));
-        // In a terminal: `kill -HUP`, and the end of the terminal.
+        // In a terminal: `kill -HUP`, then closing the terminal.
         assert_eq!(hang_up(true, false, true).told(true), Some(Told::Reload));
         assert_eq!(hang_up(true, false, true).told(false), Some(Told::End));
-        // Behind `nohup`.
+        // Under `nohup`.
         assert_eq!(hang_up(true, true, true).told(false), Some(Told::Reload));
         assert_eq!(hang_up(false, true, true).told(false), None);
     }

@@ -1,4 +1,4 @@
-//! What the commands that ask running nodes are told.
+//! Arguments of the commands that query running nodes.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Which nodes are asked, and how they are reached.
+//! The options that select which nodes to contact, and with which token.
 
 use std::path::PathBuf;
 
@@ -10,10 +10,10 @@ use conflux_http::client::Client;
 use crate::exit::Refusal;
 use crate::values::path;
 
-/// Where nodes are looked for unless told otherwise.
+/// The default node address.
 const ADDRESS: &str = "http://127.0.0.1:8001";
 
-/// The variable that says where else.
+/// The environment variable that overrides the default address.
 pub(super) const VARIABLE: &str = "CONFLUX_AT";
 
 /// Which nodes to ask, and the token for them.
@@ -28,10 +28,11 @@ pub(crate) struct At {
 }
 
 impl At {
-    /// A client of the nodes that were named, or of those of the environment.
+    /// Returns a client for the addresses from `--at`, the environment or the default.
     pub(crate) fn client(&self) -> Result<Client, Refusal> {
         let listed = |text: &str| match text.contains('@') {
-            // A password may have a comma in it, and no error may show a part of it. The client refuses the whole.
+            // Do not split: a password may contain a comma, and errors must not show any part of it. The client rejects
+            // the whole string.
             true => vec![text.to_owned()],
             false => address::list(text).map(str::to_owned).collect(),
         };
@@ -42,7 +43,7 @@ impl At {
             }
             ([], _) => vec![ADDRESS.to_owned()],
             (given, _) => match listed(&given.join(" ")) {
-                // As from a variable that is not set: the nodes of this machine are not what is meant.
+                // Probably an unset shell variable, so do not fall back to the local default.
                 none if none.is_empty() => return Err(Refusal::new("--at is empty: say where a node serves HTTP")),
                 addresses => addresses,
             },

@@ -1,4 +1,4 @@
-//! How a command for a node elsewhere ends.
+//! Output, error messages and exit statuses of the remote commands.
 
 use conflux::text::one_line;
 use conflux_http::client::{ClientError, Performed};
@@ -8,7 +8,7 @@ use super::at::VARIABLE;
 use crate::exit::{Exit, Refusal};
 use crate::output::{say, tell};
 
-/// Says what a command came to.
+/// Prints a client error, if any, and returns the command's exit status.
 pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusal> {
     match done {
         Ok(exit) => Ok(exit),
@@ -20,7 +20,7 @@ pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusa
     }
 }
 
-/// Why a command ended before its end.
+/// An error that ends a remote command.
 pub(crate) enum End {
     Client(ClientError),
     Refused(Refusal),
@@ -38,13 +38,13 @@ impl From<Refusal> for End {
     }
 }
 
-/// Prints what became of a perform.
+/// Prints the outcome of a call.
 pub(super) fn print_outcome(performed: Result<Performed, ClientError>) -> Result<Exit, End> {
     let error = match performed {
         Ok(Performed { index, action }) => return print_answer(&json!({"index": index, "action": action})),
         Err(error) => error,
     };
-    // Rejections are answers: what reads the output wants to know why.
+    // Rejections go to standard output, because its reader needs the reason.
     if let ClientError::Refused { refusal, .. } = &error
         && refusal.code == "rejected"
     {
@@ -57,18 +57,18 @@ pub(super) fn print_outcome(performed: Result<Performed, ClientError>) -> Result
     Err(error.into())
 }
 
-/// Prints a line at once: somebody waits for it.
+/// Prints a line and flushes it.
 pub(crate) fn print_line(text: &impl std::fmt::Display) -> Result<(), Refusal> {
     say!("{text}")
 }
 
-/// Prints what a command was run for.
+/// Prints a command's result and returns success.
 pub(crate) fn print_answer(text: &impl std::fmt::Display) -> Result<Exit, End> {
     print_line(text)?;
     Ok(Exit::Good)
 }
 
-/// An error for people, on one line.
+/// Formats an error as a one-line message.
 pub(super) fn said(error: &ClientError) -> String {
     match error {
         ClientError::Refused { refusal, address } => match refusal.code.as_str() {
@@ -80,12 +80,12 @@ pub(super) fn said(error: &ClientError) -> String {
             }
             "never_proposed" => format!("never proposed: {}", refusal.message),
             "unauthorized" => format!("{}; --token-file names a file with a token", refusal.message),
-            // A path is good where an application serves conflux under it.
+            // A path in the address is valid only if an application mounts conflux there.
             "no_such_path" => format!(
                 "{address}: a node answers there, but has nothing at this path: is --at right? It is HOST:PORT, and has a \
                  path only where an application serves conflux under one"
             ),
-            // The message says everything, and the number of the status nothing to people.
+            // The message is enough. The status code would not help the user.
             _ => refusal.message.clone(),
         },
         ClientError::Unknown { request_id, why } => {
@@ -104,7 +104,7 @@ pub(super) fn said(error: &ClientError) -> String {
     }
 }
 
-/// The exit status that an error has.
+/// Returns the exit status for an error.
 pub(super) fn exit_of(error: &ClientError) -> Exit {
     match error {
         ClientError::Address { .. } => Exit::Usage,
@@ -112,9 +112,9 @@ pub(super) fn exit_of(error: &ClientError) -> Exit {
         ClientError::Unknown { .. } | ClientError::Lost { .. } | ClientError::NotVisible { .. } => Exit::Unknown,
         ClientError::Refused { refusal, .. } => match (refusal.code.as_str(), refusal.status) {
             ("rejected", _) => Exit::Rejected,
-            // A change of members that nobody took in time may still come.
+            // A membership change that timed out may still take effect.
             ("undecided" | "forgotten" | "not_taken", _) => Exit::Unknown,
-            // What the command line said was wrong: the method, its arguments, an id, the token.
+            // The command line was wrong: the method, its arguments, an id or the token.
             (
                 "conflict" | "unauthorized" | "forbidden" | "peer_refused" | "host_refused" | "too_large"
                 | "no_such_path",

@@ -1,4 +1,4 @@
-//! `conflux member`: who votes.
+//! `conflux member`: lists and changes the cluster's members.
 
 use conflux_http::MemberReport;
 use conflux_http::client::MemberChange;
@@ -8,7 +8,6 @@ use super::ending::{End, print_answer, print_line};
 use super::table::aligned;
 use crate::exit::Exit;
 
-/// Runs one of its commands.
 pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
     let (change, Named { name, at }) = match command {
         MemberCommand::List { json, at } => return show(&at.client()?.members()?, json),

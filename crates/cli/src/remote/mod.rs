@@ -1,4 +1,4 @@
-//! Commands that ask running nodes over HTTP.
+//! Commands that query running nodes over HTTP.
 
 mod arguments;
 mod at;
@@ -32,10 +32,10 @@ pub(crate) use self::at::At;
 pub(crate) use self::ending::{End, finish, print_answer, print_line};
 pub(crate) use self::table::aligned;
 
-/// Runs a command to its end. `name` is the program's.
+/// Runs a command. `name` is the program's name.
 pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
     use RemoteCommand::{Methods, Provisional, State, Status, Watch};
-    // Whoever only reads may have seen enough. Of anything else the rest of the answer matters, as with `dev`.
+    // For read-only commands, a reader that stops early is a success. For others the whole output matters, as in `dev`.
     let only_reads = matches!(
         command,
         State { .. } | Provisional { .. } | Watch { .. } | Methods { .. } | Status { watch: true, .. }
@@ -75,7 +75,7 @@ fn show_state(State { index, state }: &State) -> Result<Exit, End> {
 
 fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
     let events = client.subscribe(from)?;
-    // A node that is being opened takes subscribers already, and has no place yet.
+    // A node that is still opening accepts subscribers but has no index yet.
     if let Some(from) = from
         && let Ok(status) = client.status()
         && from > status.index
@@ -113,8 +113,8 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
     })
 }
 
-/// Writes what a node gives: under another name first, so that a file of this name is always whole. `look` checks that
-/// it is, and says what is in it.
+/// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `look`
+/// validates the bytes and describes them.
 fn keep(
     client: &Client,
     path: &Path,
@@ -133,14 +133,14 @@ fn keep(
     }
     let of_file = |error| Refusal::of_file(path, &error);
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Before anything is asked: a directory that is not there costs the nodes nothing. It goes if it is not kept, and is
-    // for its owner only.
+    // Create the temporary file first, so that a missing directory causes no work on the nodes. The file is private to
+    // its owner and is deleted unless persisted.
     std::fs::metadata(directory).map_err(of_file)?;
     let part = tempfile::Builder::new().prefix(".conflux-").suffix(".part").tempfile_in(directory);
-    // Its own text has the other name in it.
+    // The original error message contains the temporary name.
     let mut part = part.map_err(|error| of_file(error.kind().into()))?;
     let bytes = ask(client)?;
-    // What came is what was sent, or it is no use to keep it.
+    // Do not keep a damaged download.
     let said = look(&bytes).map_err(|problem| {
         let address = client.addresses().next().unwrap_or_default().to_owned();
         ClientError::BadAnswer { address, problem }

@@ -48,7 +48,7 @@ fn first_try(text: &str) -> Result<String, String> {
 }
 
 impl Call {
-    /// Performs it. Where it stays unknown, says how it is performed again.
+    /// Performs the call. If the outcome is unknown, prints the command that retries it.
     pub(super) fn perform(self, name: &str) -> Result<Exit, End> {
         let values = line::arguments(&self.arguments).map_err(Refusal::new)?;
         let client = self.at.client()?;
@@ -57,7 +57,7 @@ impl Call {
         let mut first_try = self.first_try.clone();
         let mut done = client.perform_again(&self.method, values.clone(), &options, &mut first_try);
         if first_try.is_none() && matches!(done, Err(ClientError::BadAnswer { .. })) {
-            // Nothing took effect. A gateway may hide the time, and let performs through.
+            // Nothing took effect. A gateway may hide `GET /time` but let calls through.
             done = client.perform(&self.method, values, &options);
         }
         let again = match &done {
@@ -70,7 +70,7 @@ impl Call {
         if let Some(again) = again {
             let until = match (&first_try, &self.first_try, &self.request_id) {
                 (None, ..) => "within five minutes of its first try",
-                // An id of the user's own may have been sent before.
+                // A request id chosen by the user may have been sent before.
                 (Some(_), None, Some(_)) => "however late if this was its first try, else within five minutes of that",
                 _ => "however late",
             };
@@ -79,7 +79,7 @@ impl Call {
         Ok(exit)
     }
 
-    /// The command that performs it again.
+    /// Returns the command line that retries this call.
     fn command_again(&self, name: &str, request_id: &str, first_try: Option<&str>) -> String {
         let mut words = vec![name.to_owned(), "perform".to_owned(), self.method.clone()];
         words.extend_from_slice(&self.arguments);

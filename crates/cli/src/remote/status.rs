@@ -1,4 +1,4 @@
-//! `conflux status`: the nodes side by side.
+//! `conflux status`: shows the nodes in a table and compares their states.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,21 +16,20 @@ use super::ending::{End, print_line};
 use super::table::aligned;
 use crate::exit::{Exit, Refusal};
 
-/// How often the table is drawn anew.
+/// The refresh interval of `--watch`.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// How long a node may take to say how it is: one that hangs must not keep the others from being shown.
+/// The timeout for a node's status, so that a hanging node does not hide the others.
 const STATUS_TIME: Duration = Duration::from_secs(2);
 
-/// How long it may take for the digest of its state, which may have to be made again from its actions; it is not waited
-/// for where the table is drawn anew.
+/// The timeout for a state digest, which may require replaying actions. `--watch` uses `STATUS_TIME` instead.
 const DIGEST_TIME: Duration = Duration::from_secs(10);
 
-/// One node, or why it cannot be shown.
+/// One node's report, or the error from requesting it.
 struct Row {
     address: String,
     report: Result<NodeReport, ClientError>,
-    /// Of the state at the place that all have reached, where it was asked for and is still held.
+    /// The digest at the index that all nodes have reached, if it was requested and the node still holds that state.
     digest: Option<String>,
 }
 
@@ -40,20 +39,20 @@ impl Row {
     }
 }
 
-/// All nodes that were named.
+/// The rows of all given nodes.
 struct Rows {
     rows: Vec<Row>,
-    /// The place at which the digests were taken.
+    /// The index at which the digests were taken.
     at: Option<Index>,
 }
 
-/// Shows the nodes once, or again and again.
+/// Shows the nodes once, or repeatedly if `again` is set.
 pub(super) fn run(client: &Client, as_json: bool, again: bool) -> Result<Exit, End> {
     loop {
         let rows = Rows::ask(client, if again { STATUS_TIME } else { DIGEST_TIME });
         match (as_json, again && io::stdout().is_terminal()) {
             (true, _) => print_line(&rows.to_json())?,
-            // From the top of an empty screen.
+            // Clear the screen first.
             (false, true) => {
                 write!(io::stdout(), "\x1b[H\x1b[2J").map_err(|error| Refusal::of_output(&error))?;
                 print_line(&rows.to_table())?;
@@ -69,7 +68,7 @@ pub(super) fn run(client: &Client, as_json: bool, again: bool) -> Result<Exit, E
 
 impl Rows {
     fn ask(client: &Client, digest_time: Duration) -> Rows {
-        // At once: one that does not answer must not make the others old.
+        // Query concurrently, so that an unresponsive node does not make the other reports stale.
         let asked: Vec<_> = client
             .each()
             .map(|client| {
@@ -83,7 +82,7 @@ impl Rows {
             .map(|(address, client, status)| (address, client, status.join().expect("the client does not panic")))
             .collect();
         let reports = || nodes.iter().filter_map(|(_, _, report)| Some(&report.as_ref().ok()?.status));
-        // One state alone can be compared with nothing, and those of two histories need not be the same.
+        // A comparison needs at least two states, all from the same history.
         let comparable = reports().count() > 1
             && reports().all(|report| {
                 reports().all(|other| (&report.cluster, report.generation) == (&other.cluster, other.generation))
@@ -109,7 +108,7 @@ impl Rows {
         digests.any(|digest| Some(digest) != first)
     }
 
-    /// The clusters that the nodes belong to, and who belongs to each.
+    /// Returns the ids of the nodes, grouped by cluster.
     fn clusters(&self) -> BTreeMap<&str, Vec<&str>> {
         let mut clusters = BTreeMap::<_, Vec<_>>::new();
         for report in self.rows.iter().filter_map(|row| row.status().ok()) {
@@ -134,7 +133,7 @@ impl Rows {
                 Err(error) => errors.push(error),
             }
         }
-        // No node told anything. That some could not be reached says less than why another one refused.
+        // Every node failed. Prefer a refusal, which is more informative than an unreachable node.
         let told = errors.iter().position(|error| !matches!(error, ClientError::Unreachable { .. }));
         Err(errors.swap_remove(told.unwrap_or(0)).into())
     }

@@ -1,8 +1,8 @@
-//! Text in columns.
+//! Formats text in aligned columns.
 
 use conflux::text::one_line;
 
-/// The rows, each cell as wide as the widest of its column. The first row has the names.
+/// Pads each cell to the width of its column. The first row is the header.
 pub(crate) fn aligned(table: &[Vec<String>]) -> String {
     let columns = table.first().map_or(0, Vec::len);
     let width = |column: usize| table.iter().map(|row| one_line(&row[column]).chars().count()).max().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! How far a simulation is: a bar on a terminal, a line now and then elsewhere, and a last word when it is interrupted.
+//! Reports a simulation's progress: a bar on a terminal, periodic lines otherwise, and a summary on interrupt.
 
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::tell;
 
-/// How often a line tells how far it is, where there is no terminal.
+/// The interval between progress lines when there is no terminal.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 const DRAW_EVERY: Duration = Duration::from_millis(500);
@@ -23,16 +23,16 @@ pub(super) struct Far(Arc<Shared>);
 struct Shared {
     bar: ProgressBar,
     words: Mutex<String>,
-    /// The command that runs a seed, before and behind its number.
+    /// The command that reruns a seed, split around the seed's number.
     again: (String, String),
     ended: AtomicBool,
-    /// It was interrupted, and is to come to an end.
+    /// Set on interrupt, to stop the simulation.
     stopped: Arc<AtomicBool>,
     exit: OnceLock<Exit>,
 }
 
 impl Far {
-    /// Of one seed, all of which is printed as it happens.
+    /// For a single seed. There is no bar, because its whole trace is printed as it runs.
     pub(super) fn of_one(seed: u64, is_traced: bool) -> Far {
         let traced = if is_traced { "; its trace ends there" } else { "" };
         let words = format!("seed {seed} was not run to its end{traced}");
@@ -74,7 +74,7 @@ impl Far {
                 bar.set_length(*of);
                 bar.set_position(*held);
             }
-            // Told at once: what makes it shorter may take longer than somebody waits.
+            // Report immediately, because shrinking may take longer than the user wants to wait.
             Progress::Broken { seed, wrong } => bar.suspend(|| {
                 tell!(
                     "seed {seed} breaks {wrong}\nmaking it shorter; as it is, it runs by:\n  {before} {seed}{behind}"
@@ -84,7 +84,7 @@ impl Far {
         }
     }
 
-    /// What stops a simulation when this is interrupted.
+    /// Returns the flag that stops the simulation on interrupt.
     pub(super) fn stops(&self) -> Arc<AtomicBool> {
         self.0.stopped.clone()
     }
@@ -115,7 +115,7 @@ impl Far {
         });
     }
 
-    /// Ctrl-C and the like are heard here, and not by the threads that run seeds: those stop where they are.
+    /// Handles signals on a separate thread. The threads that run seeds see the stop flag and stop where they are.
     fn listen(&self) {
         let far = self.clone();
         let (listening, listens) = std::sync::mpsc::channel();
@@ -123,18 +123,20 @@ impl Far {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
             runtime.block_on(async {
                 let mut interrupt = Interrupt::listen();
-                // Whoever began it may have gone on without.
+                // The receiver may be gone.
                 let _ = listening.send(());
                 interrupt.happened().await;
                 far.0.bar.finish_and_clear();
                 tell!("interrupted: {}", far.words());
                 let _ = far.0.exit.set(interrupt.exit().unwrap_or(Exit::Interrupted));
                 far.0.stopped.store(true, Ordering::Relaxed);
-                // Whoever interrupts again, or a call without an end, ends it at once.
+                // Keep the runtime alive, so that a second signal or the timeout for an endless call can exit the
+                // process.
                 std::future::pending::<()>().await;
             });
         });
-        // Nothing is begun that would end without a word; without a runtime, the sender is gone.
+        // Wait for the handlers, so that no interrupt goes unreported. If the runtime failed to start, the sender is
+        // dropped.
         let _ = listens.recv();
     }
 }

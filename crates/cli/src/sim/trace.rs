@@ -1,4 +1,4 @@
-//! The file of `--trace`: nothing that is there is touched before there is a trace to put in its place.
+//! The output file of `--trace`. An existing file is untouched until a complete trace replaces it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -8,15 +8,14 @@ use crate::exit::Refusal;
 
 pub(super) struct TraceFile {
     named: PathBuf,
-    /// Where it lies, behind links.
+    /// The path with symbolic links resolved.
     path: PathBuf,
-    /// It is a pipe or a device, which is written to as it is.
+    /// Whether it is a pipe or a device, which is written directly.
     is_special: bool,
 }
 
 impl TraceFile {
-    /// Finds out whether it can be written, before hours are spent on what is to be in it. `inputs` are files that it must
-    /// not be.
+    /// Checks that the file is writable before a simulation that may take hours. It must not be one of `inputs`.
     pub(super) fn at(named: &Path, inputs: [Option<&Path>; 2]) -> Result<TraceFile, Refusal> {
         let found = fs::metadata(named);
         if let Ok(found) = &found {
@@ -34,7 +33,7 @@ impl TraceFile {
                 input.display()
             )));
         }
-        // What a script imports is read as well. A trace has no such name.
+        // A script's imports are inputs too, and a trace never has such an extension.
         let is_script = path.extension().is_some_and(|extension| extension == "js" || extension == "mjs");
         if is_script && found.is_ok() {
             return Err(Refusal::new(format!(
@@ -49,7 +48,7 @@ impl TraceFile {
         Ok(trace)
     }
 
-    /// Writes all of it, under another name first: what lies there is always whole.
+    /// Writes the trace under a temporary name and renames it, so that the file is never incomplete.
     pub(super) fn write(self, view: &str) -> Result<(), Refusal> {
         if self.is_special {
             let written = File::create(&self.path).and_then(|mut file| file.write_all(view.as_bytes()));
@@ -59,7 +58,7 @@ impl TraceFile {
         part.as_file_mut().write_all(view.as_bytes()).map_err(|error| refusal(&self.named, &error))?;
         #[cfg(unix)]
         {
-            // As any file that a program writes: it is for its owner only while it is not whole.
+            // The temporary file is private to its owner. Give the finished one ordinary permissions.
             use std::os::unix::fs::PermissionsExt;
             let mode = fs::metadata(&self.path).map_or(0o644, |found| found.permissions().mode());
             let _ = part.as_file().set_permissions(fs::Permissions::from_mode(mode));
@@ -68,11 +67,11 @@ impl TraceFile {
         Ok(())
     }
 
-    /// A file beside it, which goes when it is not kept.
+    /// Creates a temporary file in the same directory, which is deleted unless persisted.
     fn part(&self) -> Result<tempfile::NamedTempFile, Refusal> {
         let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let part = tempfile::Builder::new().prefix(".conflux-").suffix(".part").tempfile_in(directory);
-        // Its own text has the other name in it.
+        // The original error message contains the temporary name.
         part.map_err(|error| refusal(&self.named, &error.kind().into()))
     }
 }

@@ -1,4 +1,4 @@
-//! `conflux bench`, as its users run it.
+//! End-to-end tests of `conflux bench`.
 
 use crate::common::{Place, Ran, conflux};
 use serde_json::Value;

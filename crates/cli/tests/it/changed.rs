@@ -1,4 +1,4 @@
-//! A script is edited, and goes on with the data that it made before.
+//! Tests of running an edited script on data that its earlier version wrote.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `conflux check` and `conflux init`, as their users run them.
+//! End-to-end tests of `conflux check` and `conflux init`.
 
 use crate::common::{Place, Ran, conflux, container};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! `conflux dev`, as its users run it.
+//! End-to-end tests of `conflux dev`.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::time::{Duration, Instant};

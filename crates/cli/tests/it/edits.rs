@@ -1,4 +1,4 @@
-//! A script is edited while `conflux dev --watch` runs it.
+//! Tests of editing a script while `conflux dev --watch` runs it.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{ChildStderr, ChildStdin, ChildStdout};

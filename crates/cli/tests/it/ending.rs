@@ -1,4 +1,4 @@
-//! How a node that runs by itself ends: told to, with its terminal, and with a request under way.
+//! Tests of how a standalone node shuts down: on a signal, when its terminal closes, and with a request in progress.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};

@@ -1,4 +1,4 @@
-//! Files and words as people bring them: saved by Windows, copied into one line, typed with other separators.
+//! Tests of real-world input: files saved on Windows, keys pasted on one line, and other separators.
 
 use std::fs;
 use std::net::TcpListener;

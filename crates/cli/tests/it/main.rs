@@ -1,6 +1,6 @@
-//! Tests of the program as people run it.
+//! End-to-end tests of the program.
 //!
-//! One program holds all these tests: what they are built from is made once.
+//! They form a single test binary, so their shared code is built only once.
 
 mod bench;
 mod changed;

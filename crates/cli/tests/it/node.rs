@@ -1,4 +1,4 @@
-//! `conflux node`: clusters of real processes that are killed.
+//! Tests of `conflux node` with clusters of real processes that get killed.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};

@@ -1,4 +1,4 @@
-//! Standard output that is closed or full: the program never panics, and says what there is to say.
+//! Tests that a closed or full standard output causes no panic and is reported correctly.
 
 use crate::common::{Place, closed, conflux, conflux_into, container, full};
 

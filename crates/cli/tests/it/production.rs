@@ -1,4 +1,4 @@
-//! Secrets, text from callers, deploys and timers of `conflux node`.
+//! Tests of secrets, caller-supplied text, deploys and timers in `conflux node`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

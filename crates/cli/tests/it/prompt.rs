@@ -1,4 +1,4 @@
-//! The prompt, on a terminal.
+//! Tests of the interactive prompt on a terminal.
 
 use std::fs::File;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! What went wrong at a node becomes a test: an incident, and what it has to come to.
+//! Tests of generating regression tests from incidents, and of running them.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `conflux relay`, as its users run it.
+//! End-to-end tests of `conflux relay`.
 
 use std::io::{BufRead, BufReader};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Data of a released version open in this one: directories, a backup and an incident, as `released/README.md` says.
+//! Tests that this version opens the directories, backup and incident of a released one. See `released/README.md`.
 
 use std::fs;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The commands that ask running nodes, against real ones.
+//! Tests of the remote commands against real nodes.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

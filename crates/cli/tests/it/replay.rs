@@ -1,4 +1,4 @@
-//! What an incident holds is gone through again.
+//! End-to-end tests of `conflux replay`.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `conflux sim`, as its users run it.
+//! End-to-end tests of `conflux sim`.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;

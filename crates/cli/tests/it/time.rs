@@ -1,4 +1,4 @@
-//! Scripts that act by themselves.
+//! Tests of scripts with timers.
 
 use std::path::Path;
 

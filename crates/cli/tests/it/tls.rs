@@ -1,4 +1,4 @@
-//! `conflux tls init`, as its users run it.
+//! End-to-end tests of `conflux tls init`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `conflux upgrade`, and what else there is to files that a cluster carries along.
+//! Tests of `conflux upgrade` and of scripts stored in a cluster's history.
 
 use crate::common::{Node, Place, conflux, within};
 use serde_json::json;

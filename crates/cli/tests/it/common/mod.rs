@@ -1,4 +1,4 @@
-//! Running the built program.
+//! Helpers that run the built program.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
