@@ -38,9 +38,9 @@ pub enum Access {
     /// Only programs on this machine.
     ///
     /// The connection must come from a loopback address and have no proxy headers. `Host` must name this machine, and
-    /// so must `Origin` if present. [`serve`](crate::serve) listens only on loopback addresses. Any other server must
-    /// provide `ConnectInfo<SocketAddr>` (in axum, with `into_make_service_with_connect_info`), or every request is
-    /// refused.
+    /// so must `Origin` if it is present and not allowed by `Options::cors`. [`serve`](crate::serve) listens only on
+    /// loopback addresses. Any other server must provide `ConnectInfo<SocketAddr>` (in axum, with
+    /// `into_make_service_with_connect_info`), or every request is refused.
     ///
     /// nginx is detected in its default configuration. A local proxy that does not identify itself counts as a local
     /// program, whoever its clients are, so use tokens behind a proxy.

@@ -1,4 +1,4 @@
-//! Who may.
+//! Tests of access control: tokens, loopback checks and CORS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The client in Rust, against real nodes. `src/client/tests.rs` has what it makes of other answers.
+//! Tests of the Rust client against real nodes. `src/client/tests.rs` covers scripted responses.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The cluster itself, over HTTP.
+//! Tests of cluster administration over HTTP.
 
 use std::sync::Arc;
 

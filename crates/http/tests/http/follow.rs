@@ -1,4 +1,4 @@
-//! The state and its changes over HTTP.
+//! Tests of `/follow`, which streams the state and its patches.
 
 use conflux::{MemoryChannel, Node};
 use conflux_http::Options;

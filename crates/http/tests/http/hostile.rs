@@ -1,4 +1,4 @@
-//! Bad input is normal input.
+//! Tests of malformed, oversized and slow requests, and of the server's limits.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `client.js`, in Node and in a browser.
+//! Tests of `client.js` in Node and in a browser.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! The server and its clients, over real connections.
+//! Tests of the server and its clients over real connections.
 
 mod access;
 mod client;

@@ -1,4 +1,4 @@
-//! What the description says is what the server does: every path, method, status and code of it is brought about.
+//! Checks the server against its OpenAPI description by triggering every path, method, status and code in it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Before the node is open.
+//! Tests of requests that arrive before the node is open.
 
 use std::sync::Arc;
 use std::time::Duration;

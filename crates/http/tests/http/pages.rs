@@ -1,4 +1,4 @@
-//! An application's pages beside the routes.
+//! Tests of static files served next to the routes.
 
 use std::sync::Arc;
 

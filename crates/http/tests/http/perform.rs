@@ -1,4 +1,4 @@
-//! Performing over HTTP, and asking again.
+//! Tests of performing calls and looking up their outcomes over HTTP.
 
 use std::time::Duration;
 

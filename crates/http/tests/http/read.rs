@@ -1,4 +1,4 @@
-//! Reading over HTTP.
+//! Tests of the read-only routes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

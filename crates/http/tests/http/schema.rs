@@ -1,4 +1,5 @@
-//! As much of JSON Schema as the description uses. What it does not know is an error, so nothing passes unlooked at.
+//! A validator for the subset of JSON Schema in the OpenAPI description. Unknown keywords are errors, so nothing goes
+//! unchecked.
 
 use serde_json::Value;
 

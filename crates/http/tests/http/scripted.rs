@@ -1,4 +1,5 @@
-//! A node that answers what its methods are called, without a cluster: for what a real one can hardly be brought to.
+//! A fake node without a cluster, whose outcome depends on the method's name. It covers cases that are hard to trigger
+//! on a real node.
 
 use conflux::incident::RecordError;
 use conflux::{

@@ -1,4 +1,4 @@
-//! Following over HTTP.
+//! Tests of `/subscribe`.
 
 use conflux::{Index, MemoryChannel, Node};
 use conflux_http::Options;

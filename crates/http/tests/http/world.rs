@@ -1,4 +1,4 @@
-//! A cluster with a server on each node, and a plain way to ask it.
+//! A test cluster with a server on each node, and a minimal HTTP client.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
