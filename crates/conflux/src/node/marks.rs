@@ -1,4 +1,5 @@
-//! Batches without calls, which other tasks request from the sequencer. They record the time, a format level or settled files.
+//! Batches without calls, which other tasks request from the sequencer. They record the time, a format level or settled
+//! files (files that a restart no longer deploys).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

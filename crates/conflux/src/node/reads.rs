@@ -111,7 +111,7 @@ impl Core {
     }
 
     async fn read_index(&self, view: View) -> Result<u64, NotLeading> {
-        // Allow two round trips: a distant leader must in turn ask equally distant voters.
+        // A distant leader must in turn ask equally distant voters, so allow it the full patience.
         let patience = self.options.timing.patience();
         let silent = |_| NotLeading("the leader did not answer".into());
         match view.leader {

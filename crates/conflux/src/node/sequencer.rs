@@ -216,7 +216,8 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Requests a comparison of the last actions before a pause. Otherwise a quiet cluster could stay diverged for days.
+    /// Requests a comparison of the last actions before a pause. Otherwise a quiet cluster could stay diverged for
+    /// days.
     ///
     /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
     fn compare_if_idle(&mut self, elapsed: Duration) {

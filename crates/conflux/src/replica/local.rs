@@ -195,7 +195,8 @@ impl<C: Container> Local<C> {
         for action in &actions {
             if is_taken_up && begun.elapsed() <= REHEARSAL_MAX {
                 let is_lost = effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
-                // Later actions may depend on the lost effect. They get a state that has it, so that they are not reported.
+                // Later actions may depend on the lost effect. They get a state that has it, so that they are not
+                // reported.
                 if is_lost && converting < REHEARSAL_MAX / 4 {
                     let start = Instant::now();
                     by_new = converted(&by_running).unwrap_or(by_new);
