@@ -1,11 +1,11 @@
-//! Whether a program may make getters at all.
+//! Detects whether a script can create getters at all.
 //!
-//! A value that was newly made is looked at for getters property by property, and that costs more than all the rest. So it
-//! is done only where there can be any: where a program's text has one, and from the moment at which it defines
-//! properties by a function (the world inside sees to that). For the script it makes no difference.
+//! Checking a new value for getters, property by property, costs more than the rest of its conversion. The check
+//! therefore runs only if the source contains a getter, or once the script defines properties through a function
+//! (the prelude detects that). The script sees no difference.
 
-/// Whether a text may have a getter or a setter in an object, or makes code of strings. May be wrong in one direction
-/// only: a comment can look like a getter.
+/// Returns whether `text` may define a getter or setter, or compile code from strings. Only false positives are
+/// possible: a comment can look like a getter.
 pub(crate) fn may_be_in(text: &str) -> bool {
     let bytes = text.as_bytes();
     let words = text.match_indices("et").filter_map(|(at, _)| {
@@ -16,17 +16,17 @@ pub(crate) fn may_be_in(text: &str) -> bool {
     words.into_iter().any(begins_an_accessor) || makes_code(text)
 }
 
-/// Whether these bytes end with what makes the next letters a part of a name, or the name of a property.
+/// Returns whether letters after `bytes` would continue an identifier or name a property.
 fn is_before_a_word(bytes: &[u8]) -> bool {
     bytes.last().is_some_and(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | b'.') || *byte >= 0x80)
 }
 
-/// Whether a name and a parenthesis follow: `get name(`.
+/// Returns whether a name and a parenthesis follow, as in `get name(`.
 fn begins_an_accessor(after: &str) -> bool {
     let name = without_space(after);
     let Some(first) = name.chars().next() else { return false };
     let rest = match first {
-        // Its end is not looked for; nothing else looks like that but an element of something called `get`.
+        // A computed name, whose end is not parsed. Only indexing a variable called `get` looks the same.
         '[' => return true,
         '"' | '\'' => match name[1..].find(first) {
             Some(end) => &name[end + 2..],
@@ -39,14 +39,14 @@ fn begins_an_accessor(after: &str) -> bool {
     without_space(rest).starts_with('(')
 }
 
-/// Escapes (`\u0061`) are parts of names, too, and so is all that is not ASCII.
+/// Escapes (`\u0061`) and non-ASCII characters count as part of a name.
 fn is_part_of_a_name(c: char) -> bool {
     c.is_ascii_alphanumeric()
         || matches!(c, '_' | '$' | '\\' | '{' | '}' | '.')
         || (!c.is_ascii() && !c.is_whitespace())
 }
 
-/// Passes over blanks and comments.
+/// Skips whitespace and comments.
 fn without_space(text: &str) -> &str {
     let mut text = text.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
     loop {

@@ -1,19 +1,19 @@
-//! How much time the development check may take.
+//! The time budget of the development check.
 
 #![expect(clippy::disallowed_methods, reason = "checking may take a part of real time")]
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// So many calls are always checked, whatever it costs.
+/// Number of initial calls that are always checked, whatever the cost.
 const FIRST: usize = 64;
 
-/// So much unused time is kept at most: a node that was idle must not fall behind because of that.
+/// Cap on unused budget, so that a node that was idle does not fall behind by spending it.
 const KEPT_MAX: Duration = Duration::from_millis(500);
 
-/// One in so many parts of the time that passes, earned as it passes and spent by checking.
+/// A budget that earns `1 / part` of the elapsed time and is spent on checking.
 ///
-/// Clocks are fine here: whether a batch is checked has no say in what an honest script does.
+/// Using the clock is safe here: whether a batch is checked does not affect a deterministic script.
 pub(crate) struct Allowance {
     part: u32,
     account: Mutex<Account>,
@@ -22,7 +22,7 @@ pub(crate) struct Allowance {
 struct Account {
     calls: usize,
     kept: Duration,
-    /// What was spent and is not earned yet.
+    /// Time that was spent but not yet earned.
     owed: Duration,
     at: Instant,
 }
@@ -33,12 +33,12 @@ impl Allowance {
         Allowance { part, account: Mutex::new(account) }
     }
 
-    /// Whether a batch of so many calls is to be checked.
+    /// Returns whether a batch of `calls` calls should be checked.
     pub(crate) fn permits(&self, calls: usize) -> bool {
         self.permits_at(calls, Instant::now())
     }
 
-    /// Tells what checking took.
+    /// Charges the duration of a check to the budget.
     pub(crate) fn spend(&self, spent: Duration) {
         let mut account = self.account.lock().unwrap_or_else(PoisonError::into_inner);
         let paid = account.kept.min(spent);
@@ -73,7 +73,7 @@ mod tests {
         assert!(allowance.permits_at(1, start), "one call is free still");
         assert!(!allowance.permits_at(1, after(399)));
         assert!(allowance.permits_at(1, after(400)));
-        // An hour of idleness does not buy a minute of checking.
+        // An hour of idleness does not earn a minute of checking.
         assert!(allowance.permits_at(1, after(3_600_000)));
         allowance.spend(Duration::from_secs(1));
         assert!(!allowance.permits_at(1, after(3_600_000 + 1_999)));

@@ -1,15 +1,15 @@
-//! Arguments on their way in: what JavaScript would change in silence is refused where it enters.
+//! Validates call arguments, rejecting values that JavaScript would silently change.
 
 use conflux_core::CallError;
 use serde_json::{Number, Value};
 
 use crate::json::{DEPTH_MAX, WHOLE_MAX, advice};
 
-/// Whole numbers from here on are floats in a [`Value`], whatever they were written as. JavaScript writes digits below the
-/// second of them.
+/// A [`Value`] stores integers from the start of this range as floats. JavaScript prints numbers below its end
+/// without an exponent.
 const WRITTEN_IN_DIGITS: std::ops::Range<f64> = 18_446_744_073_709_551_616.0..1e21;
 
-/// Refuses arguments that a method would not get as they were written.
+/// Rejects arguments that would not reach the method unchanged.
 pub(crate) fn check(name: &str, arguments: &[Value]) -> Result<(), CallError> {
     let mut faults = arguments.iter().enumerate().filter_map(|(nth, argument)| Some((nth, fault_in(argument, 0)?)));
     let Some((nth, Fault { what, path })) = faults.next() else { return Ok(()) };
@@ -24,23 +24,23 @@ pub(crate) fn check(name: &str, arguments: &[Value]) -> Result<(), CallError> {
     Err(CallError::Arguments { name: name.into(), message })
 }
 
-/// What is wrong inside an argument, and where: the last step first.
+/// A problem inside an argument, and its path with the innermost step first.
 struct Fault {
     what: What,
     path: Vec<String>,
 }
 
 enum What {
-    /// A whole number that JavaScript cannot tell from its neighbours.
+    /// An integer that JavaScript cannot distinguish from its neighbours.
     Long(String),
-    /// It nests deeper than other nodes read it.
+    /// The value nests deeper than other nodes can parse.
     Deep,
 }
 
 fn fault_in(value: &Value, depth: usize) -> Option<Fault> {
     let of = |what| Some(Fault { what, path: Vec::new() });
     let inside = |step: String, mut fault: Fault| {
-        // Of what is too deep the path would only be long.
+        // The path to a value that is too deep would be too long to help.
         if !matches!(fault.what, What::Deep) {
             fault.path.push(step);
         }
@@ -61,7 +61,7 @@ fn fault_in(value: &Value, depth: usize) -> Option<Fault> {
     }
 }
 
-/// Makes a value that was made up one that may come from outside.
+/// Shortens the integers of a generated value, so that it is accepted as an argument.
 pub(crate) fn shorten(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(shorten),
@@ -74,7 +74,7 @@ pub(crate) fn shorten(value: &mut Value) {
     }
 }
 
-/// Whether JavaScript would change a whole number.
+/// Returns whether `number` is an integer that JavaScript would change.
 fn is_long(number: &Number) -> bool {
     let whole = number.as_u64().or_else(|| number.as_i64().map(i64::unsigned_abs));
     match (whole, number.as_f64()) {

@@ -1,8 +1,8 @@
-//! A batch on its way through the heap, call by call and action by action.
+//! Runs a batch in the JavaScript heap, one call or action at a time.
 //!
-//! The loop is on this side: what the engine has to interpret takes it several times as long. The script's own functions
-//! are called from here, each as deep in the stack as the other. What is rare, such as errors and values that are not
-//! plain, the world inside sees to (`batch.js`).
+//! The loop is in Rust because the engine would take several times as long to interpret it. All script functions
+//! are called from here at the same stack depth. The prelude (`batch.js`) handles rare cases, such as errors and
+//! values that are not plain.
 
 use std::sync::Arc;
 
@@ -22,32 +22,32 @@ use crate::watch::Turn;
 /// The decision on one call.
 pub(crate) type ScriptDecision = Decision<Action, Reject>;
 
-/// What became of calls.
+/// The decisions on a sequence of calls.
 #[derive(Default)]
 pub(crate) struct Outcomes {
     pub(crate) decisions: Vec<ScriptDecision>,
-    /// How long their text is, in bytes.
+    /// Total length of their text, in bytes.
     pub(crate) written: usize,
 }
 
-/// A batch in hand.
+/// A running batch.
 pub(crate) struct Running<'js, 'a> {
     ctx: Ctx<'js>,
     world: Object<'js>,
     script: &'a Script,
     chance: &'a Chance,
     seal_text: Function<'js>,
-    /// The state that the calls and actions so far have led to.
+    /// The state after the calls and actions so far.
     pub(crate) state: Tree,
     drafts: &'a Arc<Drafts>,
     is_limited: bool,
-    /// The functions of the methods, once they were called.
+    /// Method functions, cached on first call.
     methods: Vec<Option<Function<'js>>>,
     reduce: Function<'js>,
     lent: Lent<'js>,
-    /// What methods of the 2016 form are called on: they get their arguments only.
+    /// `this` for methods in the 2016 form, which receive only their arguments.
     plain_this: Option<Object<'js>>,
-    /// Who asked last, and the name as the script is told it: one node mostly asks for many in a row.
+    /// The last calling node and its name as a JavaScript string. Consecutive calls usually come from one node.
     origin: Option<(&'a NodeName, Value<'js>)>,
 }
 
@@ -79,8 +79,9 @@ impl<'js, 'a> Running<'js, 'a> {
         })
     }
 
-    /// Decides calls in order; `first` is the place of the first in its batch. `reduces` as well as judging. An error is what
-    /// cannot be an outcome of the call in hand: the calls before it count.
+    /// Decides calls in order. `first` is the position of the first call in its batch. If `reduces` is set, also
+    /// applies each action. An error is one that cannot be the current call's outcome; earlier decisions stay
+    /// valid.
     pub(crate) fn decide(
         &mut self,
         calls: &'a [Call<Method>],
@@ -102,7 +103,7 @@ impl<'js, 'a> Running<'js, 'a> {
             }
             outcomes.decisions.push(decision);
             outcomes.written += written;
-            // A batch is to stay small enough for the log, and short: what waits goes into the next one.
+            // Keep the batch quick and small enough for the log. The remaining calls go into the next batch.
             if outcomes.written > 2 * length_max || is_over() {
                 break;
             }
@@ -110,7 +111,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(())
     }
 
-    /// Applies actions, all of them unless one fails.
+    /// Applies actions, stopping at the first failure.
     pub(crate) fn apply(&mut self, actions: &[Reduction<'a, Action>]) -> rquickjs::Result<Result<(), Failure>> {
         for Reduction { action, index, nth, session, .. } in actions {
             if let Err(failure) = self.reduce(action, *nth, *index, &session.node)? {
@@ -120,7 +121,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Ok(()))
     }
 
-    /// Runs a method; also tells how long its outcome is as text.
+    /// Runs a method. Returns the decision and the length of its text.
     fn judge(
         &mut self,
         call: &'a Call<Method>,
@@ -153,7 +154,7 @@ impl<'js, 'a> Running<'js, 'a> {
             unknown => unknown.insert(self.world.get::<_, Array>("methods")?.get(method)?),
         };
         let said: Result<Value, _> = known.call_arg(args);
-        // What no one looks at any more can be changed in place.
+        // Release the view, so that the state is unshared and can be changed in place.
         lent.object.set(lent.state.clone(), ())?;
         let said = match said {
             Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
@@ -194,14 +195,14 @@ impl<'js, 'a> Running<'js, 'a> {
         }
     }
 
-    /// What Rust does not read, the engine's parser does: what nests very deep, and a name that comes twice, of which it takes the
-    /// last. But when the engine was stopped, that is the end.
+    /// Discards the pending exception before falling back to the engine's parser, which handles very deep nesting
+    /// and duplicate keys (the last one wins). Rethrows if the engine was interrupted.
     fn forget_why(&self) -> rquickjs::Result<()> {
         let why = self.ctx.catch();
         if why.is_uncatchable_error() { Err(self.ctx.throw(why)) } else { Ok(()) }
     }
 
-    /// An action, if it is not too long; and how long what is said is.
+    /// Returns the action, or a failure if it is too long, and the length of the decision's text.
     fn of_length(&self, method: usize, json: &str, length_max: usize) -> (ScriptDecision, usize) {
         let length = || json.encode_utf16().count();
         if json.len() <= length_max || length() <= length_max {
@@ -214,7 +215,7 @@ impl<'js, 'a> Running<'js, 'a> {
         (Decision::Failed(Failure { message, at }), written)
     }
 
-    /// Takes the state through an action. The reducer sees what the text says, on the leader too.
+    /// Applies an action to the state. The reducer sees the action parsed from its JSON, on the leader too.
     fn reduce(
         &mut self,
         action: &Action,
@@ -231,13 +232,13 @@ impl<'js, 'a> Running<'js, 'a> {
         self.settle("reduce", &draft, next)
     }
 
-    /// Has the script bring the state of an earlier version into the shape of its own, if it has something for that.
+    /// Runs the script's `migrate`, if it has one, on a state of an earlier version.
     pub(crate) fn migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.chance.begin(Turn::Reducer, 0);
         let (draft, said) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
         let next = said.map(|said| match said.is_undefined() && !self.drafts.are_changed() {
-            // It forgot to return the state.
+            // `migrate` forgot to return the state.
             true => Err((Refused::NotJson, said)),
             false => self.drafts.finish(&draft, said, self.is_limited),
         });
@@ -270,7 +271,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok((draft, said))
     }
 
-    /// Goes on with the next state that a function led to; where it failed, with the one before it.
+    /// Adopts the state that a function produced. If the function failed, restores the previous state.
     fn settle(
         &mut self,
         name: &str,
@@ -299,13 +300,13 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Err(placed(failure(&failed?), place)))
     }
 
-    /// The failure of a function that threw.
+    /// Returns the encoded failure for a function that threw.
     fn broke(&self, name: &str, error: rquickjs::Error) -> rquickjs::Result<String> {
         let error = self.thrown(error)?;
         function(&self.ctx, "broke")?.call((name, error))
     }
 
-    /// What the script threw. What it cannot catch goes on: it was stopped.
+    /// Takes the value that the script threw. Propagates uncatchable errors, which mean that it was interrupted.
     fn thrown(&self, error: rquickjs::Error) -> rquickjs::Result<Value<'js>> {
         if !error.is_exception() {
             return Err(error);
@@ -326,7 +327,7 @@ impl<'js, 'a> Running<'js, 'a> {
     }
 }
 
-/// The context of methods: one object, which each call is lent, filled anew.
+/// The context argument of methods: one object that is refilled for each call.
 struct Lent<'js> {
     object: Object<'js>,
     state: Atom<'js>,
@@ -354,7 +355,7 @@ impl<'js> Lent<'js> {
     }
 }
 
-/// JavaScript has doubles only: a place beyond 2^53 is told roughly.
+/// Converts to a double, JavaScript's only number type. Values beyond 2^53 are rounded.
 #[expect(clippy::cast_precision_loss, reason = "as the comment says")]
 fn number(count: u64) -> f64 {
     count as f64
@@ -364,7 +365,7 @@ fn milliseconds(batch: &BatchContext) -> f64 {
     number(u64::try_from(batch.stamps.elapsed.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Reads a rejection or a failure as the world inside writes it: a letter for what it is, and JSON.
+/// Parses a rejection or failure as the prelude encodes it: a tag letter followed by JSON.
 fn decision(line: &str) -> ScriptDecision {
     match line.strip_prefix('R').map(serde_json::from_str) {
         Some(Ok(rejection)) => Decision::Rejected(rejection),

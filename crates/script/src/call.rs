@@ -1,4 +1,4 @@
-//! What travels: calls of methods, and actions. Their JSON text is all that Rust knows of them.
+//! Method calls and actions, the payloads sent between nodes. Rust handles them only as JSON text.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,16 +9,17 @@ use serde_json::Value;
 use crate::argument;
 use crate::json;
 
-/// A call of a script's method. Made by [`Container::method`](conflux_core::Container::method), which knows the names.
+/// A call of a script's method. Created by [`Container::method`](conflux_core::Container::method), which checks the
+/// name.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Method {
     name: Arc<str>,
-    /// A JSON array, with no blanks before or after it.
+    /// A JSON array without surrounding whitespace.
     arguments: Arc<str>,
 }
 
 impl Method {
-    /// A call by name and arguments. Whether there is such a method is only known to the container.
+    /// Creates a call from a name and arguments, without checking that the method exists.
     #[must_use]
     pub fn new(name: &str, arguments: Vec<Value>) -> Method {
         Method { name: name.into(), arguments: Value::Array(arguments).to_string().into() }
@@ -43,7 +44,7 @@ impl fmt::Debug for Method {
     }
 }
 
-/// Bytes: the JSON array of the name and the arguments, `["append","foo"]`.
+/// Encoded as a JSON array of the name and the arguments, such as `["append","foo"]`.
 impl Payload for Method {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         bytes.push(b'[');
@@ -56,7 +57,7 @@ impl Payload for Method {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
-        // The arguments stay the text they are: a round through numbers could change their last digit.
+        // Keep the arguments as text: parsing and printing numbers could change their last digit.
         let not_a_call = || PayloadError::new("a call is a JSON array whose first item is the name of a method");
         let inside = json::text(bytes)?.trim().strip_prefix('[').ok_or_else(not_a_call)?;
         let mut items = serde_json::Deserializer::from_str(inside).into_iter::<String>();
@@ -79,7 +80,7 @@ impl Payload for Method {
         Ok(Digest::of_bytes(&bytes))
     }
 
-    /// Refuses numbers that JavaScript would change, and what nests too deep.
+    /// Rejects numbers that JavaScript would change, and values that nest too deeply.
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
         argument::check(name, &arguments)?;
         Ok(Method::new(name, arguments))
@@ -93,7 +94,7 @@ pub struct Action {
 }
 
 impl Action {
-    /// What a heap wrote.
+    /// Wraps JSON that a heap produced, without validating it.
     pub(crate) fn of_trusted(json: &str) -> Action {
         Action { json: json.into() }
     }
@@ -111,7 +112,7 @@ impl fmt::Debug for Action {
     }
 }
 
-/// Bytes: its JSON text.
+/// Encoded as its JSON text.
 impl Payload for Action {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         bytes.extend_from_slice(self.json.as_bytes());

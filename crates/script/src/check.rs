@@ -1,26 +1,26 @@
-//! The development check: what a batch did is done again in a fresh heap, from the JSON of the state before it.
+//! The development check: reruns a batch in a fresh heap, from the same state, and compares the results.
 //!
-//! A difference means that something besides the state and the action had a say: a variable of the module, an object
-//! shared between states, an order that is not the state's. On another node, or after a restart, it would have said
-//! something else.
+//! A difference means that the result depends on more than the state and the action: a module variable, an object
+//! shared between states, or an ordering that is not part of the state. Another node, or this one after a restart,
+//! would compute a different result.
 //!
-//! The fresh heap first runs some of the batch's calls, backwards and for nothing. Else the very first batch of a node
-//! would find it in step: a variable that counts has counted as far in both.
+//! The fresh heap first runs some of the batch's calls in reverse and discards the results. Otherwise both heaps
+//! would agree on a node's first batch, because a hidden counter would have the same value in both.
 //!
-//! # What a difference does
-//! On the leader the call fails, before anything is proposed, and is reported; the calls around it are decided. On a node
-//! that applies, it is reported and nothing else: a failure there would stop this node and not the next one, which looked
-//! at another batch. So a heap of a node applies the same with the check and without it.
+//! # Effect of a difference
+//! On the leader, the call fails before anything is proposed, and the difference is reported. The other calls are
+//! decided as usual. A node that applies actions only reports it: failing would stop this node but not another one
+//! that checked a different batch. A node therefore applies the same with and without the check.
 //!
-//! An invariant that does not hold any more is reported with the action that broke it.
+//! A violated invariant is reported with the action that broke it.
 //!
-//! # What it costs
-//! The first calls are all checked; then the first calls of as many batches as fit into a part of the time that passes (a
-//! fourth where calls are decided, a sixteenth where they are applied). A batch of a thousand calls, run three times in one
-//! go, would keep the node busy for longer than its peers wait for a leader. Once something was found, every call is
-//! checked: a script with hidden state is not to be trusted because nobody looked.
+//! # Cost
+//! The first calls are all checked. After that, the first calls of as many batches are checked as fit into a
+//! fraction of the elapsed time: a quarter when deciding, a sixteenth when applying. Running a batch of a thousand
+//! calls three times would block the node for longer than its peers wait for a leader. After the first finding
+//! every call is checked, because the script can no longer be trusted.
 //!
-//! All of it stays within the time that a batch has. What was stopped by a limit is not run again.
+//! The check stays within the batch's time limit. Code that was stopped by a limit is not rerun.
 
 #![expect(clippy::disallowed_methods, reason = "the check says how long it took, and has a part of real time")]
 
@@ -45,30 +45,31 @@ use crate::script::Cut;
 use crate::sources::Sources;
 use crate::tree::Tree;
 
-/// How many calls of a batch are checked together, and, unless there is a suspicion, at all.
+/// Number of calls that are checked together. Until the first finding, also the maximum per batch.
 const PART: usize = 64;
 
-/// How many calls the fresh heap runs for nothing: from the last of the batch backwards.
+/// Number of calls that prime the fresh heap, taken in reverse from the end of the batch.
 const PRIMING: usize = 8;
 
-/// How much more memory and stack the fresh heap may use: it must not stop where the node's heap just did not.
+/// Factor on the fresh heap's memory and stack limits, so that it does not hit a limit that the node's heap
+/// narrowly avoided.
 const SLACK: usize = 2;
 
-/// How many reports are kept until they are asked for.
+/// Maximum number of reports kept until they are collected.
 const REPORTS_MAX: usize = 100;
 
 pub(crate) struct Check {
     sources: Arc<Sources>,
-    /// Those of the fresh heaps.
+    /// Options for the fresh heaps.
     options: Options,
     deciding: Allowance,
     applying: Allowance,
-    /// Something was found.
+    /// Set after the first finding.
     suspects: AtomicBool,
     reports: Mutex<VecDeque<Report>>,
-    /// What the invariant said last, where it did not hold: that is told once.
+    /// The invariant's current violation message, kept so that it is reported only once.
     broken: Mutex<Option<String>>,
-    /// The invariant was stopped by a limit once; that is enough.
+    /// Set once a limit has stopped the invariant, which is then no longer run.
     is_invariant_off: AtomicBool,
 }
 
@@ -95,8 +96,8 @@ impl Check {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner).drain(..).collect()
     }
 
-    /// Decides calls, of which there is at least one, and where it is due, again in a fresh heap: a call that differs
-    /// fails, and leaves the state as it was. Stops early when the time is used up.
+    /// Decides at least one call and, if a check is due, reruns calls in a fresh heap. A call whose results differ
+    /// fails and leaves the state unchanged. Stops early when the time is used up.
     pub(crate) fn decide(
         &self,
         engine: &Engine,
@@ -147,8 +148,8 @@ impl Check {
             let (mut steps, is_cut) = steps(engine, state, batch, at, rest, clock.pace());
             let took = started.elapsed();
             let started = Instant::now();
-            // Near a limit no two runs need to be the same. And once a call failed here, the node's heap is a call ahead of a
-            // fresh one.
+            // Near a limit, two runs may differ. After a call has failed the check, the node's heap is already one
+            // call ahead of a fresh one, so priming is not needed.
             let parted = match !is_cut && clock.left() >= took * 2 {
                 true => self.compare(state, batch, at, &rest[..steps.len()], &steps, done.is_empty(), clock),
                 false => self.give_up(),
@@ -174,7 +175,7 @@ impl Check {
         done.into_iter().map(|step| step.decision).collect()
     }
 
-    /// Does in a fresh heap what was done in the node's, and finds the first call at which they part.
+    /// Reruns the calls in a fresh heap, and finds the first one whose result differs from the node's.
     #[expect(clippy::too_many_arguments, reason = "all that a batch is run on, and what came of it")]
     fn compare(
         &self,
@@ -195,7 +196,7 @@ impl Check {
         if is_cut { self.give_up() } else { parted(done, &again) }
     }
 
-    /// Asks the invariant about the state that calls left; if it does not hold, about each of the states before.
+    /// Checks the invariant on the final state. If it is violated, looks for the first action that broke it.
     fn check_invariant(&self, engine: &Engine, before: &Tree, base: Index, done: &[Step]) {
         let last = last_of(done, before);
         let Some(mut said) = self.news(engine, last) else { return };
@@ -223,7 +224,7 @@ impl Check {
         }
     }
 
-    /// What the invariant says of a state that breaks it, if it did not say so last time.
+    /// Returns the invariant's violation message, unless it is the same as last time.
     fn news(&self, engine: &Engine, state: &Tree) -> Option<String> {
         if self.is_invariant_off() {
             return None;
@@ -243,7 +244,7 @@ impl Check {
         self.is_invariant_off.load(Ordering::Relaxed)
     }
 
-    /// How many of so many actions of a batch are to be applied apart, and then checked.
+    /// Returns how many of a batch's actions should be applied separately and checked.
     pub(crate) fn part(&self, actions: usize) -> usize {
         let part = actions.min(PART);
         match self.applying.permits(part) || self.suspects() {
@@ -252,7 +253,7 @@ impl Check {
         }
     }
 
-    /// Reduces again what led from one state to another. Only reports.
+    /// Reapplies the actions that led from `before` to `after`, and only reports any difference.
     pub(crate) fn reduce(
         &self,
         engine: &Engine,
@@ -287,7 +288,7 @@ impl Check {
             fresh.reduce_or_cut(&mut state, batch, actions).map(|()| state)
         };
         for action in actions.iter().rev().take(PRIMING) {
-            // For nothing, whatever comes of it.
+            // Priming: the result is ignored.
             drop(reduce(std::slice::from_ref(action)));
         }
         match reduce(actions) {
@@ -301,7 +302,7 @@ impl Check {
         }
     }
 
-    /// A heap that knows nothing of what happened.
+    /// Loads the script into a new heap.
     fn fresh(&self) -> Option<Engine> {
         let show = |name: &str| name.to_owned();
         match Engine::load(&Arc::new(self.sources.copy()), &self.options, &show, Purpose::Comparison) {
@@ -313,7 +314,7 @@ impl Check {
         }
     }
 
-    /// Near a limit there is nothing to compare.
+    /// Skips the comparison, which is meaningless near a limit.
     fn give_up<T>(&self) -> Option<T> {
         tracing::debug!("a batch of {} was not checked: it is near a limit", self.sources.entry());
         None
@@ -323,7 +324,7 @@ impl Check {
         self.suspects.load(Ordering::Relaxed)
     }
 
-    /// Keeps a report until it is asked for; gives its text.
+    /// Logs a report, keeps it until it is collected, and returns its text.
     fn report(&self, at: &Option<String>, what: String, finding: Finding) -> String {
         let report = Report { file: self.sources.entry().to_owned(), at: at.clone(), what, finding };
         let text = report.to_string();
@@ -338,7 +339,7 @@ impl Check {
     }
 }
 
-/// What is left of the time of a batch.
+/// Tracks the remaining time of a batch.
 struct Clock {
     started: Instant,
     pace: Pace,
@@ -349,29 +350,30 @@ impl Clock {
         self.pace.together.saturating_sub(self.started.elapsed())
     }
 
-    /// What running again may use, too.
+    /// The remaining time including what reruns may use.
     fn left(&self) -> Duration {
         self.pace.alone.saturating_sub(self.started.elapsed())
     }
 
-    /// For calls that count: the first of a batch has all its time.
+    /// Limits for the real run, in which the first call of a batch gets its full time.
     fn pace(&self) -> Pace {
         Pace { together: self.left_together(), alone: self.pace.alone }
     }
 
-    /// For running again: all that is left, and not a moment longer.
+    /// Limits for a rerun: exactly the remaining time.
     fn whole(&self) -> Pace {
         Pace { together: self.left(), alone: self.left() }
     }
 }
 
-/// A call that was decided in a heap.
+/// A decision and the state after it.
 struct Step {
     decision: ScriptDecision,
     after: Tree,
 }
 
-/// Decides calls one by one, at least one, and keeps each state. True where a limit stopped the last of them.
+/// Decides at least one call, one at a time, and keeps each state. The flag is set if a limit stopped the last
+/// call.
 fn steps(
     engine: &Engine,
     before: &Tree,
@@ -398,7 +400,7 @@ fn steps(
     (steps, false)
 }
 
-/// The state that calls left.
+/// Returns the state after the last step.
 fn last_of<'a>(steps: &'a [Step], before: &'a Tree) -> &'a Tree {
     steps.last().map_or(before, |step| &step.after)
 }
@@ -411,20 +413,20 @@ fn actions_of(steps: &[Step]) -> u64 {
     actions_in(steps.iter().map(|step| &step.decision))
 }
 
-/// Where two heaps part.
+/// The point at which two runs diverged.
 struct Parted {
-    /// The how-many-th call.
+    /// Position of the call.
     nth: usize,
-    /// The states differ, and not what the method said.
+    /// The states differ, rather than the decisions.
     is_state: bool,
     differences: Vec<Difference>,
 }
 
-/// The first of the same calls at which two runs part.
+/// Finds the first call at which two runs of the same calls diverge.
 fn parted(done: &[Step], again: &[Step]) -> Option<Parted> {
     let pairs = || done.iter().zip(again);
     let is_said_alike = pairs().all(|(one, other)| differing_decisions(&one.decision, &other.decision).is_empty());
-    // What hides mostly shows in the last state, too; to compare all of them takes long.
+    // Comparing all states is slow, and hidden state usually affects the last one too.
     if is_said_alike && pairs().next_back().is_none_or(|(one, other)| one.after.has_same_json(&other.after)) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! A script as a container.
+//! The `Container` implementation for scripts.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -26,8 +26,8 @@ use crate::tree::{self, Tree};
 
 /// A container whose methods and reducer are in a JavaScript file.
 ///
-/// It owns one JavaScript heap, to which states are lent. Give every node its own ([`load`](Self::load) again, or
-/// [`another`](Self::another)): nodes that share one wait for each other.
+/// It owns one JavaScript heap, to which it lends states. Give each node its own container, from
+/// [`load`](Self::load) or [`another`](Self::another): nodes that share one block each other.
 pub struct ScriptContainer {
     engine: Engine,
     sources: Arc<Sources>,
@@ -35,26 +35,27 @@ pub struct ScriptContainer {
     initial: ScriptState,
     code: Digest,
     earlier_codes: Vec<Digest>,
-    /// The directory that names of files are shown in.
+    /// The directory prefixed to file names in messages.
     shown: PathBuf,
     check: Option<Check>,
-    /// The files as the history carries them; `None` where it does not.
+    /// The files as stored in the history, or `None` if the history does not store them.
     edition: Option<Arc<[u8]>>,
 }
 
 impl ScriptContainer {
-    /// Loads a file, and what it imports, with the usual limits.
+    /// Loads a file and its imports with the default limits.
     ///
     /// # Errors
-    /// When the file is not there, does not load, or is no container; the message names file and line.
+    /// Fails if the file is missing, does not load, or does not define a container. The message names the file and
+    /// line.
     pub fn load(path: impl AsRef<Path>) -> Result<ScriptContainer, ScriptError> {
         Self::load_with(path, Options::default())
     }
 
-    /// Loads a file with the limits one chooses.
+    /// Loads a file with the given options.
     ///
     /// # Errors
-    /// As [`load`](Self::load).
+    /// Same as [`load`](Self::load).
     pub fn load_with(path: impl AsRef<Path>, options: Options) -> Result<ScriptContainer, ScriptError> {
         let path = path.as_ref();
         let unreadable = |message| ScriptError::Unreadable { path: path.into(), message };
@@ -66,10 +67,10 @@ impl ScriptContainer {
         Self::of_files(sources, path, options)
     }
 
-    /// Loads the bundle that the npm package made of the file at `path`.
+    /// Loads the bundle that the npm package built from the file at `path`.
     ///
     /// # Errors
-    /// As [`load`](Self::load).
+    /// Same as [`load`](Self::load).
     #[doc(hidden)]
     pub fn of_bundle(path: &Path, name: &str, text: &str, options: Options) -> Result<ScriptContainer, ScriptError> {
         Self::of_files(Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]), path, options)
@@ -86,18 +87,18 @@ impl ScriptContainer {
         Ok(script)
     }
 
-    /// Makes a container of a text; `name` is what errors call it.
+    /// Creates a container from source text. `name` is the file name used in errors.
     ///
     /// # Errors
-    /// As [`load`](Self::load).
+    /// Same as [`load`](Self::load).
     pub fn from_source(name: &str, text: &str) -> Result<ScriptContainer, ScriptError> {
         Self::from_sources(name, [(name, text)], Options::default())
     }
 
-    /// Makes a container of several texts, of which `entry` is the first file.
+    /// Creates a container from named source texts, with `entry` as the entry file.
     ///
     /// # Errors
-    /// As [`load`](Self::load).
+    /// Same as [`load`](Self::load).
     pub fn from_sources<'a>(
         entry: &str,
         texts: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -107,17 +108,19 @@ impl ScriptContainer {
         Self::new(Arc::new(Sources::in_memory(entry, texts)), options, PathBuf::new())
     }
 
-    /// The same script, as it was read, in a heap of its own: for the next node of this process.
+    /// Loads the same sources into a new heap, for another node in this process. The files are not read again.
     ///
     /// # Errors
-    /// As [`load`](Self::load); it loaded before, so only for want of time or memory.
+    /// Same as [`load`](Self::load), but the script has loaded before, so only a lack of time or memory can cause
+    /// them.
     pub fn another(&self) -> Result<ScriptContainer, ScriptError> {
         let again = Self::new(Arc::new(self.sources.copy()), self.options.clone(), self.shown.clone())?;
         Ok(ScriptContainer { edition: self.edition.clone(), ..again })
     }
 
-    /// After `migrate`, if there is one, the state gets the top-level keys that are new in the initial state: methods count on them. `before` is the
-    /// script that ran, where it is known; a key that it had, too, was deleted since.
+    /// Runs `migrate`, if there is one, then adds the top-level keys that are new in the initial state, because
+    /// methods rely on them. `before` is the previous script, if known. A missing key that its initial state also
+    /// had was deleted, and is not added again.
     fn migrate_within(
         &self,
         from_version: u32,
@@ -158,11 +161,11 @@ impl ScriptContainer {
         Ok(ScriptContainer { engine, sources, options, initial, code, earlier_codes, shown, check, edition: None })
     }
 
-    /// The same container for a history that carries its files: the cluster can go on with other ones while it serves, and a node
-    /// runs what the cluster runs, whatever file it was started with.
+    /// Enables storing the script's files in the history. The cluster can then upgrade to other files while it
+    /// serves, and a node runs the cluster's script regardless of the file it was started with.
     ///
     /// # Errors
-    /// When the files are too large for that.
+    /// Fails if the files are too large to be stored.
     pub fn with_editions(mut self) -> Result<ScriptContainer, ScriptError> {
         let edition = self.sources.to_edition();
         if edition.len() > EDITION_BYTES_MAX {
@@ -179,10 +182,10 @@ impl ScriptContainer {
         Ok(self)
     }
 
-    /// The container whose files a history carries: an [edition](Container::edition).
+    /// Loads the container from the files stored in a history: an [edition](Container::edition).
     ///
     /// # Errors
-    /// As [`load`](Self::load), or when the bytes are no edition.
+    /// Same as [`load`](Self::load). Also fails if the bytes are not an edition.
     pub fn of_history(edition: &[u8], options: Options) -> Result<ScriptContainer, ScriptError> {
         let sources = Sources::of_edition(edition)
             .map_err(|message| ScriptError::Unreadable { path: "the edition".into(), message })?;
@@ -191,31 +194,31 @@ impl ScriptContainer {
         Ok(script)
     }
 
-    /// The names of the files that were loaded, relative to the directory of the first.
+    /// The names of the loaded files, relative to the directory of the entry file.
     #[must_use]
     pub fn files(&self) -> Vec<String> {
         self.sources.names()
     }
 
-    /// The limits it was loaded with.
+    /// The options that the script was loaded with.
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// From now on it is noticed where the reducer copies a large part of the state to change a little of it, and where it changes a
-    /// copy and returns nothing. The development check does so by itself. It costs time.
+    /// Starts detecting reducers that copy a large part of the state to change little of it, or that change a copy
+    /// and return nothing. Detection costs time. The development check enables it automatically.
     pub fn watch_copies(&self) {
         self.engine.watch_copies();
     }
 
-    /// What was noticed so, each thing once, with the line of the script and what to write instead.
+    /// Returns each finding of `watch_copies` once, with the script's line and a suggested replacement.
     #[must_use]
     pub fn advice(&self) -> Vec<String> {
         self.engine.advice()
     }
 
-    /// What the development check has found since this was last asked.
+    /// Returns the findings of the development check since the last call.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
         self.check.as_ref().map(Check::reports).unwrap_or_default()
@@ -233,7 +236,7 @@ impl Container for ScriptContainer {
     }
 
     /// # Panics
-    /// When the method breaks; [`decide_batch`](Container::decide_batch) tells it as a failure.
+    /// Panics if the method fails. [`decide_batch`](Container::decide_batch) returns a failure instead.
     fn decide(&self, state: &ScriptState, method: Method, context: &Context<'_>) -> Result<Option<Action>, Reject> {
         let call = Call { method, origin: context.origin() };
         match self.engine.judge(state.tree(), &batch_of(context), context.random(), context.index(), &call) {
@@ -245,7 +248,7 @@ impl Container for ScriptContainer {
     }
 
     /// # Panics
-    /// When the reducer breaks; [`reduce_batch`](Container::reduce_batch) tells it as a failure.
+    /// Panics if the reducer fails. [`reduce_batch`](Container::reduce_batch) returns a failure instead.
     fn reduce(&self, state: &mut ScriptState, action: &Action, context: &Context<'_>) {
         let Origin { session, number } = &context.origin();
         let action = Reduction { action, index: context.index(), nth: 0, session, number: *number };
@@ -254,16 +257,16 @@ impl Container for ScriptContainer {
         done.unwrap_or_else(|failure| panic!("{failure}"));
     }
 
-    /// What the script exports as `version`, where it exports `migrate`, too.
+    /// The script's `version` export, which counts only if the script also exports `migrate`.
     fn version(&self) -> u32 {
         self.engine.script.version
     }
 
-    /// Asks the script's `migrate(state, version)`. Without one, the state gets the top-level keys that are new in the initial
-    /// state: methods count on them.
+    /// Calls the script's `migrate(state, version)`, if it exports one. Then adds the top-level keys that are new
+    /// in the initial state, because methods rely on them.
     ///
     /// # Panics
-    /// When it throws.
+    /// Panics if `migrate` fails.
     fn migrate(&self, from_version: u32, state: &mut ScriptState) {
         self.migrate_within(from_version, None, state, false).unwrap_or_else(|failure| std::panic::panic_any(failure));
     }
@@ -323,14 +326,14 @@ impl Container for ScriptContainer {
     }
 
     fn copies_at_once(&self) -> bool {
-        // The check looks at committed actions, too.
+        // The check also inspects committed actions.
         self.check.is_none()
     }
 
-    /// Asks the script's `wake(state)`, if it exports one.
+    /// Calls the script's `wake(state)`, if it exports one.
     ///
     /// # Panics
-    /// When it breaks, or returns something else than `{ at, method, args }` or null.
+    /// Panics if `wake` fails, or returns anything other than `{ at, method, args }` or null.
     fn wake(&self, state: &ScriptState) -> Option<Wake<Method>> {
         self.engine.next_wake(state.tree()).unwrap_or_else(|failure| std::panic::panic_any(failure))
     }
@@ -346,13 +349,13 @@ impl Container for ScriptContainer {
         Method::from_call(name, arguments)
     }
 
-    /// Asks the script's `sample({ random })`, if it exports one, within the limits of a method. Else it is any of the
-    /// methods, with as many arguments as its function names.
+    /// Calls the script's `sample({ random })` within the limits of a method. Without that export, picks a random
+    /// method and generates as many arguments as its function declares.
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
         self.engine.sample(random).map_err(|failure| failure.to_string())
     }
 
-    /// Asks the script's `invariant(state)`, if it exports one.
+    /// Calls the script's `invariant(state)`, if it exports one.
     fn invariant(&self, state: &ScriptState) -> Result<(), String> {
         let holds = self.engine.holds(state.tree());
         holds.map_err(|Broken { failure, .. }| placed(failure, &self.engine.script.invariant_place).to_string())
@@ -408,7 +411,7 @@ impl Container for ScriptContainer {
     }
 }
 
-/// A batch with the clocks of one call's context. Its seed is not used: the context brings its own stream.
+/// Creates a batch context with the clocks of one call. The seed is unused: `context` has its own random stream.
 fn batch_of(context: &Context<'_>) -> BatchContext {
     let stamps = conflux_core::Stamps { time_ms: context.time_ms(), elapsed: context.elapsed() };
     BatchContext { base: context.index(), stamps, seed: 0 }

@@ -1,7 +1,8 @@
-//! States lent to scripts: objects of the engine that show a tree, and may be changed in place.
+//! Lends states to scripts as views: JavaScript objects that are backed by a tree.
 //!
-//! A reducer is given a draft. What it does to it counts when it returns nothing or the draft itself, as with Immer. A method is
-//! given a view that can only be read. Both cost as much for a state of a million entries as for one of ten.
+//! A reducer gets a draft, which is a writable view. As in Immer, its changes count if the reducer returns nothing
+//! or the draft itself. A method gets a read-only view. The cost of either does not depend on the size of the
+//! state.
 
 mod advice;
 mod class;
@@ -38,7 +39,7 @@ use crate::tree::Tree;
 use crate::watch::Watch;
 
 impl Drafts {
-    /// Makes the engine's classes.
+    /// Registers the view classes with the engine.
     pub(crate) fn install(
         ctx: &Ctx<'_>,
         (memory, watch): (&Arc<Memory>, &Arc<Watch>),
@@ -53,7 +54,7 @@ impl Drafts {
         let number = |code: &str| -> rquickjs::Result<u32> {
             let symbol: Value<'_> = ctx.eval(code)?;
             let atom = engine.atom_of(&engine.hold_value(&symbol))?;
-            // A few, and kept until the heap is gone: its number must go on meaning the same.
+            // These few atoms are kept for the life of the heap, so that their ids stay valid.
             Ok(atom.into_raw())
         };
         let methods = METHODS.iter().map(|name| number(&format!("'{name}'"))).collect::<Result<Vec<_>, _>>()?;
@@ -79,13 +80,13 @@ impl Drafts {
         }))
     }
 
-    /// A state as a script may read it.
+    /// Returns a read-only view of `state`.
     pub(crate) fn lend<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &Tree) -> rquickjs::Result<Value<'js>> {
         self.shown(ctx, state.clone(), Lent::Read)
     }
 
-    /// A state as a reducer may change it, until the action is [`over`](Self::over). An object or a list is the draft's alone
-    /// then, so that it can be changed in place.
+    /// Returns a draft of `state`, valid until the action is [`over`](Self::over). An object or list is moved into
+    /// the draft, so that it can be changed in place.
     pub(crate) fn draft<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &mut Tree) -> rquickjs::Result<Value<'js>> {
         let draft = self.shown(ctx, state.clone(), Lent::Draft(self.action.load(Relaxed)))?;
         if draft.is_object() {
@@ -94,7 +95,7 @@ impl Drafts {
         Ok(draft)
     }
 
-    /// Puts a state back where [`draft`](Self::draft) took it, as it was.
+    /// Restores the unchanged state that [`draft`](Self::draft) moved out of `state`.
     pub(crate) fn take_back(&self, ctx: &Ctx<'_>, draft: &Value<'_>, state: &mut Tree) {
         let draft = Engine::of(ctx).hold_value(draft);
         if let Some(view) = self.view(&draft) {
@@ -112,20 +113,20 @@ impl Drafts {
         Ok(engine.value(ctx, shown?))
     }
 
-    /// The action is over, and with it all its drafts.
+    /// Ends the current action, which invalidates its drafts.
     pub(crate) fn over(&self) {
         self.action.fetch_add(1, Relaxed);
         self.changed.store(0, Relaxed);
     }
 
-    /// Whether a value is a list, of the engine's own or of a state.
+    /// Returns whether `value` is a native array or a view of a list.
     pub(crate) fn is_array(&self, value: &Value<'_>) -> bool {
         let engine = Engine::of(value.ctx());
         let held = engine.hold_value(value);
         engine.is_array(&held) || self.view(&held).is_some_and(View::is_list)
     }
 
-    /// A copy of an object, or of a list, of a state; undefined for all else.
+    /// Copies a view of an object or, with `is_list`, of a list. Returns `undefined` for any other value.
     pub(crate) fn copy<'js>(&self, value: &Value<'js>, is_list: bool) -> rquickjs::Result<Value<'js>> {
         let engine = Engine::of(value.ctx());
         let held = engine.hold_value(value);
@@ -136,7 +137,7 @@ impl Drafts {
         Ok(engine.value(value.ctx(), copy))
     }
 
-    /// A part of a list, as a list of its own.
+    /// Copies a range of a list view into a new list.
     pub(crate) fn slice<'js>(&self, list: &Value<'js>, from: usize, to: usize) -> rquickjs::Result<Value<'js>> {
         let engine = Engine::of(list.ctx());
         let held = engine.hold_value(list);
@@ -145,7 +146,8 @@ impl Drafts {
         Ok(engine.value(list.ctx(), part?))
     }
 
-    /// Puts the items of another list of a state behind those of a copy; false where either is something else.
+    /// Appends the items of the list view `other` to the list copy `copy`. Returns `false` if either is something
+    /// else.
     pub(crate) fn append<'js>(&self, copy: &Value<'js>, other: &Value<'js>) -> rquickjs::Result<bool> {
         let engine = Engine::of(copy.ctx());
         let (copy, other) = (engine.hold_value(copy), engine.hold_value(other));
@@ -158,7 +160,7 @@ impl Drafts {
         }
     }
 
-    /// Puts other items in the place of some of a list's.
+    /// Replaces `removed` items of a list view, starting at `at`, with `items`.
     pub(crate) fn replace<'js>(
         &self,
         list: &Value<'js>,
@@ -173,7 +175,7 @@ impl Drafts {
         Ok(view.replace(engine, at, removed, &items)?)
     }
 
-    /// What a draft was before the action, to be read.
+    /// Returns a read-only view of a draft as it was before the action.
     pub(crate) fn original<'js>(self: &Arc<Self>, draft: Value<'js>) -> rquickjs::Result<Value<'js>> {
         let held = Engine::of(draft.ctx()).hold_value(&draft);
         let Some(view) = self.view(&held) else { return Ok(draft) };
@@ -189,20 +191,21 @@ impl Drafts {
         self.advice.said()
     }
 
-    /// A large value as a tree that the script may go on changing while it loads; undefined for all else, which stays as it is.
+    /// Converts a large value to a view that the script may still change while it loads. Returns `undefined` for
+    /// any other value, which stays native.
     pub(crate) fn initial<'js>(self: &Arc<Self>, value: &Value<'js>) -> rquickjs::Result<Value<'js>> {
         let ctx = value.ctx();
         let engine = Engine::of(ctx);
         let mut settling = Settling::new(engine, self, true);
         match settling.value(&engine.hold_value(value), 0) {
             Ok(tree) if settling.steps >= LARGE => self.shown(ctx, tree, Lent::Copy),
-            // What is wrong with it is said when it is asked for.
+            // An invalid value is reported later, when the initial state is read.
             Ok(_) | Err(Refused::NotJson | Refused::ChangeIsLost) => Ok(Value::new_undefined(ctx.clone())),
             Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
         }
     }
 
-    /// The JSON text of any value; `None` where JSON cannot hold it.
+    /// Serializes `value` as JSON. Returns `None` if JSON cannot represent it.
     pub(crate) fn text(&self, value: &Value<'_>) -> rquickjs::Result<Option<String>> {
         match self.json(value) {
             Ok(text) => Ok(Some(text)),
@@ -211,13 +214,13 @@ impl Drafts {
         }
     }
 
-    /// Freezes a value that is shown so; false where it is none.
+    /// Makes a view a read-only view of `tree`. Returns `false` if `value` is not a view.
     pub(crate) fn seal(&self, value: &Value<'_>, tree: &Tree) -> bool {
         let held = Engine::of(value.ctx()).hold_value(value);
         self.view(&held).map(|view| view.seal(tree.clone())).is_some()
     }
 
-    /// From now on properties may have getters, or not show.
+    /// Enables the checks for getters and non-enumerable properties.
     pub(crate) fn look_closely(&self) {
         self.closely.store(true, Relaxed);
     }
@@ -256,7 +259,7 @@ impl Drafts {
         self.classes.view(value)
     }
 
-    /// What a view answers where its tree has nothing.
+    /// Looks up the special properties that a view provides in addition to those of its tree.
     fn special(&self, engine: Engine<'_>, object: &Held, name: &Atom, is_list: bool) -> Result<Option<Held>, Thrown> {
         let Symbols { immer, is_spread, tag, to_json, methods } = self.symbols;
         let is_draft = || self.view(object).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
@@ -274,10 +277,10 @@ impl Drafts {
     }
 }
 
-/// What comes into the engine as JSON text, and what scripts made.
+/// Conversions from JSON text to engine values, and from engine values to trees and JSON.
 impl Drafts {
-    /// The state that a reducer leaves that was given this draft, and said that. Where it is refused, what it said is given back, and
-    /// the draft is as it was.
+    /// Computes the next state from a reducer's draft and its return value `said`. On error, returns `said` and
+    /// leaves the draft unchanged.
     pub(crate) fn finish<'js>(
         &self,
         draft: &Value<'js>,
@@ -303,14 +306,14 @@ impl Drafts {
         Ok(String::from_utf8(text).expect("only UTF-8 was written"))
     }
 
-    /// The arguments that the text of a JSON array holds; `None` where the engine's parser has to read them.
+    /// Parses a JSON array of arguments. Returns `None` if the engine's parser has to be used instead.
     pub(crate) fn arguments<'js>(&self, ctx: &Ctx<'js>, text: &str) -> Option<Vec<Value<'js>>> {
         let engine = Engine::of(ctx);
         let arguments = self.names.arguments(engine, text)?;
         Some(arguments.into_iter().map(|argument| engine.value(ctx, argument)).collect())
     }
 
-    /// The action that JSON text holds, frozen; `None` as above.
+    /// Parses an action and freezes it. Returns `None` if the engine's parser has to be used instead.
     pub(crate) fn action<'js>(&self, ctx: &Ctx<'js>, text: &str) -> Option<Value<'js>> {
         let engine = Engine::of(ctx);
         self.names.action(engine, text).map(|action| engine.value(ctx, action))

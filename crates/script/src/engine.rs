@@ -1,4 +1,4 @@
-//! A heap that threads share, one batch at a time.
+//! A heap shared between threads, which runs one batch at a time.
 
 #![expect(clippy::disallowed_methods, reason = "a batch has a limit of real time")]
 
@@ -21,25 +21,25 @@ use crate::sources::Sources;
 use crate::tree::Tree;
 use crate::watch::{Limit, Turn};
 
-/// What became of calls.
+/// The decisions on a sequence of calls.
 pub(crate) struct Judged {
     pub(crate) decisions: Vec<ScriptDecision>,
     /// A limit stopped one of them.
     pub(crate) cut: bool,
 }
 
-/// How much time calls have.
+/// Time limits for calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// All of them, in one go.
+    /// The limit for all calls together.
     pub(crate) together: Duration,
-    /// One that was stopped behind others, or that is the only one.
+    /// The limit for a call that runs alone, as the only one or as a retry after it was stopped with others.
     pub(crate) alone: Duration,
 }
 
 impl Pace {
-    /// That of a batch. It takes a little more than one limit at most, whatever is in it: the node does nothing else
-    /// meanwhile, and what is not decided comes with the next one.
+    /// Returns the limits for a batch, which takes at most slightly longer than one call may. The node does nothing
+    /// else meanwhile, and undecided calls go into the next batch.
     pub(crate) fn of(options: &Options) -> Pace {
         Pace { together: options.method_time / 4, alone: options.method_time }
     }
@@ -65,8 +65,8 @@ impl Engine {
         Ok((Engine { heap: Mutex::new(heap), options: options.clone(), script, purpose }, initial))
     }
 
-    /// Decides calls in order, at least one. Stops early when the time is used up, and when a batch's worth of bytes is
-    /// written; in a heap that is for comparing, also at the first limit.
+    /// Decides calls in order, at least one. Stops early when the time is used up or the batch's size limit is
+    /// reached. A comparison heap also stops at the first limit that is hit.
     pub(crate) fn decide(
         &self,
         state: &mut Tree,
@@ -81,7 +81,8 @@ impl Engine {
         let mut decisions: Vec<ScriptDecision> = Vec::with_capacity(calls.len());
         let mut place = base;
         let (mut late, mut was_cut, mut written) = (false, false, 0);
-        // The call in hand was stopped behind others, or one of those in hand hit a limit and went on: one at a time.
+        // Calls run one at a time if the current one was stopped after others (`is_retried`), or if an unknown one
+        // hit a limit and continued (`singly`).
         let (mut is_retried, mut singly) = (false, false);
         let mut is_swept = false;
         while decisions.len() < calls.len() && !late {
@@ -121,12 +122,12 @@ impl Engine {
             if self.purpose == Purpose::Comparison {
                 return Judged { decisions, cut: true };
             }
-            // The limits are each call's own: one that was cut short behind others is tried again, alone.
+            // Limits apply per call, so a call that was stopped after others is retried alone.
             if !alone {
                 is_retried = true;
                 continue;
             }
-            // What nobody can reach any more was not its doing.
+            // Garbage from earlier calls must not count against this call.
             if matches!(cut, Cut::Limit(Limit::Memory, _)) && !std::mem::replace(&mut is_swept, true) {
                 is_retried = heap.swept().saturating_add(self.options.memory_bytes / 16) < used;
                 if is_retried {
@@ -153,7 +154,7 @@ impl Engine {
     ) -> ScriptDecision {
         let mut heap = self.enter();
         heap.chance.set(Streams::One(random));
-        // The place is the next action's.
+        // `index` is that of the next action.
         let base = Index(index.0.saturating_sub(1));
         let calls = std::slice::from_ref(call);
         match heap.decide(&mut state.clone(), batch, (base, 0), calls, false, self.options.method_time) {
@@ -182,7 +183,7 @@ impl Engine {
         })
     }
 
-    /// The same within the limits of a method, for actions that nothing depends on. Tells why it ended.
+    /// Like `reduce`, but within the limits of a method, for trial runs. The error says why the run stopped.
     pub(crate) fn reduce_or_cut(
         &self,
         state: &mut Tree,
@@ -227,7 +228,7 @@ impl Engine {
         self.enter().drafts.advice()
     }
 
-    /// When the script wants to be woken, and by which call.
+    /// Returns the script's next wake-up time and the call to make then.
     pub(crate) fn next_wake(&self, state: &Tree) -> Result<Option<Wake<Method>>, Failure> {
         #[derive(serde::Deserialize)]
         struct Written {
@@ -246,7 +247,7 @@ impl Engine {
                 let name = call.remove(0);
                 let method = Method::from_call(name.as_str().unwrap_or_default(), call);
                 let method = method.map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?;
-                // The world inside lets no other numbers pass.
+                // The prelude rejects numbers that are out of range.
                 #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
                 let (time_ms, at) = (at.ceil() as u64, Duration::from_secs_f64(at / 1_000.0));
                 Ok(Some(if is_wall { Wake::at_time(time_ms, method) } else { Wake { at, method } }))
@@ -256,7 +257,8 @@ impl Engine {
         wake.map_err(|failure| placed(failure, &self.script.waker_place))
     }
 
-    /// A call that the script makes up, or one of any of its methods; `None` where there is none this time.
+    /// Generates a call with the script's `sample`, or else of a random method. Returns `None` if `sample` yields
+    /// no call.
     pub(crate) fn sample(&self, random: &mut Random) -> Result<Option<Method>, Failure> {
         if self.script.has_sampler {
             return self.invented(Random::new(random.next_u64()));
@@ -284,12 +286,12 @@ impl Engine {
     }
 
     fn enter(&self) -> MutexGuard<'_, Heap> {
-        // A panic in here would be a bug of this crate; the heap itself is whole between two calls into it.
+        // Poisoning would be a bug in this crate. The heap is consistent between calls into it.
         match self.heap.try_lock() {
             Ok(heap) => heap,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => {
-                // Whoever has it may take long.
+                // The thread that holds the lock may take long.
                 long::goes_on();
                 self.heap.lock().unwrap_or_else(PoisonError::into_inner)
             }
@@ -297,14 +299,14 @@ impl Engine {
     }
 }
 
-/// What an invariant that does not hold says.
+/// A violation of the invariant.
 pub(crate) struct Broken {
-    /// What it says, and where it was stopped.
+    /// The invariant's message and, if it was stopped, the location.
     pub(crate) failure: Failure,
     pub(crate) is_cut: bool,
 }
 
-/// What is told where no limit binds and there is an end all the same.
+/// Returns the message for a reducer that ran out of resources while no limits applied.
 fn exhausted(limit: Limit, options: &Options) -> String {
     match limit {
         Limit::Memory => "there is no memory left for reduce".into(),

@@ -1,43 +1,43 @@
-//! Why a script did not load.
+//! Errors from loading a script.
 
 use std::path::PathBuf;
 
-/// A script could not be made into a container.
+/// An error from loading a script as a container.
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
-    /// The file is not there or cannot be read.
+    /// The file is missing or unreadable.
     #[error("{}: {message}", path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the system said, or what is wrong with its bytes.
+        /// The system's error, or the problem with the file's contents.
         message: String,
     },
-    /// The file, or one that it imports, is no JavaScript that can be run here: TypeScript, say.
+    /// The file, or one that it imports, is in an unsupported format such as TypeScript.
     #[error("{at}: {message}")]
     Unsupported {
         /// The file.
         at: String,
-        /// What it is, and what to do.
+        /// The problem and how to fix it.
         message: String,
     },
-    /// It does not parse.
+    /// The script has a syntax error.
     #[error("{at}: {message}")]
     Syntax {
         /// `file:line`.
         at: String,
-        /// What the parser said.
+        /// The parser's message.
         message: String,
     },
-    /// It threw while it loaded.
+    /// The script threw while loading.
     #[error("{at}: {message}")]
     Threw {
         /// `file:line`, or the file alone where the line is not known.
         at: String,
-        /// What it threw.
+        /// A description of the thrown value.
         message: String,
     },
-    /// It did not come to an end, or ate the memory, while it loaded.
+    /// The script exceeded a limit, such as time or memory, while loading.
     #[error("{at}: {message}")]
     Limit {
         /// `file:line`, or the file alone where the line is not known.
@@ -45,12 +45,13 @@ pub enum ScriptError {
         /// The limit.
         message: String,
     },
-    /// It loaded, but is no container: no `reduce`, no `methods`, an initial state that is not JSON.
+    /// The script loaded but does not define a container: it lacks `reduce` or `methods`, or its initial state is
+    /// not JSON, for example.
     #[error("{file}: {message}")]
     Shape {
         /// The file.
         file: String,
-        /// What was wrong, what came, what to write.
+        /// The problem, the value found, and how to fix it.
         message: String,
     },
 }

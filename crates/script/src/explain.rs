@@ -1,7 +1,7 @@
-//! Adds to an engine's message what the user has to know here.
+//! Adds Conflux-specific hints to the engine's error messages.
 
-/// Globals of browsers and Node.js that a container does not have, and why or what instead. They are absent, not
-/// throwing, so that libraries which look whether they are there find out and do without.
+/// Browser and Node.js globals that a container lacks, each with a reason or an alternative. They are absent rather
+/// than throwing, so that feature detection in libraries works.
 const ABSENT: &[(&str, &str)] = &[
     ("AbortController", ASYNC),
     ("AbortSignal", ASYNC),
@@ -45,7 +45,7 @@ const FILES: &str = "a container cannot read files; pass what is needed as argum
 const FROZEN: &str = "actions, globals and `this` are frozen, and only reduce can change the state: a method returns an action \
                       that says what to change; what is to be kept goes into the state";
 
-/// The names that are to be deleted from the global object.
+/// Returns the names to delete from the global object.
 pub(crate) fn absent() -> impl Iterator<Item = &'static str> {
     ABSENT.iter().map(|(name, _)| *name)
 }

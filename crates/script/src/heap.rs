@@ -21,7 +21,7 @@ use crate::sources::Sources;
 use crate::tree::Tree;
 use crate::watch::{Hit, Turn, Watch};
 
-/// The heap, and the one context in it. States are lent to it: no pointer into the heap ever leaves it.
+/// A QuickJS runtime and its single context. States are lent to the heap; no pointer into it ever escapes.
 pub(crate) struct Heap {
     context: Context,
     runtime: Runtime,
@@ -32,23 +32,23 @@ pub(crate) struct Heap {
     pub(crate) drafts: Arc<Drafts>,
     pub(crate) script: Script,
     is_limited: bool,
-    /// How long the calls that were decided last took by their steps.
+    /// Duration of the last `decide`, measured in engine steps.
     pub(crate) counted: Duration,
 }
 
 /// How a batch ended.
 pub(crate) enum Ended {
-    /// All were decided, or as many as fit into a batch.
+    /// All calls were decided, or as many as fit into a batch.
     Whole(Outcomes),
-    /// A call was cut short. The state is as the calls before it left it.
+    /// A call was stopped. The state is as the earlier calls left it.
     Short { outcomes: Outcomes, cut: Cut, turn: Turn },
-    /// A limit was hit, and the call that hit it went on: which one that was is not known, and nothing that any of them
-    /// came to is to be believed: the state is as before them. Never said of one call.
+    /// An unknown call hit a limit and continued. No result can be trusted, so the state was reset to before the
+    /// calls. Never returned for a single call.
     Unsure,
 }
 
 impl Heap {
-    /// Makes a heap and loads the script; also gives its initial state.
+    /// Creates a heap and loads the script. Also returns the initial state.
     pub(crate) fn load(
         sources: &Arc<Sources>,
         options: &Options,
@@ -81,7 +81,7 @@ impl Heap {
         watch.start(None);
         memory.allow(usize::MAX);
         let (drafts, script, initial) = loaded?;
-        // It caught the exception. Another machine would have gone another way.
+        // The script caught the limit's exception, so it could behave differently on another machine.
         if let Some(hit) = hit {
             return Err(ScriptError::Limit { at: shown(sources.entry()), message: went_on(hit.limit, options) });
         }
@@ -92,8 +92,8 @@ impl Heap {
         Ok((heap, initial))
     }
 
-    /// Decides calls, each on the state that those before it left; `first` is the place of the first in its batch.
-    /// `reduces` as well as judging. Is stopped after `time`.
+    /// Decides calls in order, each on the state that the previous one left, and stops after `time`. `first` is the
+    /// position of the first call in its batch. If `reduces` is set, also applies each action.
     pub(crate) fn decide(
         &mut self,
         state: &mut Tree,
@@ -117,7 +117,7 @@ impl Heap {
         let is_one = calls.len() == 1;
         match (done, hit) {
             (Ok(()), None) => Ended::Whole(outcomes),
-            // It broke because of the limit, and says where.
+            // The call failed because of the limit, and its failure has the location.
             (Ok(()), Some(_)) if is_one && matches!(outcomes.decisions[..], [Decision::Failed(_)]) => {
                 Ended::Whole(outcomes)
             }
@@ -125,7 +125,7 @@ impl Heap {
             (Err(cut), Some(hit)) if hit.is_last || outcomes.decisions.is_empty() => {
                 Ended::Short { outcomes, cut: Cut::Limit(hit.limit, cut.into_place()), turn }
             }
-            // One of them hit a limit and went on: nobody knows what it did.
+            // A call hit a limit and continued, so its effects cannot be trusted.
             (_, Some(hit)) => {
                 *state = before;
                 let cut = Cut::Limit(hit.limit, None);
@@ -137,8 +137,8 @@ impl Heap {
         }
     }
 
-    /// Applies actions. Committed ones have no limits: near a limit nodes differ. Of a batch that fails, the state is where the
-    /// actions before the one that failed left it.
+    /// Applies actions. Committed actions run without limits, because nodes behave differently near a limit. If an
+    /// action fails, the state is as the earlier actions left it.
     pub(crate) fn reduce(
         &mut self,
         state: &mut Tree,
@@ -148,11 +148,12 @@ impl Heap {
     ) -> Result<(), Cut> {
         self.enter(is_limited.then_some(self.options.method_time));
         let (said, hit, _) = self.run(state, batch, is_limited, |running| running.apply(actions));
-        // Also where nothing binds there is an end to memory and stack.
+        // Memory and stack can run out even without limits.
         unless_hit(said, hit)?.map_err(Cut::Other)
     }
 
-    /// Runs calls or actions on a state. Also tells which limit was hit, and who ran last.
+    /// Runs calls or actions on a state. Also returns the limit that was hit and the kind of function that ran
+    /// last.
     fn run<'a, T>(
         &'a self,
         state: &mut Tree,
@@ -176,14 +177,14 @@ impl Heap {
         (done, self.watch.hit(), turn)
     }
 
-    /// Asks the script's invariant; an empty string where it holds.
+    /// Calls the script's invariant. Returns an empty string if it holds.
     pub(crate) fn holds(&mut self, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(|ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
     }
 
-    /// Has the script bring the state of an earlier version into the shape of its own, if it has something for that. That has a
-    /// limit of time only where somebody waits and nothing is decided yet: on a leader, and with the development check.
+    /// Runs the script's `migrate`, if it has one. A time limit applies only while a caller waits and nothing is
+    /// decided yet: on a leader, and with the development check.
     pub(crate) fn migrate(&mut self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Cut> {
         self.enter(None);
         if is_limited || self.options.check {
@@ -192,7 +193,7 @@ impl Heap {
         let batch = BatchContext { base: Index(0), stamps: Stamps::default(), seed: 0 };
         let before = state.clone();
         let (said, hit, _) = self.run(state, &batch, false, |running| running.migrate(version));
-        // A script that catches a limit goes on with what differs from node to node.
+        // A script that catches a limit's error may compute a different result on each node.
         let done = unless_hit(said, hit).and_then(|said| said.map_err(Cut::Other));
         if done.is_err() {
             *state = before;
@@ -200,18 +201,18 @@ impl Heap {
         done
     }
 
-    /// Has the script say when it wants to be woken: a letter for what came of it, and JSON; an empty string for never.
+    /// Calls the script's `wake`. Returns a tag letter followed by JSON, or an empty string for no wake-up.
     pub(crate) fn next_wake(&mut self, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(|ctx| function(ctx, "nextWake")?.call((drafts.lend(ctx, state)?,)))
     }
 
-    /// Has the script make a call up: a letter for what came of it, and JSON; an empty string where there is none this time.
+    /// Calls the script's `sample`. Returns a tag letter followed by JSON, or an empty string for no call.
     pub(crate) fn invent(&mut self) -> Result<String, Cut> {
         self.ask(|ctx| function(ctx, "invent")?.call(()))
     }
 
-    /// Runs what belongs to no call, within the limits of one.
+    /// Runs code that is not part of a call, within the limits of a call.
     fn ask<T>(&mut self, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
         self.enter(Some(self.options.method_time));
         let said = self.context.with(|ctx| run(&ctx).catch(&ctx).map_err(|error| cut(&error)));
@@ -220,15 +221,15 @@ impl Heap {
         unless_hit(said, hit)
     }
 
-    /// How many bytes are in use, after a sweep of what no one can reach.
+    /// Collects garbage and returns the number of bytes in use.
     pub(crate) fn swept(&mut self) -> usize {
         self.enter(None);
         self.runtime.run_gc();
         self.memory.used()
     }
 
-    /// Sets the limits for what runs next, and starts the watch. Without a time there is no limit: every node must come to the same
-    /// end.
+    /// Sets the limits for the next run and starts the watch. With `time` of `None`, no limits apply, because every
+    /// node must reach the same result.
     fn enter(&mut self, time: Option<Duration>) {
         self.memory.allow(if time.is_some() { self.options.memory_bytes } else { usize::MAX });
         self.watch.start(time);
@@ -239,7 +240,7 @@ impl Heap {
     }
 }
 
-/// What came of reaching a limit is worth nothing, whatever the script made of it.
+/// Discards the result if a limit was hit, even if the script caught the error.
 fn unless_hit<T>(said: Result<T, Cut>, hit: Option<Hit>) -> Result<T, Cut> {
     match hit {
         Some(hit) => Err(Cut::Limit(hit.limit, said.err().and_then(Cut::into_place))),
@@ -247,7 +248,7 @@ fn unless_hit<T>(said: Result<T, Cut>, hit: Option<Hit>) -> Result<T, Cut> {
     }
 }
 
-/// Tells what escaped from the world inside, if it was no limit.
+/// Converts an error that escaped from the prelude. The caller checks separately for limits.
 fn cut(error: &CaughtError<'_>) -> Cut {
     let CaughtError::Exception(exception) = error else {
         return Cut::Other(Failure { message: error.to_string(), at: None });

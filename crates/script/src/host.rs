@@ -1,4 +1,4 @@
-//! What Rust lends to the world inside: randomness, files, mathematics, the log.
+//! The host functions that Rust provides to the prelude: randomness, files, math and logging.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -16,16 +16,16 @@ use crate::sources::Sources;
 use crate::spread;
 use crate::watch::{Turn, Watch};
 
-/// Where the random streams of the calls in hand come from.
+/// The source of the random streams for the current calls.
 #[derive(Clone, Debug)]
 pub(crate) enum Streams {
     /// One for each call of a batch.
     Batch(BatchContext),
-    /// One stream, already begun.
+    /// A single existing stream.
     One(Random),
 }
 
-/// Whose turn it is, and what it draws its random numbers from.
+/// The currently running function and its random stream.
 #[derive(Debug)]
 pub(crate) struct Chance(Mutex<Drawing>);
 
@@ -33,9 +33,9 @@ pub(crate) struct Chance(Mutex<Drawing>);
 struct Drawing {
     streams: Streams,
     turn: Turn,
-    /// The place in its batch of the call or action in hand.
+    /// Position of the current call or action in its batch.
     nth: usize,
-    /// Seeded only when a call asks: most never do.
+    /// Seeded on first use, because most calls never need it.
     stream: Option<Random>,
 }
 
@@ -52,7 +52,7 @@ impl Chance {
         self.drawing().streams = streams;
     }
 
-    /// A method or a reducer runs next, for the `nth` call or action; or neither.
+    /// Records which kind of function runs next, for the `nth` call or action, and resets the stream.
     pub(crate) fn begin(&self, turn: Turn, nth: usize) {
         let mut drawing = self.drawing();
         (drawing.turn, drawing.nth, drawing.stream) = (turn, nth, None);
@@ -73,9 +73,9 @@ impl Chance {
 }
 
 impl Streams {
-    /// The stream of a call: its method's, or its reducer's.
+    /// Returns the stream for a call's method or reducer.
     fn seed(&self, turn: Turn, nth: usize) -> Random {
-        // A stream depends on the batch and the call only, not on who asks or at which place.
+        // A stream depends only on the batch and the call's position in it, not on the origin or the index.
         let nobody = Origin {
             session: SessionId { node: "".into(), incarnation: Incarnation(0), number: 0 },
             number: CallNumber::FIRST,
@@ -88,7 +88,7 @@ impl Streams {
     }
 }
 
-/// The object `host` that the world inside is given.
+/// Creates the `host` object that is passed to the prelude.
 pub(crate) fn object<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
@@ -170,7 +170,7 @@ pub(crate) fn object<'js>(
             if name == compiling.entry() || !looks_like_module(&name, &text) {
                 return error;
             }
-            // In place of what the engine says.
+            // Replace the engine's error.
             drop(ctx.catch());
             let message = format!(
                 "cannot import {name} by require: it is an ES module; import it from ES modules, or make one file of all with: {}",
@@ -186,11 +186,12 @@ pub(crate) fn object<'js>(
     Ok(host)
 }
 
-/// Called for every error that the engine gives a stack, wherever it is created or thrown; writes that stack.
+/// Formats a stack trace. The engine calls this for every error that it gives one, wherever that is created or
+/// thrown.
 ///
-/// This is how a stack that was used up is noticed even when the script catches the error. The engine calls a Rust
-/// function without looking at what is left of the stack, so this also runs at its end; the JavaScript that writes the
-/// stack does not, and then there is none: a script that looked at it would see that.
+/// This hook detects a stack overflow even if the script catches the error. The engine calls Rust functions without
+/// checking the remaining stack, so the hook also runs when the stack is exhausted. The JavaScript formatter then
+/// fails, and a script could observe the missing trace.
 fn prepare_stack<'js>(
     ctx: &Ctx<'js>,
     error: &Value<'js>,
@@ -198,7 +199,7 @@ fn prepare_stack<'js>(
     (watch, turn): (&Watch, Turn),
 ) -> Result<Value<'js>> {
     let Some(world) = ctx.userdata::<Object>() else { return Ok(Value::new_null(ctx.clone())) };
-    // Asked by getters, never called: see `trace` in the world inside.
+    // Uses getters instead of function calls: see `trace` in the prelude.
     let trace: Object = world.get("trace")?;
     trace.set("error", error.clone())?;
     trace.set("sites", sites)?;
@@ -218,7 +219,8 @@ fn prepare_stack<'js>(
     written
 }
 
-/// Whether this is the message of what the engine throws when the stack is used up; the last is of regular expressions.
+/// Returns whether `message` is one of the engine's stack overflow errors. The last one comes from regular
+/// expressions.
 fn tells_of_the_stack(message: &str) -> bool {
     matches!(message, "Maximum call stack size exceeded" | "stack overflow" | "out of memory in regexp execution")
 }
@@ -228,27 +230,29 @@ pub(crate) fn read(ctx: &Ctx<'_>, sources: &Sources, name: &str) -> Result<Arc<s
     sources.read(name).map_err(|why| Exception::throw_message(ctx, &format!("cannot import {name}: {why}")))
 }
 
-/// The value that a JSON file holds.
+/// Parses an imported JSON file.
 pub(crate) fn json<'js>(ctx: &Ctx<'js>, sources: &Sources, name: &str) -> Result<Value<'js>> {
     let text = read(ctx, sources, name)?;
     let refused = |why: String| Exception::throw_message(ctx, &format!("cannot import {name}: {why}"));
     let value = ctx.json_parse(&*text).map_err(|error| {
         let said = ctx.catch();
-        // The engine does not say where.
+        // The engine's error has no location.
         match (json::fault_in_file(&text), said.is_uncatchable_error()) {
             (_, true) => ctx.throw(said),
             (Some(why), _) => refused(why),
             (None, _) => refused(format!("it is not JSON: {error}")),
         }
     })?;
-    // Not refused: a script that ran with such a file has to run on, and the file is a part of its digest.
+    // Only a warning: a script that already ran with this file must keep running, and the file is part of its
+    // digest.
     if let Some(why) = json::long_number_in_file(&text) {
         tracing::warn!("{name}: {why}");
     }
     Ok(value)
 }
 
-/// Whether a file that is no CommonJS is an ES module. A comment may have such a line, too, so ask only of one that failed.
+/// Guesses whether a file is an ES module. A comment can cause a false positive, so use this only after the file
+/// failed to compile as CommonJS.
 fn looks_like_module(name: &str, text: &str) -> bool {
     let begins = |line: &str| {
         let word = ["export", "import"].iter().find_map(|word| line.trim_start().strip_prefix(word));
@@ -257,18 +261,18 @@ fn looks_like_module(name: &str, text: &str) -> bool {
     name.ends_with(".mjs") || text.lines().any(begins)
 }
 
-/// Makes a CommonJS file into the function that Node.js would make of it; strict always.
+/// Compiles a CommonJS file into a wrapper function, as Node.js does, but always in strict mode.
 pub(crate) fn compile<'js>(ctx: &Ctx<'js>, name: &str, text: &str) -> Result<Value<'js>> {
     let mut options = EvalOptions::default();
     options.filename = Some(name.into());
-    // On one line with the text, so that lines keep their numbers; the line break ends a comment on the last one.
+    // The wrapper starts on the first line to preserve line numbers. The final newline ends a trailing comment.
     let body = text.strip_prefix("#!").map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
     ctx.eval_with_options(format!("(function (exports, require, module, __filename, __dirname) {{{body}\n}})"), options)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "what the engine hands over is owned")]
 fn log(level: u8, text: String, stack: String) {
-    // Of conflux itself, and not of the script: each instance says the same.
+    // A message from Conflux itself rather than the script. It is the same for every instance.
     if stack.is_empty() {
         return tracing::warn!("{text}");
     }
@@ -283,9 +287,9 @@ fn log(level: u8, text: String, stack: String) {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A node's own: what happens in it counts.
+    /// A node's heap, whose results take effect.
     Node,
-    /// The development check's. It looks at values closely, is bound by limits whatever it does, for it also runs what
-    /// no node would, and says nothing to the log.
+    /// A heap of the development check. It inspects values closely and does not log. Limits always apply, because
+    /// it also runs code that no node would.
     Comparison,
 }

@@ -1,4 +1,4 @@
-//! JSON text that may come from the network: checked without building it.
+//! Validates and parses JSON text that may come from the network. Validation does not build a value.
 
 use std::fmt;
 
@@ -11,8 +11,8 @@ use serde_json::Value;
 /// How deep the arguments of a call may nest.
 pub(crate) const DEPTH_MAX: usize = 500;
 
-/// Refuses what a heap could not read: what nests deeper than a call can, and, as serde_json does, numbers beyond a double
-/// and lone surrogates.
+/// Rejects JSON that a heap could not read: nesting deeper than a call allows and, as serde_json does, numbers
+/// outside the range of a double and lone surrogates.
 pub(crate) fn check(text: &str) -> Result<(), PayloadError> {
     look(text).map_err(PayloadError::new)
 }
@@ -21,31 +21,31 @@ fn look(text: &str) -> Result<(), serde_json::Error> {
     read(text, &mut Nothing)
 }
 
-/// Makes something of JSON text, which may nest as deep as calls do.
+/// Parses JSON text with `maker`, allowing the nesting depth of a call.
 pub(crate) fn read<M: Maker>(text: &str, maker: &mut M) -> Result<M::Value, serde_json::Error> {
     let mut input = serde_json::Deserializer::from_str(text);
     input.disable_recursion_limit();
-    // A call is a list around its arguments.
+    // A call wraps its arguments in an array, which adds one level.
     let made = Walk { maker, levels: DEPTH_MAX + 1 }.deserialize(&mut input)?;
     input.end()?;
     Ok(made)
 }
 
-/// The value that checked text holds, for people and programs.
+/// Parses already validated JSON into a `Value`.
 pub(crate) fn value(text: &[u8]) -> Result<Value, PayloadError> {
     let mut input = serde_json::Deserializer::from_slice(text);
     input.disable_recursion_limit();
     Value::deserialize(&mut input).map_err(PayloadError::new)
 }
 
-/// The bytes as text, if they are JSON.
+/// Returns the bytes as a string, if they are valid JSON.
 pub(crate) fn text(bytes: &[u8]) -> Result<&str, PayloadError> {
     let text = std::str::from_utf8(bytes).map_err(PayloadError::new)?;
     check(text)?;
     Ok(text)
 }
 
-/// What is wrong with the text of a file that ought to be JSON, and where; `None` where nothing is.
+/// Describes the syntax error in a JSON file and its location. Returns `None` if the file is valid.
 pub(crate) fn fault_in_file(text: &str) -> Option<String> {
     let error = look(text).err()?;
     let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default().trim_start();
@@ -53,7 +53,7 @@ pub(crate) fn fault_in_file(text: &str) -> Option<String> {
     Some(format!("it is not JSON: {error}{hint}"))
 }
 
-/// The first number in the text of a JSON file that JavaScript would change, where it stands, and what to do.
+/// Describes the first number in a JSON file that JavaScript would change, with its line and a fix.
 pub(crate) fn long_number_in_file(text: &str) -> Option<String> {
     let is_long = |digits: &str| digits.parse::<i64>().map_or(true, |whole| whole.unsigned_abs() > WHOLE_MAX);
     let (at, digits) = whole_numbers(text).find(|(_, digits)| is_long(digits))?;
@@ -65,23 +65,23 @@ pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a string can be written to memory")
 }
 
-/// What a [`Walk`] through JSON text makes of it.
+/// Builds values during a [`Walk`] through JSON text.
 pub(crate) trait Maker {
     type Value;
-    /// An object whose properties are still coming.
+    /// An object under construction.
     type Object;
     type Name;
 
     fn scalar(&mut self, scalar: Scalar<'_>) -> Made<Self::Value>;
     fn list(&mut self, items: Vec<Self::Value>) -> Made<Self::Value>;
     fn begin(&mut self) -> Made<Self::Object>;
-    /// The name of a property; its value comes next.
+    /// Receives a property's name, before its value is parsed.
     fn name(&mut self, object: &mut Self::Object, name: &str) -> Made<Self::Name>;
     fn add(&mut self, object: &mut Self::Object, name: Self::Name, value: Self::Value) -> Made<()>;
     fn finish(&mut self, object: Self::Object) -> Made<Self::Value>;
 }
 
-/// What was made, or why it cannot be.
+/// A built value, or an error message.
 pub(crate) type Made<T> = Result<T, &'static str>;
 
 pub(crate) enum Scalar<'a> {
@@ -91,7 +91,7 @@ pub(crate) enum Scalar<'a> {
     Text(&'a str),
 }
 
-/// Reads a value that may nest so many levels deep.
+/// Parses a value that may nest up to `levels` deep.
 pub(crate) struct Walk<'a, M> {
     pub(crate) maker: &'a mut M,
     pub(crate) levels: usize,
@@ -102,7 +102,7 @@ impl<M: Maker> Walk<'_, M> {
         self.maker.scalar(scalar).map_err(E::custom)
     }
 
-    /// How deep what is inside may nest.
+    /// Returns the depth that remains for nested values.
     fn inner<E: Error>(&self) -> Result<usize, E> {
         let too_deep = || E::custom(format_args!("it nests more than {DEPTH_MAX} levels deep"));
         self.levels.checked_sub(1).ok_or_else(too_deep)
@@ -176,7 +176,7 @@ impl<'de, M: Maker> Visitor<'de> for Walk<'_, M> {
     }
 }
 
-/// Reads the name of a property where it lies.
+/// Parses a property name without copying it.
 struct NameOf<'a, M: Maker>(&'a mut M, &'a mut M::Object);
 
 impl<'de, M: Maker> DeserializeSeed<'de> for NameOf<'_, M> {
@@ -199,7 +199,7 @@ impl<M: Maker> Visitor<'_> for NameOf<'_, M> {
     }
 }
 
-/// Makes nothing: the text is only looked at.
+/// A `Maker` that builds nothing, for validation.
 struct Nothing;
 
 impl Maker for Nothing {
@@ -232,10 +232,10 @@ impl Maker for Nothing {
     }
 }
 
-/// The largest whole number that has no neighbour in JavaScript that reads as the same: `Number.MAX_SAFE_INTEGER`.
+/// `Number.MAX_SAFE_INTEGER`: the largest integer that JavaScript distinguishes from its neighbours.
 pub(crate) const WHOLE_MAX: u64 = (1 << 53) - 1;
 
-/// What to do about a long number.
+/// Returns the advice for an integer that is too large.
 pub(crate) fn advice() -> String {
     format!("JavaScript changes whole numbers beyond {WHOLE_MAX}, so write it in quotes")
 }

@@ -1,8 +1,8 @@
 //! Containers written in JavaScript.
 //!
-//! A script exports an initial state, methods and a reducer; [`ScriptContainer`] makes a
-//! [`Container`](conflux_core::Container) of it. It runs on QuickJS inside the node, in a heap of its own in which the
-//! states stay; Rust holds handles.
+//! A script exports an initial state, methods and a reducer. [`ScriptContainer`] turns it into a
+//! [`Container`](conflux_core::Container). The script runs on QuickJS inside the node, in its own heap. States are
+//! persistent trees in Rust, which the script sees as JavaScript values.
 //!
 //! ```
 //! use conflux_core::Container;
@@ -20,22 +20,26 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Two more exports are for development: `invariant(state)` says what must hold, and `sample({ random })` makes calls up
-//! for a simulation, `[name, ...arguments]` or `null`. Without it any method is called with any arguments.
+//! Two more exports are for development. `invariant(state)` checks what must always hold. `sample({ random })`
+//! generates a call for a simulation, as `[name, ...arguments]` or `null`. Without `sample`, random methods are
+//! called with random arguments.
 //!
 //! # Costs
-//! A batch pays one lock and one hop into the heap. Of an action, only what it made anew is walked and frozen; a reducer
-//! that copies a list of *n* items costs *n*, in JavaScript as anywhere. A state is written as JSON only when somebody
-//! asks for it. A node's heap does one thing at a time: a method that uses all its time keeps the node from applying for as
-//! long.
+//! A batch takes one lock and enters the heap once. After an action, only the values that it created are traversed.
+//! A reducer that copies a list of *n* items one by one costs O(*n*), as in any language. A state is serialized to
+//! JSON only on demand. A node's heap runs one thing at a time, so a slow method blocks the node from applying
+//! actions for as long as it runs.
 //!
-//! # What is the same on every node
-//! No clock, no chance, no time zone: dates are in UTC, and only texts that name their time zone are parsed, and ISO 8601.
-//! `Math` comes from one library. The `**` operator is the one exception, since the engine computes it with the
-//! platform's `pow`: exact for whole numbers whose result a double holds, but for fractions write `Math.pow`. How deep a
-//! recursion gets and how much memory there is differs between machines, so a call that reaches the limit of either fails,
-//! also if it catches the error.
-//! Pending jobs never run, so nothing happens after a method or reducer has returned.
+//! # Determinism
+//! Scripts have no access to the machine's clock, randomness or time zone. Dates are in UTC, and a date string is
+//! parsed only if it is ISO 8601 or names its time zone.
+//!
+//! `Math` uses the same library on every platform. The one exception is the `**` operator, which the engine
+//! computes with the platform's `pow`. It is exact for integers whose result fits a double; for fractions, use
+//! `Math.pow`.
+//!
+//! The available recursion depth and memory differ between machines, so a call that reaches either limit fails even
+//! if it catches the error. Pending jobs never run, so nothing happens after a method or reducer has returned.
 
 mod accessors;
 mod allowance;

@@ -24,7 +24,7 @@ use crate::tree::Tree;
 use crate::watch::{Hit, Limit, Watch};
 use crate::world;
 
-/// Runs the file and takes what it exports; also gives the initial state.
+/// Evaluates the entry file and reads its exports. Returns the script and its initial state.
 pub(crate) fn load_script(
     ctx: &Ctx<'_>,
     options: &Options,
@@ -63,8 +63,8 @@ pub(crate) fn load_script(
     Ok((script, initial))
 }
 
-/// Takes what a script exports, whether it is CommonJS, and whether it may make getters. Gives the script and its initial state, or
-/// what is wrong with it.
+/// Validates a script's exports. The tuple holds the exports, whether the script is CommonJS, and whether it may
+/// create getters. Returns the script and its initial state, or a description of the problem.
 fn adopt<'js>(
     ctx: &Ctx<'js>,
     drafts: &Arc<Drafts>,
@@ -114,7 +114,7 @@ fn make_world<'js>(
     let make: Function<'js> = ctx.eval_with_options(world::TEXT, named)?;
     let world: Object<'js> =
         make.call((host::object(ctx, sources, (chance, watch, drafts), (purpose, length_max))?,))?;
-    // Nothing borrows the user data while it is stored: this is the first of it.
+    // This cannot fail: no user data exists yet, so none is borrowed.
     ctx.store_userdata(world).map_err(|_| rquickjs::Error::Unknown)?;
     Ok(())
 }
@@ -125,7 +125,8 @@ enum Form {
     CommonJs,
 }
 
-/// Tells the two forms apart, as Node.js does: what does not parse as CommonJS and may be a module is one.
+/// Detects the module format as Node.js does: a file that may be an ES module and does not parse as CommonJS is an
+/// ES module.
 fn form(ctx: &Ctx<'_>, name: &str, text: &str) -> Form {
     if name.ends_with(".mjs") {
         return Form::Module;
@@ -142,20 +143,20 @@ fn form(ctx: &Ctx<'_>, name: &str, text: &str) -> Form {
     }
 }
 
-/// The module's exports; none where it waits for something.
+/// Returns the module's exports, or `None` if it is waiting on a top-level `await`.
 fn evaluate_module<'js>(ctx: &Ctx<'js>, sources: &Sources, text: &str) -> rquickjs::Result<Option<Value<'js>>> {
     let name = sources.entry();
     let declare = |text: &str| Module::declare(ctx.clone(), name, text);
     let (module, done) = sources.rewritten.hand_over(ctx, (name, text), declare)?.eval()?;
     match done.state() {
         PromiseState::Pending => Ok(None),
-        // The error of a rejected one.
+        // Returns the rejection as an error.
         PromiseState::Rejected => done.finish::<Value<'js>>().map(Some),
         PromiseState::Resolved => Ok(Some(module.namespace()?.into_value())),
     }
 }
 
-/// What is said of a file that caught the error of a limit.
+/// Returns the message for a file that caught a limit's error while loading.
 pub(crate) fn went_on(limit: Limit, options: &Options) -> String {
     format!("while it loaded, it {}", over(limit, options, options.load_time))
 }
@@ -181,7 +182,7 @@ fn load_error(
             let message = format!("it needed more than {} MiB of memory to load", options.memory_bytes >> 20);
             return ScriptError::Limit { at, message };
         }
-        // The error says so, if it is that one.
+        // An uncaught stack overflow is described by the error itself.
         Some(Limit::Stack) | None => {}
     }
     let exception = match error {
@@ -206,7 +207,7 @@ fn load_error(
     }
 }
 
-/// A value that is no Error, as people write it.
+/// Describes a thrown value that is not an `Error`.
 fn shown_value(value: &Value<'_>) -> String {
     if value.is_null() || value.is_undefined() {
         return value.type_name().to_owned();
@@ -221,7 +222,7 @@ fn shown_value(value: &Value<'_>) -> String {
     }
 }
 
-/// Finds and loads what modules import.
+/// Resolves and loads module imports.
 pub(crate) struct Files(pub(crate) Arc<Sources>);
 
 impl Resolver for Files {
@@ -256,16 +257,17 @@ impl Loader for Files {
     }
 }
 
-/// Whether a file without `import` and `export` is a module of CommonJS, and not one that only runs.
+/// Guesses whether a file without `import` and `export` is a CommonJS module rather than a plain script.
 fn uses_commonjs(text: &str) -> bool {
     ["exports", "require"].iter().any(|word| text.contains(word))
 }
 
-/// An ES module that exports what was made already: a `value` as its default, and the properties of `named` that `names` has.
+/// Declares an ES module for existing values. It exports `made.value` as the default, and the properties of
+/// `made.named` that are listed in `made.names`.
 fn module_of<'js>(ctx: &Ctx<'js>, name: &str, made: &Object<'js>) -> rquickjs::Result<Module<'js, Declared>> {
     let mut text = "const { value, named } = import.meta; export default value;".to_owned();
     for (nth, name) in made.get::<_, Option<Vec<String>>>("names")?.unwrap_or_default().iter().enumerate() {
-        // Numbered, for the name may be a word of the language.
+        // The bindings are numbered because a name may be a reserved word.
         write!(text, "const _{nth} = named.{name}; export {{ _{nth} as {name} }};")
             .expect("writing to memory cannot fail");
     }

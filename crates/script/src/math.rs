@@ -1,13 +1,13 @@
-//! One implementation of the functions whose last digit differs between math libraries.
+//! Portable implementations of the functions whose last digit differs between math libraries.
 //!
-//! Not reached from here: the `**` operator. See [`powers`](crate::powers).
+//! The `**` operator is not covered. See [`powers`](crate::powers).
 
 use rquickjs::{Ctx, Function, Object, Result};
 
 type One = fn(f64) -> f64;
 type Two = fn(f64, f64) -> f64;
 
-/// An object with the functions, for the world inside.
+/// Creates an object with the functions, for the prelude.
 pub(crate) fn object<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     let object = Object::new(ctx.clone())?;
     let one: [(&str, One); 20] = [

@@ -1,4 +1,4 @@
-//! The memory of a heap: counted, bounded, and what went beyond the bound remembered.
+//! Counts and limits the memory of a heap, and records when the limit is exceeded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -6,16 +6,17 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use rquickjs::allocator::{Allocator, RustAllocator};
 
-/// The account of a heap's memory.
+/// The memory accounting of a heap.
 ///
-/// The engine has a limit of its own, but what it refuses ends as an exception, which a script can catch. Here the fact
-/// stays, until the next code starts.
+/// The engine has its own limit, but exceeding that only throws an exception, which a script can catch. This type
+/// remembers the violation until the next run starts.
 #[derive(Debug)]
 pub(crate) struct Memory {
     used: AtomicUsize,
-    /// Where the code is to be stopped.
+    /// The usage above which the script is stopped.
     bound: AtomicUsize,
-    /// So much more is given, so that it can be stopped with an error that has a line; then all is refused.
+    /// Extra bytes granted so that the script can be stopped with an error that has a line number. Allocations
+    /// beyond that fail.
     slack: AtomicUsize,
     was_hit: AtomicBool,
 }
@@ -32,14 +33,14 @@ impl Default for Memory {
 }
 
 impl Memory {
-    /// From now on so many bytes may be taken.
+    /// Allows `bytes` on top of the current usage, and clears `was_hit`.
     pub(crate) fn allow(&self, bytes: usize) {
         self.bound.store(self.used().saturating_add(bytes), Relaxed);
         self.slack.store(bytes / 8, Relaxed);
         self.was_hit.store(false, Relaxed);
     }
 
-    /// Does what must not end halfway, and takes little.
+    /// Runs `work` without the limit. For small operations that must not fail halfway.
     pub(crate) fn without_bound<T>(&self, work: impl FnOnce() -> T) -> T {
         let bound = self.bound.swap(usize::MAX, Relaxed);
         let done = work();
@@ -51,12 +52,12 @@ impl Memory {
         self.used.load(Relaxed)
     }
 
-    /// Whether more was wanted than was allowed.
+    /// Returns whether the limit was exceeded since the last `allow`.
     pub(crate) fn was_hit(&self) -> bool {
         self.was_hit.load(Relaxed)
     }
 
-    /// Whether so many bytes more may be taken.
+    /// Returns whether `bytes` more may be allocated, and records it if they exceed the limit.
     pub(crate) fn grants(&self, bytes: usize) -> bool {
         let wanted = self.used().saturating_add(bytes);
         let bound = self.bound.load(Relaxed);
@@ -75,21 +76,21 @@ impl Memory {
         self.count(self.used().wrapping_sub(bytes));
     }
 
-    /// Only who has the heap counts, one at a time. To add in one step, as threads beside each other would have to, costs more
+    /// A plain store suffices, because only the thread that holds the heap counts. An atomic add would cost more
     /// than the rest of a small allocation.
     fn count(&self, used: usize) {
         self.used.store(used, Relaxed);
     }
 }
 
-/// No allocation is larger: sizes beyond are arithmetic gone wrong.
+/// Maximum size of an allocation. Larger sizes can only come from arithmetic errors.
 const BYTES_MAX: usize = isize::MAX as usize / 2;
 
-/// The allocator of a heap: Rust's, with an account.
+/// A heap's allocator: Rust's allocator with accounting.
 pub(crate) struct Counting(pub(crate) Arc<Memory>);
 
 impl Counting {
-    /// Allocates if so many bytes more are granted; `allocate` gives null where there is no more.
+    /// Calls `allocate` if `bytes` more are granted. Returns null if they are not, or if `allocate` does.
     fn allocate(&self, bytes: usize, allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
         if bytes > BYTES_MAX || !self.0.grants(bytes) {
             self.0.was_hit.store(true, Relaxed);
@@ -111,9 +112,9 @@ fn usable(at: *mut u8) -> usize {
     unsafe { RustAllocator::usable_size(at) }
 }
 
-// There is no safe way to see what an engine's allocator refuses; all the work is done by rquickjs's own.
+// There is no safe way to observe the engine's failed allocations. rquickjs's allocator does the actual work.
 #[expect(unsafe_code, reason = "an allocator is unsafe; this one only counts")]
-// SAFETY: every pointer that is given out or taken back is `RustAllocator`'s, which keeps the contract.
+// SAFETY: every pointer is allocated and freed by `RustAllocator`, which upholds the contract.
 unsafe impl Allocator for Counting {
     fn alloc(&mut self, size: usize) -> *mut u8 {
         self.allocate(size, || RustAllocator.alloc(size))
@@ -126,7 +127,7 @@ unsafe impl Allocator for Counting {
 
     unsafe fn dealloc(&mut self, at: *mut u8) {
         self.0.give_back(usable(at));
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { RustAllocator.dealloc(at) }
     }
 
@@ -135,7 +136,7 @@ unsafe impl Allocator for Counting {
             return self.alloc(size);
         }
         let before = usable(at);
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         let moved = self.allocate(size.saturating_sub(before), || unsafe { RustAllocator.realloc(at, size) });
         if !moved.is_null() {
             self.0.give_back(before);

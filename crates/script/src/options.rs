@@ -1,34 +1,34 @@
-//! What a script may use up.
+//! Resource limits for scripts.
 
 use std::time::Duration;
 
-/// Limits and checks of a script. They bind on the leader only, before anything is proposed: near a limit nodes differ,
-/// so applying has none.
+/// Limits and checks for a script. The limits apply only on the leader, before anything is proposed. Committed
+/// actions are applied without them, because nodes behave differently near a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long one call may take, its reducer included. 500 ms. A batch takes a quarter more at most: what it did not
-    /// get to comes with the next one.
+    /// Time limit for one call, including its reducer. Defaults to 500 ms. A batch takes at most a quarter longer,
+    /// and leaves its remaining calls to the next batch.
     pub method_time: Duration,
-    /// How long the file may take to load. 5 s.
+    /// Time limit for loading the script. Defaults to 5 s.
     pub load_time: Duration,
-    /// How many bytes a call may add to the heap, and the file when it loads. 256 MiB.
+    /// Number of bytes that a call, or loading the script, may add to the heap. Defaults to 256 MiB.
     pub memory_bytes: usize,
-    /// How much stack the JavaScript may use, in bytes; applying gets twice as much. 512 KiB, which leaves room on a
-    /// thread of 2 MiB, the size of threads in Rust and tokio.
+    /// Stack limit for JavaScript, in bytes. Applying gets twice as much. Defaults to 512 KiB, which leaves room on
+    /// the 2 MiB threads of Rust and tokio.
     pub stack_bytes: usize,
-    /// How long the JSON of one action may be, in UTF-16 units. 1 Mi.
+    /// Maximum length of an action's JSON, in UTF-16 code units. Defaults to 2^20.
     pub action_length_max: usize,
-    /// Whether batches are run again in a fresh heap: the development check. The first calls are all checked, then what
-    /// fits into a fourth of the time. A call that comes out otherwise fails; where actions are applied, a difference is
-    /// only [reported](crate::ScriptContainer::reports).
+    /// Enables the development check, which reruns batches in a fresh heap. It checks all of the first calls, then
+    /// as many as fit into a quarter of the time. A call with a different result fails. A difference found while
+    /// applying actions is only [reported](crate::ScriptContainer::reports).
     pub check: bool,
-    /// Whether a call's time is counted in the engine's steps, of which some thousands are taken for 20 µs, and not by the
-    /// clock: for simulations, in which what comes of a call must not hang on how fast the machine is. Off. After 20 s by
-    /// the clock a call is stopped all the same.
+    /// Measures a call's time in engine steps instead of by the clock; a few thousand steps count as 20 µs. For
+    /// simulations, whose outcomes must not depend on the machine's speed. A call is still stopped after 20 s of
+    /// real time. Off by default.
     pub count_steps: bool,
 }
 
-/// How long a state may take to migrate on a leader, and with the development check on.
+/// Time limit for a migration on the leader, or with the development check enabled.
 pub(crate) const MIGRATION_TIME: Duration = Duration::from_secs(10);
 
 impl Default for Options {

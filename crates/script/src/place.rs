@@ -1,9 +1,9 @@
-//! From a JavaScript stack to `file:line`.
+//! Extracts `file:line` from a JavaScript stack trace.
 
-/// The name under which the helper of this crate shows up in stacks.
+/// The prelude's file name in stack traces.
 pub(crate) const WORLD: &str = "conflux:world";
 
-/// The first place of a stack that is in the user's files, preferably not in a package.
+/// Returns the first location in the user's files, preferring those outside `node_modules`.
 pub(crate) fn of_stack(stack: &str) -> Option<String> {
     stack.lines().filter_map(of_frame).min_by_key(|place| place.starts_with("node_modules/"))
 }

@@ -1,11 +1,11 @@
-//! Finds powers of fractions.
+//! Finds uses of `**` with fractions.
 //!
-//! The engine computes `**` with the `pow` of the machine's own math library. Results that are whole and fit a double are
-//! the same with each; of fractions a few in ten thousand differ in the last digit between glibc and musl, and between
-//! processors. The world inside cannot take the operator over, so the script's author is told to write `Math.pow`.
+//! The engine computes `**` with the platform's `pow`. Integer results that fit a double are the same everywhere.
+//! For fractions, a few results in ten thousand differ in the last digit between glibc and musl, and between
+//! processors. The prelude cannot override the operator, so the script's author is advised to use `Math.pow`.
 
-/// The line of the first `**` that has a fraction beside it. It looks at the text only, so it may be wrong in both
-/// directions: use it for advice.
+/// Returns the line of the first `**` with a fractional operand. This is a textual heuristic with false positives
+/// and negatives, so use it only for advice.
 pub(crate) fn line_of_a_fraction(text: &str) -> Option<usize> {
     let is_in_comment = |at: usize| text[..at].ends_with(['/', '*']) || text[at + 2..].starts_with(['/', '*']);
     let mut powers = text.match_indices("**").filter(|(at, _)| !is_in_comment(*at));

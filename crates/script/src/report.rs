@@ -1,29 +1,29 @@
-//! What the development check tells.
+//! Reports of the development check.
 
 use std::fmt;
 
 use conflux_core::difference::Difference;
 
-/// Something that the development check found.
+/// A problem that the development check found.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
-    /// The script.
+    /// The script's entry file.
     pub file: String,
-    /// Where to look, as `file:line`, if known: the method or the reducer that came to two results, or the invariant.
+    /// The `file:line` of the method or reducer whose results differed, or of the invariant, if known.
     pub at: Option<String>,
-    /// What was run: the call, or the action and its place.
+    /// A description of what was run: the call, or the action and its index.
     pub what: String,
-    /// What is wrong.
+    /// The problem.
     pub finding: Finding,
 }
 
-/// What is wrong.
+/// The kind of problem in a `Report`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Finding {
-    /// Run twice, it had two results: left in the node's heap, right in a second one, which had run other calls before. The
-    /// first step of a path says what it is in: `state`, `action`, or `outcome`.
+    /// Two runs had different results. `left` is from the node's heap, and `right` from a second heap that had run
+    /// other calls before. Each path starts with `state`, `action` or `outcome`.
     Differs(Vec<Difference>),
-    /// The invariant does not hold on the state that it led to; what the invariant says.
+    /// The resulting state violates the invariant. Contains the invariant's message.
     Broken(String),
 }
 

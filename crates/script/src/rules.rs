@@ -1,10 +1,11 @@
-//! The rules that scripts run by, as a number.
+//! The version number of the script semantics, called the rules.
 
-/// Raised whenever the same script may come to other results: by another engine, another `libm`, or another world inside.
-/// It is a part of a script's identity, so nodes whose rules differ refuse each other, and do not part in silence.
-/// `tests/fixtures/rules.txt` holds results of today; the test below fails when one of them changes.
+/// Increment this whenever the same script may produce different results, such as after a change to the engine,
+/// `libm` or the prelude. It is part of a script's identity, so nodes with different rules refuse each other
+/// instead of silently diverging. `tests/fixtures/rules.txt` holds the current results, and the test below fails if
+/// one changes.
 ///
-/// 2: what a reducer writes to its state counts, where it threw an error by rules 1.
+/// Under rules 2, a reducer's writes to its state take effect. Under rules 1, they threw an error.
 pub(crate) const RULES: u32 = 2;
 
 /// The rules of a script that contains Immer: a reducer that returns a state sees an immutable one, as in Redux. Under [`RULES`],
@@ -24,17 +25,17 @@ mod tests {
     use super::RULES;
     use crate::{Options, ScriptContainer};
 
-    /// Expressions whose results depend on the engine, on its tables, on `libm`, or on the world inside, each with its result. Of
-    /// `**` there are whole numbers only: see `docs/javascript.md`.
+    /// Expressions and their results, which depend on the engine, its tables, `libm` or the prelude. `**` appears
+    /// only with integers: see `docs/javascript.md`.
     const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/rules.txt");
     const SEPARATOR: &str = "  =>  ";
 
-    /// What a method gives that returns a list of texts.
+    /// Runs `body` as a method that returns a list of strings.
     fn run(body: &str) -> Vec<String> {
         let text = format!(
             "export const initialState = 0\nexport const reduce = s => s\nexport const methods = {{ go({{ random }}) {{ {body} }} }}"
         );
-        // The limits are the product's, by the clock: a busy machine would hit them.
+        // A busy machine could hit the default time limits.
         let hour = Duration::from_secs(3600);
         let options = Options { method_time: hour, load_time: hour, ..Options::default() };
         let container = ScriptContainer::from_sources("rules.js", [("rules.js", text.as_str())], options).unwrap();
@@ -46,7 +47,7 @@ mod tests {
         serde_json::from_str(action.json()).unwrap()
     }
 
-    /// A line for each expression, with what it comes to.
+    /// Returns one line per expression, with its result.
     fn results(expressions: &[&str]) -> String {
         let list: Vec<String> = expressions.iter().map(|expression| format!("() => ({expression})")).collect();
         let run = run(&format!(
@@ -81,7 +82,7 @@ mod tests {
         );
     }
 
-    /// Dates as people and programs write them, and such as nobody does, made up of the parts that the engine knows.
+    /// Generates ordinary and unusual date strings from the tokens that the engine recognizes.
     const DATES: &str = r"
         const parts = ['1', '01', '2020', '2020-01-01', '-', '/', '+', '00', ' ', ' ', ' ', 'Jan', 'January', 'x', 'T10:00', '10:00', ':30',
           '.5', 'Z', ' Z', 'GMT', ' GMT', ' UTC', 'EST', '+0200', '-0200', '+02:00', ' PM', 'AM', '(', ')', ' (x)', '\0', ',', 'Wed', 'é', ' '.repeat(60)]

@@ -1,4 +1,4 @@
-//! A script in a heap: its functions, and what their failures say.
+//! Metadata of a loaded script, and the messages for its failures.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use crate::explain::explain;
 use crate::options::Options;
 use crate::watch::{Limit, Turn};
 
-/// What a script is, as far as Rust has to know.
+/// The metadata that Rust needs about a script.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
     /// The names of the methods, in the order of the file.
     pub(crate) methods: Vec<String>,
     /// Where each of them begins, as `file:line`.
     pub(crate) places: Vec<Option<String>>,
-    /// How many arguments each of them takes, as it says itself.
+    /// The number of arguments that each method declares.
     pub(crate) lengths: Vec<u32>,
     pub(crate) reducer_place: Option<String>,
     pub(crate) invariant_place: Option<String>,
-    /// What the script says its version is.
+    /// The version that the script declares.
     pub(crate) version: u32,
     /// An exported `version` without `migrate`.
     pub(crate) ignored_version: Option<u32>,
@@ -28,15 +28,15 @@ pub(crate) struct Script {
     pub(crate) migrator_place: Option<String>,
     pub(crate) has_migrator: bool,
     pub(crate) waker_place: Option<String>,
-    /// Whether it says when it wants to be woken.
+    /// Whether the script exports `wake`.
     pub(crate) has_waker: bool,
     pub(crate) sampler_place: Option<String>,
-    /// Whether it makes calls up by itself.
+    /// Whether the script exports `sample`.
     pub(crate) has_sampler: bool,
 }
 
 impl Script {
-    /// What the caller of a method is told.
+    /// Builds the failure that the caller of `method` receives.
     pub(crate) fn failure_of(&self, cut: Cut, method: &str, turn: Turn, options: &Options) -> Failure {
         let who = match turn {
             Turn::Method => method.to_owned(),
@@ -53,12 +53,12 @@ impl Script {
     }
 }
 
-/// What is told of code that was stopped by its limit of time, or of memory.
+/// Message fragments for code that was stopped by the time or memory limit.
 const RAN_LONGER: &str = "ran longer than";
 
 const NEEDED_MORE: &str = "needed more than";
 
-/// What code did that hit a limit.
+/// Describes the limit that was exceeded.
 pub(crate) fn over(limit: Limit, options: &Options, time: Duration) -> String {
     match limit {
         Limit::Time => format!("{RAN_LONGER} {time:?} and was stopped"),
@@ -71,7 +71,7 @@ pub(crate) fn over(limit: Limit, options: &Options, time: Duration) -> String {
     }
 }
 
-/// The failure that the world inside wrote: a letter, and JSON.
+/// Parses a failure as the prelude encodes it: a tag letter followed by JSON.
 pub(crate) fn failure(line: &str) -> Failure {
     #[derive(serde::Deserialize)]
     struct Written {
@@ -84,7 +84,7 @@ pub(crate) fn failure(line: &str) -> Failure {
     }
 }
 
-/// The failure with this place, if it has none of its own.
+/// Sets the failure's location to `place`, unless it already has one.
 pub(crate) fn placed(failure: Failure, place: &Option<String>) -> Failure {
     Failure { at: failure.at.or_else(|| place.clone()), ..failure }
 }
@@ -93,29 +93,29 @@ pub(crate) fn name(exception: &Exception<'_>) -> String {
     exception.as_object().get("name").unwrap_or_else(|_| "Error".into())
 }
 
-/// What the world inside gave Rust.
+/// Returns the object that the prelude exports to Rust.
 pub(crate) fn world<'js>(ctx: &Ctx<'js>) -> rquickjs::Result<Object<'js>> {
     ctx.userdata::<Object>().map(|world| world.clone()).ok_or(rquickjs::Error::Unknown)
 }
 
-/// A function of the world inside.
+/// Looks up a function of the prelude.
 pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Function<'js>> {
     world(ctx)?.get(name)
 }
 
-/// Whether a call failed because it came to no end in its time, or in its memory, which takes as long.
+/// Returns whether a call failed by exceeding its time limit or its memory limit, which takes as long to reach.
 #[must_use]
 pub fn went_over_a_limit(failure: &Failure) -> bool {
     let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|said| failure.message.contains(said));
     is_limit && failure.message.ends_with("and was stopped")
 }
 
-/// Why code was cut short.
+/// The reason why code was stopped.
 #[derive(Debug)]
 pub(crate) enum Cut {
-    /// It hit a limit.
+    /// The code hit a limit, at this location if known.
     Limit(Limit, Option<String>),
-    /// Something else escaped: a bug of this crate or of the engine.
+    /// Another error escaped, which indicates a bug in this crate or the engine.
     Other(Failure),
 }
 
@@ -126,7 +126,7 @@ impl Cut {
         }
     }
 
-    /// What is told of code that belongs to no call.
+    /// Converts to a failure. `who` names the code that was stopped.
     pub(crate) fn into_failure(self, who: &str, options: &Options) -> Failure {
         match self {
             Cut::Limit(limit, at) => {

@@ -1,4 +1,4 @@
-//! The files of a script: found, read once, and kept, so that another heap loads the very same.
+//! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -15,39 +15,38 @@ use crate::spread;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// What Node.js tries when an import leaves out the end of a file's name.
+/// The suffixes that Node.js tries for an import without an extension.
 const ENDINGS: [&str; 6] = ["", ".js", ".mjs", ".cjs", ".json", "/index.js"];
 
-/// The files of one script, named relative to the directory of its first file: names that are the same on every node.
+/// The files of one script. Names are relative to the entry file's directory, so they are the same on every node.
 #[derive(Debug)]
 pub(crate) struct Sources {
-    /// Where files are looked for; `None` when there are only those in `texts`.
+    /// The directory to read files from, or `None` if only those in `texts` exist.
     root: Option<PathBuf>,
     entry: String,
     texts: Mutex<BTreeMap<String, Text>>,
-    /// What the engine is given in place of them.
+    /// The rewritten texts that the engine runs instead.
     pub(crate) rewritten: Arc<spread::Texts>,
     /// Set for a history that an earlier release began, which never has [`IMMER_RULES`].
     keeps_earlier_rules: bool,
     lines: OnceLock<Option<LineTable>>,
 }
 
-/// The files of a script, as a history carries them.
+/// A script's files, as stored in a history.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Edition<T: Ord> {
     entry: T,
     files: BTreeMap<T, T>,
-    /// Left out for [`RULES`], as by the releases that had no others.
+    /// Omitted for [`RULES`], which matches releases that had no other rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules: Option<u32>,
 }
 
-/// The text of a file. Its lines end with a line feed, whatever they end with in the file: so a function's own text is the
-/// same on every node.
+/// The text of a file. Line endings are normalized to LF, so that a function's source is the same on every node.
 #[derive(Clone, Debug)]
 struct Text {
     runs: Arc<str>,
-    /// As it stands in the file, where that differs: earlier releases took their digest of it.
+    /// The text with its original line endings, if they differ. Earlier releases computed their digest from it.
     raw: Option<Arc<str>>,
 }
 
@@ -61,13 +60,13 @@ impl Text {
         Text { runs: runs.replace("\r\n", "\n").replace('\r', "\n").into(), raw }
     }
 
-    /// What of it makes the script the one that it is. An editor adds a line feed at the end, and a compiler the name of a
-    /// map of its own output.
+    /// Returns the text that counts for the digest. It excludes trailing newlines, which editors add, and a source
+    /// map comment, which compilers add.
     fn counted(&self) -> &str {
         let text = self.runs.trim_end_matches('\n');
         let (before, last) = text.rsplit_once('\n').unwrap_or(("", text));
         let url = last.strip_prefix("//# sourceMappingURL=");
-        // Behind a blank, a backtick or a star it may be more than a comment.
+        // After a space, backtick or asterisk, the line may contain code.
         match url.is_some_and(|url| !url.contains([' ', '`', '*'])) {
             true => before.trim_end_matches('\n'),
             false => text,
@@ -76,7 +75,7 @@ impl Text {
 }
 
 impl Sources {
-    /// The files around the one at `path`.
+    /// Uses the file at `path` as the entry file, and its directory as the root.
     pub(crate) fn on_disk(path: &Path) -> Result<Sources, String> {
         let path = path.canonicalize().map_err(|error| said(&error))?;
         let entry =
@@ -100,7 +99,7 @@ impl Sources {
         }
     }
 
-    /// The same files, as they were read.
+    /// Copies the files read so far. The copy never reads from disk.
     pub(crate) fn copy(&self) -> Sources {
         Sources {
             root: None,
@@ -112,7 +111,7 @@ impl Sources {
         }
     }
 
-    /// The same files, as earlier releases ran them.
+    /// Copies the files, to be run under the rules of earlier releases.
     pub(crate) fn with_earlier_rules(&self) -> Sources {
         Sources { keeps_earlier_rules: true, ..self.copy() }
     }
@@ -129,7 +128,7 @@ impl Sources {
         Some(lines.as_ref()?.translate(&self.entry, text))
     }
 
-    /// The files as JSON: the name of the first, and the texts of all.
+    /// Serializes the entry file's name and all files as JSON.
     pub(crate) fn to_edition(&self) -> Vec<u8> {
         let rules = Some(self.rules()).filter(|rules| *rules != RULES);
         let texts = self.texts();
@@ -157,13 +156,13 @@ impl Sources {
         &self.entry
     }
 
-    /// The names of what was read so far.
+    /// Returns the names of the files read so far.
     pub(crate) fn names(&self) -> Vec<String> {
         self.texts().keys().cloned().collect()
     }
 
-    /// The identity of the script: the rules that it runs by, its first file, and the names and texts of the files that this
-    /// one imports, in the order of their names. How the first file is called is nobody's business, and how lines end.
+    /// Returns the script's identity: a digest of its rules, the entry file's text, and the names and texts of the
+    /// other files in name order. The entry file's name and line endings do not count.
     pub(crate) fn digest(&self) -> Digest {
         self.digest_by(self.rules())
     }
@@ -180,9 +179,9 @@ impl Sources {
         hashed.digest()
     }
 
-    /// The digests that earlier releases have of these files. They were by earlier rules: see
-    /// [`with_earlier_rules`](Self::with_earlier_rules). That of d724e57 counted the name of the first file, and how lines end, too.
-    /// The files may have been saved otherwise since, so there is one for each kind of line end.
+    /// Returns the digests that earlier releases computed for these files, under earlier rules (see
+    /// [`with_earlier_rules`](Self::with_earlier_rules)). Release d724e57 also hashed the entry file's name and the
+    /// line endings. Those may have changed since, so there is one digest for each kind of line ending.
     pub(crate) fn earlier_digests(&self) -> Vec<Digest> {
         let by_rules: Vec<_> = (1..self.rules()).map(|rules| self.digest_by(rules)).collect();
         let texts = self.texts();
@@ -206,7 +205,7 @@ impl Sources {
         digests
     }
 
-    /// Which file an import means.
+    /// Resolves an import in the file `base` to a file name.
     pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, String> {
         if specifier == "conflux" || specifier.starts_with("conflux/") {
             return Err(format!(
@@ -239,7 +238,7 @@ impl Sources {
         }
         let path = self.path(name).ok_or_else(|| format!("there is no file {name}"))?;
         let mut bytes = Vec::new();
-        // What is no regular file does not say how long it is, and may have no end.
+        // A special file reports no length and may be endless.
         let file = std::fs::File::open(&path).map_err(|error| said(&error))?;
         file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| said(&error))?;
         if bytes.len() as u64 > FILE_BYTES_MAX {
@@ -251,18 +250,18 @@ impl Sources {
         Ok(runs)
     }
 
-    /// Whether what was loaded so far may make getters: see [`accessors`].
+    /// Returns whether the files loaded so far may create getters. See [`accessors`].
     pub(crate) fn may_have_accessors(&self) -> bool {
         self.texts().values().any(|text| accessors::may_be_in(&text.runs))
     }
 
-    /// Whether a file has a build of Immer in it whose properties have other names than in Immer's source: its production builds for
-    /// CommonJS and for browsers.
+    /// Returns whether a file contains a build of Immer with mangled property names, as its production builds for
+    /// CommonJS and browsers have.
     pub(crate) fn have_mangled_immer(&self) -> bool {
         self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
     }
 
-    /// The first place that has a power of a fraction: see [`powers`].
+    /// Returns the location of the first `**` with a fraction. See [`powers`].
     pub(crate) fn power_of_a_fraction(&self) -> Option<String> {
         let texts = self.texts();
         let place = texts
@@ -272,7 +271,7 @@ impl Sources {
         Some(self.unbundled(&place).unwrap_or(place))
     }
 
-    /// The command that makes one file of many.
+    /// Returns the command that bundles `file` with its imports.
     pub(crate) fn bundling(&self, file: &str) -> String {
         let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
         format!("npx esbuild {file} --bundle --format=esm --outfile={stem}.bundle.js")
@@ -296,7 +295,7 @@ impl Sources {
         self.texts().contains_key(name) || self.path(name).is_some_and(|path| path.is_file())
     }
 
-    /// Where a file is; a link that leads out of the directory is as good as no file.
+    /// Returns the path of a file. A symlink that leads outside the root counts as missing.
     fn path(&self, name: &str) -> Option<PathBuf> {
         let root = self.root.as_ref()?;
         let path = root.join(name).canonicalize().ok()?;
@@ -308,7 +307,7 @@ impl Sources {
     }
 }
 
-/// Texts in a row, each with its length before it.
+/// Digest input: a sequence of length-prefixed strings.
 #[derive(Default)]
 struct Hashed(Vec<u8>);
 
@@ -323,7 +322,7 @@ impl Hashed {
     }
 }
 
-/// Refuses what is not JavaScript yet.
+/// Rejects file types that must first be compiled to JavaScript.
 pub(crate) fn supported(name: &str) -> Result<(), String> {
     match name.rsplit_once('.') {
         Some((_, "ts" | "mts" | "cts")) => {
@@ -422,7 +421,7 @@ mod tests {
 
     #[test]
     fn what_the_release_of_d724e57_saved_is_recognized() {
-        // Of "1\n2\n" and "3\n" in a.js and b.js, by that release.
+        // That release's digest of "1\n2\n" in a.js and "3\n" in b.js.
         let saved = Digest(0x1762_73d6_c15c_c901_82ff_b095_2c53_6ad4);
         for ends in ["\n", "\r\n"] {
             let (text, imported) = (format!("1{ends}2{ends}"), format!("3{ends}"));

@@ -1,20 +1,20 @@
-//! Rewrites the copies of a script into calls, before the engine reads it.
+//! Rewrites spreads and other copies in a script into function calls, before the engine parses it.
 //!
-//! Reducers copy: `{ ...state, [id]: next }`, `[...list, x]`. The engine copies each entry then. A call of a function of the
-//! world inside (`world/spread.js`) can do the same to a tree without that. The functions do exactly as the syntax does, and
-//! in the same order; an expression for which that cannot be had stays as it is.
+//! Reducers often copy, as in `{ ...state, [id]: next }` or `[...list, x]`, and the engine would copy every entry.
+//! The functions of the prelude (`world/spread.js`) avoid that for trees. They have the same semantics and
+//! evaluation order as the syntax. An expression for which that is impossible is left unchanged.
 //!
-//! | written | runs |
+//! | source | rewritten |
 //! |-|-|
 //! | `{ ...a, k: v, ...b }` | `all(put(copy(a), 'k', v), b)` |
-//! | the same with one or two values, where nothing can tell | `set(a, 'k', v)` |
+//! | the same with one or two values, if the order is unobservable | `set(a, 'k', v)` |
 //! | `[x, ...a, y]` | `push(append([x], a), y)` |
 //! | `const { [id]: gone, ...rest } = a` | `const { 0: gone, 1: rest } = take1(some(a), id)` |
 //! | `Object.assign({}, a)` | `assign(Object, Object.assign, [{}, a])` |
-//! | `export const initialState = { ... }` | `initial({ ... })`: a large one is kept as a tree, and not twice |
+//! | `export const initialState = { ... }` | `initial({ ... })`, which stores a large value only once, as a tree |
 //!
-//! No line break moves: errors name lines. Nor can a script tell by `toString` of a function: two texts never become the
-//! same one, so [`Texts::written`] finds what was written.
+//! Line breaks are preserved, so errors name the right lines. A function's `toString` does not reveal the rewrite
+//! either: different sources never produce the same text, so [`Texts::written`] can recover the original.
 
 mod edits;
 mod find;
@@ -28,13 +28,14 @@ use self::edits::Edited;
 use crate::accessors;
 pub(crate) use crate::spread::edits::GLOBAL;
 
-/// What became of the files of a script. Heaps that load the same files share it, for parsing takes longer than loading.
+/// A cache of a script's rewritten files. Heaps that load the same files share it, because parsing takes longer
+/// than loading.
 #[derive(Debug, Default)]
 pub(crate) struct Texts(Mutex<BTreeMap<String, Option<Arc<Edited>>>>);
 
 impl Texts {
-    /// Hands the rewritten text of a file to the engine, or the one that was written, where the engine refuses the other: what
-    /// it says is about the script then.
+    /// Passes the rewritten text of a file to `take`. If that fails, retries with the original, so that errors
+    /// refer to the user's code.
     pub(crate) fn hand_over<T>(
         &self,
         ctx: &Ctx<'_>,
@@ -48,7 +49,7 @@ impl Texts {
         })
     }
 
-    /// What was written where a function has this text now.
+    /// Returns the original source of a function, given its rewritten source.
     pub(crate) fn written(&self, function: &str) -> Option<String> {
         let texts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         texts.values().flatten().find_map(|edited| edited.written(function)).map(str::to_owned)
@@ -56,14 +57,15 @@ impl Texts {
 
     fn edited(&self, name: &str, text: &str) -> Option<Arc<Edited>> {
         let mut texts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // The first file is all there is if it imports none.
+        // An entry file without imports is the whole script.
         let is_alone = texts.is_empty() && !text.contains("import") && !text.contains("require");
-        // The text of a name never changes: see `Sources`.
+        // A file's text never changes, so its name is a valid cache key. See `Sources`.
         texts.entry(name.to_owned()).or_insert_with(|| rewrite(text, is_alone && is_quiet(text)).map(Arc::new)).clone()
     }
 }
 
-/// The text with its copies rewritten; none where there are none, or where the parser does not understand all of it.
+/// Rewrites the copies in `text`. Returns `None` if there are none, or if the parser does not understand the whole
+/// text.
 fn rewrite(text: &str, is_quiet: bool) -> Option<Edited> {
     let may_copy = ["...", ".assign", "initialState"].iter().any(|part| text.contains(part));
     if !may_copy || text.contains(GLOBAL) {
@@ -73,7 +75,8 @@ fn rewrite(text: &str, is_quiet: bool) -> Option<Edited> {
     (!edits.is_empty()).then(|| Edited::new(text, edits))
 }
 
-/// Whether reading a property, copying an object or making a text of it never runs code of the program.
+/// Returns whether the program is quiet: reading a property, copying an object or converting it to a string never
+/// runs script code.
 fn is_quiet(text: &str) -> bool {
     const WORDS: [&str; 10] =
         ["Proxy", "defineProp", "__define", "create", "valueOf", "toString", "toPrimitive", "iterator", "yield", "\\u"];

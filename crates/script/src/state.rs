@@ -1,4 +1,4 @@
-//! A state: a tree, which scripts see as one of their own values.
+//! A script's state: a tree that the script sees as a JavaScript value.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -11,11 +11,11 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::tree::Tree;
 
-/// A state of a script. A copy takes no time, and shares what is not changed since.
+/// The state of a script. Cloning takes constant time, and clones share their unchanged parts.
 #[derive(Clone, Default)]
 pub struct ScriptState {
     tree: Tree,
-    /// The JSON text, once somebody asked.
+    /// The JSON text, cached on first use.
     text: OnceLock<Arc<str>>,
 }
 
@@ -28,16 +28,16 @@ impl ScriptState {
         &self.tree
     }
 
-    /// Has the tree changed, in place where no one else has it.
+    /// Changes the tree and clears the cached JSON. Unshared parts are changed in place.
     pub(crate) fn change<R>(&mut self, change: impl FnOnce(&mut Tree) -> R) -> R {
         self.text = OnceLock::new();
         change(&mut self.tree)
     }
 
-    /// The state as JSON text. Written once a state, when first asked for; keys keep their order.
+    /// Returns the state as JSON text, with keys in order. The text is cached on first use.
     ///
     /// # Errors
-    /// None any more.
+    /// Never fails.
     pub fn json(&self) -> Result<Arc<str>, PayloadError> {
         if let Some(text) = self.text.get() {
             return Ok(text.clone());
@@ -46,7 +46,7 @@ impl ScriptState {
         Ok(self.text.get_or_init(|| text.into()).clone())
     }
 
-    /// Writes the JSON text piece by piece, and gives its digest.
+    /// Streams the JSON text to `output`, and returns its digest.
     fn pass(&self, output: &mut dyn Write) -> io::Result<Digest> {
         let mut hashing = Hashing { output, hasher: Xxh3::new() };
         self.tree.write_json(&mut hashing)?;
@@ -54,7 +54,7 @@ impl ScriptState {
     }
 }
 
-/// Takes the digest of what goes through.
+/// A writer that hashes the bytes that it forwards.
 struct Hashing<'a> {
     output: &'a mut dyn Write,
     hasher: Xxh3,
@@ -88,7 +88,7 @@ impl PartialEq for ScriptState {
     }
 }
 
-/// Bytes: its JSON text.
+/// Encoded as its JSON text.
 impl Payload for ScriptState {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         self.tree.write_json(bytes).map_err(PayloadError::new)

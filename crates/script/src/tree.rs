@@ -1,7 +1,7 @@
-//! States as persistent trees: a copy takes no time, and shares what is not changed since.
+//! States as persistent trees. Cloning takes constant time, and clones share their unchanged parts.
 //!
-//! What only one has is changed in place. An object takes little more than its text: names that objects have in common are
-//! kept once ([`keys`]), and a value takes 16 bytes.
+//! Unshared parts are changed in place. An object takes little more memory than its JSON: objects of the same shape
+//! share their key names ([`keys`]), and a value takes 16 bytes.
 
 mod diff;
 mod json;
@@ -29,22 +29,22 @@ pub(crate) enum Tree {
     Bool(bool),
     /// Finite, and never -0.
     Number(f64),
-    /// A text of few bytes, and how many they are.
+    /// A short string stored inline: its length and bytes.
     Short(u8, [u8; SHORT_MAX]),
     Text(ThinArc<(), u8>),
-    /// An object of few properties, in JavaScript's order.
+    /// A small object, with its properties in JavaScript's order.
     Record(Slots<Tree>),
-    /// An object of many.
+    /// A large object.
     Map(Arc<Map<Tree>>),
-    /// A list of few items.
+    /// A short list.
     Row(ThinArc<(), Tree>),
-    /// A list of many.
+    /// A long list.
     Vector(Arc<Vector<Tree>>),
 }
 
-/// A text of so many bytes needs no memory of its own.
+/// Maximum length of an inline string, in bytes.
 const SHORT_MAX: usize = 14;
-/// An object of so many properties lies in a row.
+/// Maximum number of properties in a `Record`.
 const RECORD_MAX: usize = 16;
 
 impl Tree {
@@ -67,7 +67,7 @@ impl Tree {
         Tree::Number(number + 0.0)
     }
 
-    /// The bytes of a text.
+    /// Returns the bytes of a string.
     pub(crate) fn as_text(&self) -> Option<&[u8]> {
         match self {
             Tree::Short(length, bytes) => Some(&bytes[..usize::from(*length)]),
@@ -80,7 +80,7 @@ impl Tree {
         matches!(self, Tree::Record(_) | Tree::Map(_))
     }
 
-    /// How many properties or items there are.
+    /// Returns the number of properties or items.
     pub(crate) fn len(&self) -> usize {
         match self {
             Tree::Record(slots) => slots.values().len(),
@@ -99,7 +99,7 @@ impl Tree {
         }
     }
 
-    /// Has the value of a property changed in place; `None` where there is none.
+    /// Changes a property's value in place. Returns `None` if the property does not exist.
     pub(crate) fn change<R>(&mut self, name: Name<'_>, change: impl FnOnce(&mut Tree) -> R) -> Option<R> {
         match self {
             Tree::Record(slots) => {
@@ -111,7 +111,7 @@ impl Tree {
         }
     }
 
-    /// Sets a property of an object; a new one comes last, but for array indexes.
+    /// Sets a property of an object. A new property goes last, unless its name is an array index.
     pub(crate) fn put(&mut self, name: Name<'_>, value: Tree) {
         let mut value = Some(value);
         if self.change(name, |old| *old = value.take().unwrap_or_default()).is_some() {
@@ -138,7 +138,8 @@ impl Tree {
         }
     }
 
-    /// Adds the properties of another object that neither this one has nor `known`. Anything else than two objects is left as it is.
+    /// Adds the properties of `other` that neither `self` nor `known` has. Does nothing unless `self` and `other`
+    /// are objects.
     pub(crate) fn complete(&mut self, other: &Tree, known: Option<&Tree>) {
         if self.is_object() {
             let is_known = |name| known.is_some_and(|known| known.is_object() && known.get(name).is_some());
@@ -150,7 +151,8 @@ impl Tree {
         }
     }
 
-    /// Whether it is another one, or an object that has all properties of another one, with the same values.
+    /// Returns whether `self` equals `other`, or is an object that has all properties of `other` with the same
+    /// values.
     pub(crate) fn extends(&self, other: &Tree) -> bool {
         if !(self.is_object() && other.is_object()) {
             return self.has_same_json(other);
@@ -176,7 +178,7 @@ impl Tree {
         }
     }
 
-    /// Goes through the properties of an object, in JavaScript's order.
+    /// Visits the properties of an object in JavaScript's order.
     pub(crate) fn each_property<'a>(&'a self, mut see: impl FnMut(Name<'a>, &'a Tree)) {
         match self {
             Tree::Record(slots) => {
@@ -187,7 +189,7 @@ impl Tree {
         }
     }
 
-    /// Whether they are one: not only equal, but the same memory.
+    /// Returns whether both are the same object or list in memory.
     pub(crate) fn is_same(&self, other: &Tree) -> bool {
         match (self, other) {
             (Tree::Record(a), Tree::Record(b)) => a.is_same(b),
@@ -198,8 +200,8 @@ impl Tree {
         }
     }
 
-    /// Whether it nests more than so many levels deep, or is too large: `is_enough` is asked with how many values each part has. One
-    /// part may be there many times, and is gone through each time.
+    /// Returns whether the tree nests more than `levels` deep, or `is_enough` returns `true`. `is_enough` is called
+    /// with the length of each object and list. A shared part is visited once for each occurrence.
     pub(crate) fn is_deeper_than(&self, levels: usize, is_enough: &mut dyn FnMut(usize) -> bool) -> bool {
         if !self.is_object() && !self.is_list() {
             return false;
@@ -217,10 +219,10 @@ impl Tree {
     }
 }
 
-/// Properties on their way into an object.
+/// Collects the properties of a new object.
 #[derive(Default)]
 pub(crate) struct Builder {
-    /// Where each name ends, and its value.
+    /// The end offset of each name in `names`, and its value.
     values: Vec<(usize, Tree)>,
     names: Vec<u8>,
 }
@@ -230,7 +232,7 @@ impl Builder {
         Builder { values: Vec::with_capacity(properties), names: Vec::with_capacity(properties * 8) }
     }
 
-    /// Adds a property. Of two with one name the last counts, where the first stands.
+    /// Adds a property. A duplicate name keeps the first position and the last value.
     pub(crate) fn add(&mut self, name: &[u8], value: Tree) {
         self.begin(name);
         self.finish(value);
@@ -265,7 +267,7 @@ impl Builder {
     }
 }
 
-/// Has each name once, among few.
+/// Merges duplicate names. Takes quadratic time, so it is only for small objects.
 fn unite(properties: &mut Vec<(Name<'_>, Tree)>) {
     let mut nth = 0;
     while nth < properties.len() {

@@ -1,4 +1,4 @@
-//! The watch over code that runs: remembers what limit it hit, and stops it; or only reports it.
+//! Monitors running code: records which limit it hit and stops it, or only reports that it is slow.
 
 #![expect(clippy::disallowed_methods, reason = "a call has a limit of real time")]
 
@@ -12,20 +12,20 @@ use crate::memory::Memory;
 /// How long applying one batch may take before that is reported.
 const APPLY_REPORT: Duration = Duration::from_secs(5);
 
-/// Code that runs for so long is told of, and then each time that it has taken twice as long.
+/// Running code is flagged as long-running after this time, and again each time its duration doubles.
 const LONG: Duration = Duration::from_millis(1);
 
-/// What counts as so long where steps are counted: from one time that the engine asks to the next. The shortest steps take
-/// about as much, and others more: nothing is stopped by it that the clock would let go on.
+/// The time charged per interrupt check when steps are counted. The fastest steps take about this long, so counting
+/// never stops code that the clock would allow.
 const COUNTED: Duration = Duration::from_micros(20);
 
-/// Where steps are counted, code is stopped after so long by the clock all the same: some steps are long.
+/// The real-time limit that still applies when steps are counted, because some steps are slow.
 const COUNTED_REAL_MAX: Duration = Duration::from_secs(20);
 
-/// What the engine asks while it runs code: the interrupt handler, some thousands of steps apart; the hook on errors.
+/// The state behind the engine's error hook and its interrupt handler, which runs every few thousand steps.
 ///
-/// A limit that was hit stays hit until other code starts, whatever the script does about the exception: what a limit
-/// did must not be a part of an outcome.
+/// A limit stays hit until the next run starts, even if the script catches the exception. The effects of a limit
+/// must not become part of an outcome.
 #[derive(Debug)]
 pub(crate) struct Watch {
     memory: Arc<Memory>,
@@ -34,22 +34,22 @@ pub(crate) struct Watch {
     task: Mutex<Task>,
 }
 
-/// Code that runs.
+/// One run of script code.
 #[derive(Clone, Copy, Debug)]
 struct Task {
     started: Instant,
-    /// When it is told next that it takes long.
+    /// The duration after which the run is next flagged as long-running.
     long_after: Duration,
-    /// On the leader only. Where there is none, nothing may stop, for the nodes would differ.
+    /// Set only on the leader. Without a limit the code must not be stopped, or nodes would diverge.
     limit: Option<Duration>,
-    /// It was reported that it takes very long.
+    /// The warning about a very slow run was logged.
     is_reported: bool,
-    /// How often the engine asked.
+    /// Number of interrupt checks so far.
     asked: u32,
-    /// How often the code was told to stop. More than once: something swallowed it.
+    /// Number of times that the code was interrupted. More than one means that an interrupt was swallowed.
     stops: u32,
     is_late: bool,
-    /// Who used up the stack.
+    /// The kind of function that overflowed the stack.
     stack: Option<Turn>,
 }
 
@@ -60,11 +60,11 @@ pub(crate) enum Limit {
     Stack,
 }
 
-/// Who runs. The world inside knows them by their numbers (`turn.js`).
+/// The kind of script function that is running. The prelude uses the same numbers (`turn.js`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Turn {
-    /// Neither: the file loads, or it is not known.
+    /// The file is loading, or the function is unknown.
     Unknown,
     Method,
     Reducer,
@@ -85,7 +85,7 @@ impl Turn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hit {
     pub(crate) limit: Limit,
-    /// The code was stopped by it at once. Else what it did afterwards is not to be believed.
+    /// The code stopped immediately. Otherwise, what it did afterwards cannot be trusted.
     pub(crate) is_last: bool,
     pub(crate) turn: Turn,
 }
@@ -102,13 +102,13 @@ impl Watch {
         Watch { memory, counts, task: Mutex::new(Task::new(None)) }
     }
 
-    /// From now on the code is stopped after `limit`, or when it hits another limit; without one it is reported once that it takes very
-    /// long.
+    /// Starts a run, which is stopped after `limit` or when it hits another limit. With `None` it is never stopped,
+    /// and a very slow run is reported once.
     pub(crate) fn start(&self, limit: Option<Duration>) {
         *self.task() = Task::new(limit);
     }
 
-    /// Whether the code that runs is to be stopped.
+    /// The interrupt handler. Returns whether the running code must stop.
     pub(crate) fn stops(&self) -> bool {
         let mut task = *self.task();
         task.asked = task.asked.saturating_add(1);
@@ -128,7 +128,8 @@ impl Watch {
         stops
     }
 
-    /// Whether the time is over. What runs natively may not ask for long, so this is looked at between calls, too.
+    /// Returns whether the time limit has passed. Native code may go long without an interrupt check, so this is
+    /// also called between calls.
     pub(crate) fn is_over(&self) -> bool {
         self.is_late(&self.task())
     }
@@ -138,7 +139,7 @@ impl Watch {
         task.limit.is_some_and(|limit| ran >= limit)
     }
 
-    /// How long the code has run by its steps.
+    /// Returns the duration of the run, measured in steps.
     pub(crate) fn counted(&self) -> Duration {
         COUNTED.saturating_mul(self.task().asked)
     }

@@ -1,7 +1,8 @@
-//! The world inside a heap: JavaScript of this crate that is evaluated before any user code.
+//! The prelude, called `world` in the code: this crate's JavaScript, which each heap evaluates before any user
+//! code.
 
-/// One function of what Rust lends (`host`), which gives back the functions that Rust calls. Its parts share one scope;
-/// their order is that of their `const`s.
+/// The source of one function that takes the `host` object and returns the functions that Rust calls. The files
+/// share one scope, and are ordered by the dependencies of their `const`s.
 pub(crate) const TEXT: &str = concat!(
     "(function (host) {\n'use strict';\n",
     include_str!("world/standard.js"),

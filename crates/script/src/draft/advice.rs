@@ -1,5 +1,5 @@
-//! Tells who copies large parts of the state to change a little of them, and what to write instead. Also who changes a copy and
-//! returns nothing.
+//! Warns about reducers that copy a large part of the state to change little of it, and suggests a replacement.
+//! Also warns about reducers that change a copy and return nothing.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -13,10 +13,10 @@ use super::lookup::find;
 use crate::place;
 use crate::tree::Tree;
 
-/// Where at least so many times as many stayed as they were.
+/// A copy is reported if the unchanged entries outnumber the changed ones by at least this factor.
 const KEPT_TIMES: usize = 10;
 
-/// What was told, and where a script last went through something large.
+/// The advice given so far, and the script locations needed to give more.
 #[derive(Default)]
 pub(super) struct Advice {
     is_watched: AtomicBool,
@@ -27,9 +27,9 @@ pub(super) struct Advice {
 struct Seen {
     told: BTreeSet<String>,
     said: Vec<String>,
-    /// In the action in hand.
+    /// Where the current action last iterated over a large value.
     walked_at: Option<String>,
-    /// Where a copy of an object was changed in the action in hand.
+    /// Where the current action first changed a copy of an object.
     copy_changed_at: Option<String>,
 }
 
@@ -43,7 +43,7 @@ struct Difference {
 }
 
 impl Advice {
-    /// From now on it is looked for copies, which takes time.
+    /// Enables the detection of copies, which costs time.
     pub(super) fn watch(&self) {
         self.is_watched.store(true, Relaxed);
     }
@@ -52,7 +52,7 @@ impl Advice {
         self.is_watched.load(Relaxed)
     }
 
-    /// A script changes a copy of an object.
+    /// Records that the script is changing a copy of an object.
     pub(super) fn copy_changes(&self, engine: Engine<'_>) {
         if self.seen().copy_changed_at.is_none() {
             let at = where_it_runs(engine);
@@ -60,7 +60,7 @@ impl Advice {
         }
     }
 
-    /// An action is over. `did_nothing`: the reducer returned nothing, and the state is as it was.
+    /// Ends an action. `did_nothing` means that the reducer returned nothing and the state is unchanged.
     pub(super) fn action_ends(&self, did_nothing: bool) {
         let mut seen = self.seen();
         seen.walked_at = None;
@@ -70,13 +70,13 @@ impl Advice {
         }
     }
 
-    /// A script has gone through most of something large: the line that it is in is likely to be the one that copies.
+    /// Records that the script has read half of a large value. Its current line is probably the one that copies.
     pub(super) fn walks(&self, engine: Engine<'_>) {
         let at = where_it_runs(engine);
         self.seen().walked_at = at;
     }
 
-    /// Looks at an object or a list that a script made and put into the state, under these names.
+    /// Checks whether the new object or list `made`, stored at `path`, is mostly a copy of the previous value.
     pub(super) fn look(&self, engine: Engine<'_>, before: &Tree, path: &[Atom], made: &Tree) {
         let mut old = before;
         for name in path {
@@ -108,7 +108,7 @@ impl Advice {
         seen.tell(advice);
     }
 
-    /// All that was told.
+    /// Returns all advice given so far.
     pub(super) fn said(&self) -> Vec<String> {
         self.seen().said.clone()
     }
@@ -125,7 +125,7 @@ impl Seen {
     }
 }
 
-/// The line of the script that runs.
+/// Returns the script's current `file:line`.
 fn where_it_runs(engine: Engine<'_>) -> Option<String> {
     let stack = engine.ask("whereAmI", &engine.undefined()).ok().filter(|stack| stack.kind() == Kind::Text)?;
     place::of_stack(&engine.with_text(&stack, |text| String::from_utf8_lossy(text).into_owned()).ok()?)
@@ -161,7 +161,7 @@ fn difference(old: &Tree, new: &Tree) -> Difference {
     found
 }
 
-/// One step of a path, as JavaScript writes it.
+/// Formats one path segment in JavaScript syntax.
 fn step(engine: Engine<'_>, name: &Atom) -> String {
     let shown = engine.with_key(name, |key| match key {
         Key::Index(index) => format!("[{index}]"),
@@ -176,5 +176,5 @@ fn step(engine: Engine<'_>, name: &Atom) -> String {
     shown.unwrap_or_default()
 }
 
-/// A value of so many parts is large: the development check tells who copies one.
+/// Number of entries from which a value counts as large. The development check reports copies of large values.
 pub(crate) const LARGE: usize = 1000;

@@ -1,6 +1,6 @@
-//! The engine's classes of objects that show a tree: one for objects, one for lists.
+//! The two QuickJS classes of views: one for objects, one for lists.
 //!
-//! The engine calls the functions below. They only unpack what it hands over; what is done is in `view.rs`.
+//! The engine calls the callbacks below. They only unpack their arguments; the logic is in `view.rs`.
 #![expect(unsafe_code, reason = "the engine is told of classes by pointers to functions; see also engine.rs")]
 
 use std::ffi::c_int;
@@ -17,14 +17,14 @@ static METHODS: JSClassExoticMethods = JSClassExoticMethods {
     get_own_property_names: Some(get_own_property_names),
     delete_property: Some(delete_property),
     define_own_property: Some(define_own_property),
-    // The engine makes these two of the others, and looks into the prototype itself.
+    // The engine derives these two from the others, and searches the prototype itself.
     has_property: None,
     get_property: None,
     set_property: Some(set_property),
 };
 
 impl Classes {
-    /// Makes the classes known to a runtime; objects of them have the prototypes of plain objects and lists.
+    /// Registers the classes with a runtime. Their instances have the prototypes of plain objects and arrays.
     pub(super) fn register(
         engine: Engine<'_>,
         object_prototype: &Held,
@@ -40,8 +40,8 @@ impl Classes {
                 exotic: (&raw const METHODS).cast_mut(),
             };
             let mut class = 0;
-            // SAFETY: the engine copies the definition, and only reads `METHODS`, which is there for ever. It takes over the
-            // count of the prototype.
+            // SAFETY: the engine copies the definition, and only reads `METHODS`, which is static. It takes
+            // ownership of the reference to the prototype.
             unsafe {
                 qjs::JS_NewClassID(runtime, &raw mut class);
                 if qjs::JS_NewClass(runtime, class, &raw const definition) < 0 {
@@ -54,12 +54,12 @@ impl Classes {
         Ok(Classes { object: make(object_prototype)?, list: make(list_prototype)? })
     }
 
-    /// An object that shows a view.
+    /// Wraps a view in a JavaScript object.
     pub(super) fn show(self, engine: Engine<'_>, view: View) -> Result<Held, Thrown> {
         let class = if view.is_list() { self.list } else { self.object };
         let (context, _) = engine.pointers();
-        // SAFETY: the class is known to this runtime. The object owns the box from here on, until `finalize`. Between the two
-        // calls nothing runs that could look for it.
+        // SAFETY: the class is registered with this runtime. The object owns the box until `finalize`. No code that
+        // could access the view runs between the two calls.
         unsafe {
             let object = qjs::JS_NewObjectClass(context, class);
             if qjs::JS_IsException(object) {
@@ -70,10 +70,10 @@ impl Classes {
         }
     }
 
-    /// The view that an object shows, if it is of these classes.
+    /// Returns the view behind `value`, if `value` is an instance of these classes.
     pub(super) fn view(self, value: &Held) -> Option<&View> {
         let mut class = 0;
-        // SAFETY: the value is alive, and so is its view for as long: views change by shared references only.
+        // SAFETY: the view lives as long as the value, and is only changed through shared references.
         unsafe {
             if !qjs::JS_IsObject(value.raw()) {
                 return None;
@@ -84,19 +84,19 @@ impl Classes {
     }
 }
 
-/// The view of an object that the engine calls us for.
+/// Returns the view behind an object passed to a callback.
 ///
 /// # Safety
-/// It is of our classes, and alive for `'a`.
+/// `object` must be an instance of the view classes, and alive for `'a`.
 unsafe fn view_of<'a>(object: JSValue) -> &'a View {
     let mut class = 0;
-    // SAFETY: the caller's promise: what it points to is what `show` put there.
+    // SAFETY: by the caller's guarantee, the opaque pointer is the one that `show` stored.
     unsafe { &*qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>() }
 }
 
 unsafe extern "C" fn finalize(_: *mut JSRuntime, object: JSValue) {
     let mut class = 0;
-    // SAFETY: called once, for an object of our classes. It has no view only if there was no memory for the object itself.
+    // SAFETY: called once per instance of the view classes. The view is null only if allocating the object failed.
     unsafe {
         let view = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>();
         if !view.is_null() {
@@ -107,7 +107,7 @@ unsafe extern "C" fn finalize(_: *mut JSRuntime, object: JSValue) {
 
 unsafe extern "C" fn mark(runtime: *mut JSRuntime, object: JSValue, mark: qjs::JS_MarkFunc) {
     let mut class = 0;
-    // SAFETY: as in `finalize`; the engine wants to be told of each count that the object holds.
+    // SAFETY: as in `finalize`. The garbage collector must see each reference that the object holds.
     unsafe {
         if let Some(view) = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>().as_ref() {
             view.each_held(|held| qjs::JS_MarkValue(runtime, held.raw(), mark));
@@ -121,7 +121,7 @@ unsafe extern "C" fn get_own_property(
     object: JSValue,
     name: JSAtom,
 ) -> c_int {
-    // SAFETY: the engine lends all of these for the time of the call. What is filled in is its own from then on.
+    // SAFETY: the arguments are valid during the call. The engine takes ownership of the values written to `found`.
     unsafe {
         let engine = Engine::new(context);
         let (object, view, name) = (engine.hold(object), view_of(object), engine.atom(name));
@@ -146,7 +146,7 @@ unsafe extern "C" fn get_own_property_names(
     count: *mut u32,
     object: JSValue,
 ) -> c_int {
-    // SAFETY: as above; the table is the engine's from then on.
+    // SAFETY: as above. The engine takes ownership of the table.
     unsafe {
         let engine = Engine::new(context);
         match view_of(object).names(engine).and_then(|names| engine.table(names)) {
@@ -200,7 +200,7 @@ unsafe extern "C" fn set_property(
         let name = engine.atom(name);
         let done = match object.is(&receiver) {
             true => view_of(object.raw()).set(engine, &object, &name, &value, flags.cast_unsigned()),
-            // It is the prototype of what is written to.
+            // The view is only a prototype of the receiver.
             false => engine.define(&receiver, &name, &value, qjs::JS_PROP_C_W_E | qjs::JS_PROP_THROW),
         };
         answer(done)

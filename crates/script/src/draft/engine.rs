@@ -1,11 +1,11 @@
-//! What drafts ask of the engine: the few of its functions that rquickjs has no safe form of.
+//! Wrappers for the QuickJS functions that drafts need and rquickjs has no safe API for.
 //!
-//! All that is unsafe about drafts is here and in `class.rs`. What keeps it sound:
-//! - The engine runs on one thread at a time. An [`Engine`] exists only while it waits for a call of ours, or while the heap's
-//!   lock is held.
-//! - A [`Held`] value and an [`Atom`] own one count, which they give back when they are dropped. Views hold them, and are
+//! All unsafe code of drafts is here and in `class.rs`. It is sound because:
+//! - The engine runs on one thread at a time. An [`Engine`] exists only during a callback from the engine, or while
+//!   the heap's lock is held.
+//! - A [`Held`] value and an [`Atom`] each own one reference, which they release on drop. Views hold them and are
 //!   themselves held by the engine, so none outlives its runtime.
-//! - A heap has one runtime and one context: values of another never come here.
+//! - A heap has one runtime and one context, and never receives values from another.
 #![expect(unsafe_code, reason = "as said above")]
 
 use std::ffi::c_int;
@@ -27,7 +27,7 @@ impl From<Thrown> for rquickjs::Error {
     }
 }
 
-/// The engine, while it waits for what we do.
+/// A handle to the engine, valid while this thread has exclusive access to it.
 #[derive(Clone, Copy)]
 pub(super) struct Engine<'a> {
     context: NonNull<JSContext>,
@@ -35,13 +35,13 @@ pub(super) struct Engine<'a> {
     marker: PhantomData<&'a ()>,
 }
 
-/// A value of the engine.
+/// An owned reference to an engine value.
 pub(super) struct Held {
     raw: JSValue,
     runtime: NonNull<JSRuntime>,
 }
 
-/// The name of a property, as the engine numbers names.
+/// An owned reference to an interned property name.
 pub(super) struct Atom {
     raw: JSAtom,
     runtime: NonNull<JSRuntime>,
@@ -55,15 +55,15 @@ pub(super) enum Kind {
     Number(f64),
     Text,
     Object,
-    /// A symbol, or a number that JSON has no form for.
+    /// A symbol, or a number that JSON cannot represent.
     Other,
 }
 
-/// What the name of a property says.
+/// A decoded property name.
 #[derive(Clone, Copy)]
 pub(super) enum Key<'a> {
     Index(u32),
-    /// UTF-8, but for halves of characters.
+    /// UTF-8, except for lone surrogates.
     Name(&'a [u8]),
     Symbol,
 }
@@ -75,14 +75,14 @@ const LENGTH: JSAtom = qjs::JS_ATOM_length as JSAtom;
 
 impl<'a> Engine<'a> {
     pub(super) fn of(ctx: &'a Ctx<'_>) -> Engine<'a> {
-        // SAFETY: a `Ctx` is proof that the heap is locked, and its context lives.
+        // SAFETY: a `Ctx` proves that the heap is locked and its context is alive.
         unsafe { Engine::new(ctx.as_raw().as_ptr()) }
     }
 
     /// # Safety
-    /// The context lives, and its runtime is this thread's, for as long as `'a`.
+    /// For `'a`, the context must be alive and this thread must have exclusive access to its runtime.
     pub(super) unsafe fn new(context: *mut JSContext) -> Engine<'a> {
-        // SAFETY: the caller's promise; a context always has a runtime.
+        // SAFETY: guaranteed by the caller. A context always has a runtime.
         let runtime = unsafe { qjs::JS_GetRuntime(context) };
         let (context, runtime) = (NonNull::new(context), NonNull::new(runtime));
         let (context, runtime) = context.zip(runtime).expect("the engine gives no null for either");
@@ -97,29 +97,29 @@ impl<'a> Engine<'a> {
         (self.raw(), self.runtime.as_ptr())
     }
 
-    /// Counts a value that is only lent to us.
+    /// Takes a new reference to a borrowed value.
     ///
     /// # Safety
-    /// It is alive, and a value of this engine.
+    /// `value` must be alive and belong to this engine.
     pub(super) unsafe fn hold(self, value: JSValue) -> Held {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { self.own(qjs::JS_DupValue(self.raw(), value)) }
     }
 
-    /// Takes over the count of a value.
+    /// Takes ownership of an existing reference.
     ///
     /// # Safety
-    /// The count is ours to give back.
+    /// The caller must own the reference.
     pub(super) unsafe fn own(self, raw: JSValue) -> Held {
         Held { raw, runtime: self.runtime }
     }
 
-    /// Takes over a value that may be an exception.
+    /// Takes ownership of a value that may be the exception marker.
     ///
     /// # Safety
-    /// As for [`own`](Self::own).
+    /// Same as [`own`](Self::own).
     unsafe fn result(self, raw: JSValue) -> Result<Held, Thrown> {
-        // SAFETY: only its tag is looked at. The mark of an exception has no count.
+        // SAFETY: only the tag is read. The exception marker is not reference-counted.
         if unsafe { qjs::JS_IsException(raw) } { Err(Thrown) } else { Ok(unsafe { self.own(raw) }) }
     }
 
@@ -135,30 +135,30 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn value<'js>(self, ctx: &Ctx<'js>, held: Held) -> Value<'js> {
-        // SAFETY: the count goes over to it.
+        // SAFETY: ownership of the reference moves to the `Value`.
         unsafe { Value::from_raw(ctx.clone(), held.into_raw()) }
     }
 
-    /// Counts an atom that is only lent to us.
+    /// Takes a new reference to a borrowed atom.
     ///
     /// # Safety
-    /// It is alive, and one of this engine.
+    /// `raw` must be alive and belong to this engine.
     pub(super) unsafe fn atom(self, raw: JSAtom) -> Atom {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         let raw = unsafe { qjs::JS_DupAtom(self.raw(), raw) };
         Atom { raw, runtime: self.runtime }
     }
 
     pub(super) fn atom_of(self, value: &Held) -> Result<Atom, Thrown> {
-        // SAFETY: the value is alive; the count of the atom is ours.
+        // SAFETY: the value is alive; we own the returned atom.
         let raw = unsafe { qjs::JS_ValueToAtom(self.raw(), value.raw) };
         if raw == qjs::JS_ATOM_NULL { Err(Thrown) } else { Ok(Atom { raw, runtime: self.runtime }) }
     }
 
-    /// The atom of a name in UTF-8.
+    /// Interns a UTF-8 name.
     pub(super) fn name(self, name: &[u8]) -> Result<Atom, Thrown> {
         if name.is_ascii() {
-            // SAFETY: the engine copies the bytes; the count of the atom is ours.
+            // SAFETY: the engine copies the bytes; we own the returned atom.
             let raw = unsafe { qjs::JS_NewAtomLen(self.raw(), name.as_ptr().cast(), name.len() as _) };
             return if raw == qjs::JS_ATOM_NULL { Err(Thrown) } else { Ok(Atom { raw, runtime: self.runtime }) };
         }
@@ -167,11 +167,11 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn text(self, text: &[u8]) -> Result<Held, Thrown> {
-        // SAFETY: the engine copies the bytes; what it gives back is ours.
+        // SAFETY: the engine copies the bytes; we own the result.
         unsafe { self.result(qjs::JS_NewStringLen(self.raw(), text.as_ptr().cast(), text.len() as _)) }
     }
 
-    /// The value of a tree that is neither an object nor a list.
+    /// Converts a tree that is neither an object nor a list.
     pub(super) fn scalar(self, tree: &Tree) -> Result<Held, Thrown> {
         let raw = match tree {
             Tree::Null => qjs::JS_NULL,
@@ -183,13 +183,13 @@ impl<'a> Engine<'a> {
             },
             _ => return self.text(tree.as_text().expect("an object or a list is lent")),
         };
-        // SAFETY: none of these has a count.
+        // SAFETY: none of these values is reference-counted.
         Ok(unsafe { self.own(raw) })
     }
 
     #[expect(clippy::cast_precision_loss, reason = "no list is that long")]
     pub(super) fn number(self, count: usize) -> Held {
-        // SAFETY: a number has no count.
+        // SAFETY: numbers are not reference-counted.
         unsafe {
             self.own(
                 whole(count as f64).map_or(qjs::__JS_NewFloat64(count as f64), |n| qjs::JS_MKVAL(qjs::JS_TAG_INT, n)),
@@ -198,33 +198,33 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn undefined(self) -> Held {
-        // SAFETY: it has no count.
+        // SAFETY: `undefined` is not reference-counted.
         unsafe { self.own(qjs::JS_UNDEFINED) }
     }
 
     pub(super) fn length(self) -> Atom {
-        // The engine's own names have no count.
+        // Built-in atoms are not reference-counted.
         Atom { raw: LENGTH, runtime: self.runtime }
     }
 
-    /// An atom whose number was [taken for good](Atom::into_raw) in this heap.
+    /// Takes a new reference to an atom that was [leaked](Atom::into_raw) in this heap.
     pub(super) fn kept_atom(self, raw: JSAtom) -> Atom {
-        // SAFETY: it is never given back.
+        // SAFETY: a leaked atom is never freed.
         unsafe { self.atom(raw) }
     }
 
-    /// The atom of an array index, one that takes 31 bits at most.
+    /// Returns the atom of an array index, which must fit in 31 bits.
     pub(super) fn index(self, index: u32) -> Atom {
-        // Such an atom has no count.
+        // Index atoms are not reference-counted.
         Atom { raw: index | IS_NUMBER, runtime: self.runtime }
     }
 
-    /// Shows what an atom says.
+    /// Calls `see` with the decoded atom.
     pub(super) fn with_key<R>(self, atom: &Atom, see: impl FnOnce(Key<'_>) -> R) -> Result<R, Thrown> {
         if atom.raw & IS_NUMBER != 0 {
             return Ok(see(Key::Index(atom.raw & !IS_NUMBER)));
         }
-        // SAFETY: the atom is alive; the value is ours.
+        // SAFETY: the atom is alive; we own the result.
         let name = unsafe { self.result(qjs::JS_AtomToValue(self.raw(), atom.raw)) }?;
         if name.kind() == Kind::Text {
             self.with_text(&name, |name| see(Key::Name(name)))
@@ -233,24 +233,24 @@ impl<'a> Engine<'a> {
         }
     }
 
-    /// Shows a string as UTF-8. Halves of characters are in there as three bytes, which are no UTF-8.
+    /// Calls `see` with a string's UTF-8 bytes. A lone surrogate appears as three bytes that are not valid UTF-8.
     pub(super) fn with_text<R>(self, text: &Held, see: impl FnOnce(&[u8]) -> R) -> Result<R, Thrown> {
         let mut length = 0;
         // SAFETY: the value is alive.
         let at = unsafe { qjs::JS_ToCStringLen2(self.raw(), &raw mut length, text.raw, false) };
         let Some(at) = NonNull::new(at.cast_mut()) else { return Err(Thrown) };
         let length = usize::try_from(length).expect("a string fits into memory");
-        // SAFETY: the engine gives so many bytes, and keeps them until they are given back.
+        // SAFETY: the engine returned `length` bytes, which stay valid until they are freed below.
         let seen = see(unsafe { std::slice::from_raw_parts(at.as_ptr().cast(), length) });
-        // SAFETY: given back once, and not used any more.
+        // SAFETY: freed once, and not used afterwards.
         unsafe { qjs::JS_FreeCString(self.raw(), at.as_ptr()) };
         Ok(seen)
     }
 
-    /// Whether it is a list of the engine's own, or a proxy of one.
+    /// Returns whether `value` is a native array or a proxy of one.
     pub(super) fn is_array(self, value: &Held) -> bool {
         let mut value = value.clone();
-        // SAFETY: the value is alive; what is behind a proxy is ours to give back.
+        // SAFETY: the value is alive; we own the returned proxy target.
         unsafe {
             while qjs::JS_IsProxy(value.raw) {
                 value = self.own(qjs::JS_GetProxyTarget(self.raw(), value.raw));
@@ -265,46 +265,46 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn is_extensible(self, object: &Held) -> bool {
-        // SAFETY: the value is alive. Only a proxy can throw, and a view is none.
+        // SAFETY: the value is alive. Only a proxy can throw, and a view is not a proxy.
         unsafe { qjs::JS_IsExtensible(self.raw(), object.raw) == 1 }
     }
 
     pub(super) fn prototype(self, object: &Held) -> Result<Held, Thrown> {
-        // SAFETY: the value is alive; what it gives back is ours.
+        // SAFETY: the value is alive; we own the result.
         unsafe { self.result(qjs::JS_GetPrototype(self.raw(), object.raw)) }
     }
 
-    /// The prototype that objects of a class have.
+    /// Returns the prototype of a class's instances.
     pub(super) fn class_prototype(self, class: qjs::JSClassID) -> Held {
-        // SAFETY: the class is known to the runtime; what it gives back is ours.
+        // SAFETY: the class is registered with the runtime; we own the result.
         unsafe { self.own(qjs::JS_GetClassProto(self.raw(), class)) }
     }
 
     pub(super) fn property(self, object: &Held, name: &Atom) -> Result<Held, Thrown> {
-        // SAFETY: both are alive; what it gives back is ours.
+        // SAFETY: both are alive; we own the result.
         unsafe { self.result(qjs::JS_GetProperty(self.raw(), object.raw, name.raw)) }
     }
 
     pub(super) fn item(self, list: &Held, nth: u32) -> Result<Held, Thrown> {
-        // SAFETY: the value is alive; what it gives back is ours.
+        // SAFETY: the value is alive; we own the result.
         unsafe { self.result(qjs::JS_GetPropertyUint32(self.raw(), list.raw, nth)) }
     }
 
     pub(super) fn new_object(self) -> Result<Held, Thrown> {
-        // SAFETY: what it gives back is ours.
+        // SAFETY: we own the result.
         unsafe { self.result(qjs::JS_NewObject(self.raw())) }
     }
 
     pub(super) fn new_list(self, items: Vec<Held>) -> Result<Held, Thrown> {
         let items: Vec<_> = items.into_iter().map(Held::into_raw).collect();
         let count = c_int::try_from(items.len()).map_err(|_| self.throw_out_of_memory())?;
-        // SAFETY: there are so many, and the engine takes over a count of each, also where it fails.
+        // SAFETY: `items` has `count` values. The engine takes ownership of each, even on failure.
         unsafe { self.result(qjs::JS_NewArrayFrom(self.raw(), count, items.as_ptr())) }
     }
 
-    /// Defines a property of an object that is no view; false where it cannot be.
+    /// Defines a property on an object that is not a view. Returns `false` if the object refuses it.
     pub(super) fn define(self, object: &Held, name: &Atom, value: &Held, flags: u32) -> Result<bool, Thrown> {
-        // SAFETY: all are alive; the engine takes over a count of the value.
+        // SAFETY: all are alive; the engine takes ownership of the new reference to the value.
         let done = unsafe {
             let value = qjs::JS_DupValue(self.raw(), value.raw);
             qjs::JS_DefinePropertyValue(self.raw(), object.raw, name.raw, value, flags as c_int)
@@ -312,17 +312,17 @@ impl<'a> Engine<'a> {
         if done < 0 { Err(Thrown) } else { Ok(done > 0) }
     }
 
-    /// Lets no more properties come to an object.
+    /// Makes an object non-extensible.
     pub(super) fn close(self, object: &Held) {
         // SAFETY: the value is alive. Only a proxy can refuse.
         unsafe { qjs::JS_PreventExtensions(self.raw(), object.raw) };
     }
 
-    /// Whether a property is as a literal makes it: with a value, and enumerable.
+    /// Returns whether a property is an enumerable data property, as a literal creates it.
     pub(super) fn is_plain(self, object: &Held, name: &Atom) -> Result<bool, Thrown> {
         let undefined = qjs::JS_UNDEFINED;
         let mut found = qjs::JSPropertyDescriptor { flags: 0, value: undefined, getter: undefined, setter: undefined };
-        // SAFETY: both are alive. What it fills in is ours, and given back right here.
+        // SAFETY: both are alive. We own the values written to `found`, and release them here.
         let is_there = unsafe { qjs::JS_GetOwnProperty(self.raw(), &raw mut found, object.raw, name.raw) };
         let parts = unsafe { [self.own(found.value), self.own(found.getter), self.own(found.setter)] };
         drop(parts);
@@ -330,7 +330,7 @@ impl<'a> Engine<'a> {
         if is_there < 0 { Err(Thrown) } else { Ok(has(qjs::JS_PROP_ENUMERABLE) && !has(qjs::JS_PROP_GETSET)) }
     }
 
-    /// The names of an object's own properties, symbols too.
+    /// Returns the names of an object's own properties, including symbols.
     pub(super) fn names(self, object: &Held) -> Result<Vec<Atom>, Thrown> {
         let (mut table, mut count) = (std::ptr::null_mut(), 0);
         let flags = (qjs::JS_GPN_STRING_MASK | qjs::JS_GPN_SYMBOL_MASK) as c_int;
@@ -340,24 +340,24 @@ impl<'a> Engine<'a> {
         if done < 0 {
             return Err(Thrown);
         }
-        // SAFETY: the engine gives a table of so many names, each with a count that is ours, and the table, too.
+        // SAFETY: the table has `count` entries. We own the table and each atom in it.
         let names = (0..count as usize).map(|nth| unsafe { (*table.add(nth)).atom });
         let names = names.map(|raw| Atom { raw, runtime: self.runtime }).collect();
         unsafe { qjs::js_free(self.raw(), table.cast()) };
         Ok(names)
     }
 
-    /// A table of names, as the engine wants it.
+    /// Builds a table of property names in the engine's format.
     pub(super) fn table(self, names: Vec<Atom>) -> Result<(*mut qjs::JSPropertyEnum, u32), Thrown> {
         let count = u32::try_from(names.len()).map_err(|_| Thrown)?;
         let bytes = size_of::<qjs::JSPropertyEnum>() * names.len().max(1);
-        // SAFETY: any size may be asked for.
+        // SAFETY: any size is valid.
         let table = unsafe { qjs::js_malloc(self.raw(), bytes as _) }.cast::<qjs::JSPropertyEnum>();
         if table.is_null() {
             return Err(Thrown);
         }
         for (nth, name) in names.into_iter().enumerate() {
-            // SAFETY: there is room for so many. The counts go over to the table.
+            // SAFETY: the table has room for all names, and takes ownership of them.
             unsafe { table.add(nth).write(qjs::JSPropertyEnum { is_enumerable: true, atom: name.into_raw() }) };
         }
         Ok((table, count))
@@ -367,30 +367,30 @@ impl<'a> Engine<'a> {
     pub(super) fn throw(self, message: &str) -> Thrown {
         let message: String = message.replace('\0', "");
         let message = std::ffi::CString::new(message).expect("it has no zero in it");
-        // SAFETY: `%s` takes one text that ends with a zero, and copies it.
+        // SAFETY: `%s` takes one NUL-terminated string, and copies it.
         unsafe { qjs::JS_ThrowTypeError(self.raw(), c"%s".as_ptr(), message.as_ptr()) };
         Thrown
     }
 
-    /// A function of the world inside.
+    /// Looks up a function of the prelude.
     pub(super) fn lent(self, name: &str) -> Result<Held, Thrown> {
-        // SAFETY: the context lives, and nobody else has the engine.
+        // SAFETY: the context is alive, and this thread has exclusive access to the engine.
         let ctx = unsafe { Ctx::from_raw(self.context) };
         let found = ctx.userdata::<Object<'_>>().map(|world| world.get::<_, Value<'_>>(name));
         found.and_then(Result::ok).map(|found| self.take_value(found)).ok_or(Thrown)
     }
 
-    /// Asks a function of the world inside about a value.
+    /// Calls a function of the prelude with one argument.
     pub(super) fn ask(self, name: &str, value: &Held) -> Result<Held, Thrown> {
         let function = self.lent(name)?;
-        // SAFETY: both are alive; the engine only reads the one argument; what it gives back is ours.
+        // SAFETY: both are alive; the engine only reads the one argument; we own the result.
         unsafe {
             let mut arguments = [value.raw];
             self.result(qjs::JS_Call(self.raw(), function.raw, qjs::JS_UNDEFINED, 1, arguments.as_mut_ptr()))
         }
     }
 
-    /// Ends the script, which cannot catch this.
+    /// Stops the script with an uncatchable error.
     pub(super) fn throw_interrupted(self) -> Thrown {
         self.throw("interrupted");
         // SAFETY: the exception that was just set is taken, marked, and set again.
@@ -402,7 +402,7 @@ impl<'a> Engine<'a> {
         Thrown
     }
 
-    /// Freezes an object that is no view.
+    /// Freezes an object that is not a view.
     pub(super) fn freeze(self, object: &Held) -> Result<(), Thrown> {
         // SAFETY: the value is alive.
         if unsafe { qjs::JS_FreezeObject(self.raw(), object.raw) } < 0 { Err(Thrown) } else { Ok(()) }
@@ -414,9 +414,10 @@ impl<'a> Engine<'a> {
         Thrown
     }
 
-    /// Whether atoms of small numbers are as `with_key` takes them. Asked once for each heap: it is the engine's own business.
+    /// Returns whether the engine encodes index atoms as `with_key` assumes. The encoding is internal to the
+    /// engine, so each heap checks it once.
     pub(super) fn checks_numbers(self) -> bool {
-        // SAFETY: the atom of such a number has no count.
+        // SAFETY: index atoms are not reference-counted.
         let atom = |number| unsafe { qjs::JS_NewAtomUInt32(self.raw(), number) };
         atom(5) == 5 | IS_NUMBER
             && atom(IS_NUMBER - 1) == u32::MAX
@@ -424,7 +425,7 @@ impl<'a> Engine<'a> {
     }
 }
 
-/// A number as the engine keeps small whole ones.
+/// Converts `number` to the engine's small integer type, if that is exact.
 fn whole(number: f64) -> Option<i32> {
     #[expect(clippy::cast_possible_truncation, reason = "it is compared with what it was")]
     let whole = number as i32;
@@ -449,9 +450,9 @@ impl Held {
         }
     }
 
-    /// Whether both are one object.
+    /// Returns whether both are the same object.
     pub(super) fn is(&self, other: &Held) -> bool {
-        // SAFETY: of objects, the pointers are compared.
+        // SAFETY: pointers are read only from objects, and only compared.
         let at = |held: &Held| unsafe { qjs::JS_VALUE_GET_PTR(held.raw) };
         self.kind() == Kind::Object && other.kind() == Kind::Object && at(self) == at(other)
     }
@@ -460,7 +461,7 @@ impl Held {
         self.raw
     }
 
-    /// The value with its count.
+    /// Returns the raw value, transferring the reference to the caller.
     pub(super) fn into_raw(self) -> JSValue {
         std::mem::ManuallyDrop::new(self).raw
     }
@@ -475,20 +476,20 @@ impl Clone for Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        // SAFETY: the count is ours, and the runtime lives: see above.
+        // SAFETY: we own the reference, and the runtime is alive (see the module documentation).
         unsafe { qjs::JS_FreeValueRT(self.runtime.as_ptr(), self.raw) }
     }
 }
 
 impl Atom {
-    /// The array index that it is, if it is one of 31 bits.
+    /// Returns the atom as an array index, if it is one that fits in 31 bits.
     pub(super) fn index(&self) -> Option<usize> {
         (self.raw & IS_NUMBER != 0).then_some((self.raw & !IS_NUMBER) as usize)
     }
 
-    /// The name of another item of a list, by its number.
+    /// Returns the atom of the list index `raw`.
     pub(super) fn other_item(&self, raw: JSAtom) -> Atom {
-        // Such an atom has no count.
+        // Index atoms are not reference-counted.
         Atom { raw: raw | IS_NUMBER, runtime: self.runtime }
     }
 
@@ -501,7 +502,7 @@ impl Atom {
         self.raw
     }
 
-    /// The number, which stays taken.
+    /// Returns the atom's id without releasing the reference.
     pub(super) fn into_raw(self) -> JSAtom {
         std::mem::ManuallyDrop::new(self).raw
     }
@@ -516,7 +517,7 @@ impl Clone for Atom {
 
 impl Drop for Atom {
     fn drop(&mut self) {
-        // SAFETY: the count is ours, and the runtime lives: see above.
+        // SAFETY: we own the reference, and the runtime is alive (see the module documentation).
         unsafe { qjs::JS_FreeAtomRT(self.runtime.as_ptr(), self.raw) }
     }
 }

@@ -1,12 +1,12 @@
-//! How a script holds what it was lent.
+//! The access modes of views.
 
-/// Who may write, and how long the view holds.
+/// Whether a view is writable, and how long it stays valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lent {
-    /// To read, for as long as anyone wants to.
+    /// Read-only, and valid indefinitely.
     Read,
-    /// To write, until the action with this number is over.
+    /// Writable, and valid until the action with this number ends.
     Draft(u64),
-    /// A copy, which is the script's own.
+    /// A copy that the script owns.
     Copy,
 }

@@ -1,9 +1,9 @@
-//! Finds what a tree has under a name of the engine's.
+//! Looks up engine property names in trees.
 
 use super::engine::{Atom, Engine, Key, Thrown};
 use crate::tree::{Name, Tree};
 
-/// What a tree has under a name.
+/// Returns the property or item of `tree` that `name` refers to.
 pub(super) fn find<'a>(engine: Engine<'_>, tree: &'a Tree, name: &Atom) -> Result<Option<&'a Tree>, Thrown> {
     engine.with_key(name, |key| match (key, tree.is_list()) {
         (Key::Index(nth), true) => tree.item(nth as usize),
@@ -12,7 +12,7 @@ pub(super) fn find<'a>(engine: Engine<'_>, tree: &'a Tree, name: &Atom) -> Resul
     })
 }
 
-/// Shows the name of a property of an object; a symbol's is none.
+/// Calls `see` with `key` as an object's property name. A symbol becomes the empty name.
 pub(super) fn with_name<R>(key: Key<'_>, see: impl FnOnce(Name<'_>) -> R) -> R {
     match key {
         Key::Index(index) => see(Name::new(itoa::Buffer::new().format(index).as_bytes())),

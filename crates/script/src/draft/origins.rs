@@ -1,40 +1,42 @@
-//! Where the parts of a copy come from: an item of `[...list, x]` is the same object as that of `list`.
+//! Tracks where the parts of a copy come from, so that an item of `[...list, x]` is identical to the item of
+//! `list`.
 
 use super::engine::Held;
 use super::lent::Lent;
 
-/// For an object one origin at most; for a list the origins of its items, piece by piece.
+/// At most one origin for an object, or one per range of items for a list.
 #[derive(Clone, Default)]
 pub(super) struct Origins(Vec<Piece>);
 
 #[derive(Clone)]
 struct Piece {
-    /// The first item of this piece. It ends where the next one begins.
+    /// Index of the first item. The piece ends where the next one starts.
     start: usize,
-    /// `None` for what the copy was given itself.
+    /// `None` for items that were added to the copy itself.
     origin: Option<Origin>,
 }
 
-/// What a part of a copy was copied from.
+/// The source of a part of a copy.
 #[derive(Clone)]
 pub(super) struct Origin {
     pub(super) view: Held,
-    /// How the parts of that view are lent.
+    /// The access mode for the parts of that view.
     pub(super) lent: Lent,
-    /// Which item it was there.
+    /// The item's index in that view.
     pub(super) nth: usize,
-    /// How often items had come and gone there before.
+    /// Number of edits to that view before the copy was made.
     pub(super) version: usize,
 }
 
-/// Items that came and went in a list.
+/// A splice of a list.
 pub(super) struct Edit {
     pub(super) at: usize,
     pub(super) removed: usize,
     pub(super) added: usize,
 }
 
-/// Where an item is that was the `nth` after `version` edits: then, and after each later edit, until it is gone.
+/// Follows the item that had index `nth` after `version` edits. Yields its version and index then and after each
+/// later edit, until it is removed.
 pub(super) fn places(edits: &[Edit], version: usize, nth: usize) -> impl Iterator<Item = (usize, usize)> {
     std::iter::successors(Some((version, nth)), |(version, nth)| {
         let edit = edits.get(*version)?;
@@ -47,7 +49,7 @@ pub(super) fn places(edits: &[Edit], version: usize, nth: usize) -> impl Iterato
     })
 }
 
-/// Where an item was before these edits; `None` where it came with one of them.
+/// Returns an item's index before `edits`, or `None` if one of them added it.
 pub(super) fn before(edits: &[Edit], nth: usize) -> Option<usize> {
     edits.iter().rev().try_fold(nth, |nth, edit| match nth {
         _ if nth < edit.at => Some(nth),
@@ -61,13 +63,13 @@ impl Origins {
         Origins(vec![Piece { start: 0, origin: Some(Origin { view, lent, nth: 0, version }) }])
     }
 
-    /// The origin of an item; that of an object has them all.
+    /// Returns the origin of an item. All properties of an object share one origin.
     pub(super) fn find(&self, nth: usize) -> Option<Origin> {
         let piece = &self.0[self.0.partition_point(|piece| piece.start <= nth).checked_sub(1)?];
         piece.origin.clone().map(|origin| Origin { nth: origin.nth + nth - piece.start, ..origin })
     }
 
-    /// The origins, each with the first item and the one behind the last, of `length` items.
+    /// Returns each origin with its start and exclusive end, for a list of `length` items.
     pub(super) fn pieces(&self, length: usize) -> Vec<(usize, usize, Origin)> {
         let ends = self.0.iter().skip(1).map(|piece| piece.start).chain([length]);
         let pieces = self.0.iter().zip(ends);
@@ -78,7 +80,7 @@ impl Origins {
         self.0.iter().filter_map(|piece| piece.origin.as_ref()).for_each(|origin| see(&origin.view));
     }
 
-    /// Those of the items from one on, and before another.
+    /// Returns the origins of the items `from..to`.
     pub(super) fn part(&self, from: usize, to: usize) -> Origins {
         let first = Piece { start: 0, origin: self.find(from) };
         let rest = self.0.iter().filter(|piece| (from + 1..to).contains(&piece.start));
@@ -89,7 +91,7 @@ impl Origins {
         )
     }
 
-    /// Puts so many items, with their origins, in the place of some. `self` has `length` items.
+    /// Replaces `removed` items at `at` with `added` items that have `origins`. `self` covers `length` items.
     pub(super) fn splice(&mut self, length: usize, (at, removed): (usize, usize), (added, origins): (usize, &Origins)) {
         if self.0.is_empty() && origins.0.is_empty() {
             return;

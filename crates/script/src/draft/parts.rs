@@ -1,4 +1,4 @@
-//! What drafts are made of. What they do is in the files beside this one.
+//! The data types of drafts. Their behaviour is in the sibling modules.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,42 +18,42 @@ use crate::memory::Memory;
 use crate::tree::Tree;
 use crate::watch::Watch;
 
-/// What the drafts of a heap have in common.
+/// State shared by all views of a heap.
 pub(crate) struct Drafts {
     pub(super) classes: Classes,
     pub(super) memory: Arc<Memory>,
     pub(super) watch: Arc<Watch>,
-    /// The number of the action in hand: drafts of earlier ones are over.
+    /// The number of the current action. Drafts of earlier actions are invalid.
     pub(crate) action: AtomicU64,
     /// How many drafts of this action were changed.
     pub(super) changed: AtomicU64,
-    /// Symbols that are asked about, by their numbers.
+    /// Atom ids of the special properties.
     pub(crate) symbols: Symbols,
     pub(super) names: Names,
-    /// There may be getters, or properties that do not show: every property is looked at closely.
+    /// Set if getters or non-enumerable properties may exist, so that every property must be checked.
     pub(crate) closely: AtomicBool,
     pub(crate) immer: Immer,
     pub(super) advice: Advice,
 }
 
-/// Symbols and names by which views are asked for what plain values have no property for.
+/// Atom ids of the special properties that views provide and plain values do not have.
 #[derive(Clone, Copy)]
 pub(crate) struct Symbols {
-    /// By this Immer knows its drafts, and leaves ours alone.
+    /// Immer recognizes its drafts by this symbol, and then leaves ours alone.
     pub(super) immer: u32,
-    /// `concat` spreads what has this.
+    /// Makes `concat` spread a list view.
     pub(super) is_spread: u32,
-    /// What `Object.prototype.toString` calls it.
+    /// The tag that `Object.prototype.toString` prints.
     pub(super) tag: u32,
-    /// `JSON.stringify` takes no list for one but the engine's own.
+    /// Needed because `JSON.stringify` treats only native arrays as arrays.
     pub(super) to_json: u32,
-    /// Methods that go through all items of a list one by one, where the tree does it at once.
+    /// Array methods that natively visit every item, but are a single operation on a tree.
     pub(super) methods: [u32; METHODS.len()],
 }
 
 pub(crate) const METHODS: [&str; 5] = ["shift", "unshift", "splice", "slice", "concat"];
 
-/// The memory that a view takes, in the account of its heap.
+/// The memory of a view, charged to its heap.
 pub(crate) struct Account {
     memory: Arc<Memory>,
     bytes: usize,
@@ -83,51 +83,51 @@ impl Drop for Account {
 pub(super) struct View {
     pub(crate) drafts: Arc<Drafts>,
     pub(super) lent: Cell<Lent>,
-    /// How many levels there were above it where it was lent.
+    /// The view's nesting depth in the state at the time it was lent.
     pub(crate) depth: usize,
     pub(crate) inner: RefCell<Inner>,
 }
 
 pub(super) struct Inner {
-    /// The names, in their order, and what was there when the view was made.
+    /// The current keys in order, with the values from when the view was created.
     pub(super) tree: Tree,
-    /// The tree as it was before names came or went.
+    /// The tree before any keys were added or removed.
     pub(super) before: Option<Tree>,
     pub(super) values: Values,
-    /// What a copy was copied from: inner objects are the same in both. A copy of a copy has the origins of the first, which
-    /// nobody has to keep for it.
+    /// The sources of a copy, with which it shares its nested objects. A copy of a copy inherits the origins, so
+    /// the intermediate copy need not be kept alive.
     pub(crate) origins: Origins,
-    /// What is not from an origin was written.
+    /// Set for a copy, in which every value without an origin was written by the script.
     pub(crate) is_copied: bool,
-    /// What copies have to know of what happened here since they were made. Noted only once there is one.
+    /// The changes that copies of this view need to know about. `None` until the first copy is made.
     pub(crate) since: Option<Since>,
     pub(super) is_frozen: bool,
-    /// A name that the tree has, as it was read last: often it is written next.
+    /// The key that was last read from the tree. It is often written next.
     pub(super) found: Option<Atom>,
-    /// How often it was read, where that is counted.
+    /// Number of reads, counted only while advice is enabled.
     pub(super) reads: usize,
     pub(super) is_changed: bool,
-    /// It is being gone through: whoever comes here again found a cycle.
+    /// Set while the view is being traversed, to detect cycles.
     pub(super) is_busy: bool,
     pub(crate) account: Account,
 }
 
-/// What copies have to know of what happened to a view since they were made.
+/// The changes to a view since it was first copied.
 #[derive(Default)]
 pub(super) struct Since {
     pub(crate) edits: Vec<Edit>,
-    /// Views of inner objects that are no more where they were: after how many edits they were there last, and under which name.
+    /// Views of nested objects that were removed or replaced, keyed by the edit count and name they last had.
     pub(crate) gone: BTreeMap<(usize, JSAtom), (Atom, Held)>,
 }
 
-/// The numbers that a runtime gave the two classes.
+/// The ids that a runtime assigned to the two view classes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Classes {
     pub(super) object: JSClassID,
     pub(super) list: JSClassID,
 }
 
-/// What a view, and each of its entries, counts as in the memory of the heap, roughly.
+/// Approximate heap memory charged for a view and for each of its entries.
 pub(crate) const VIEW_BYTES: usize = size_of::<View>() + 16;
 
 pub(crate) const ENTRY_BYTES: usize = size_of::<Entry>() + 16;

@@ -1,7 +1,7 @@
-//! Actions and arguments on their way into the engine: values of its own, made of JSON text.
+//! Parses the JSON of actions and arguments into native engine values.
 //!
-//! An action is read on every node, so this is as short as can be. The names of properties come again and again, mostly in the
-//! same order: they are remembered, and so are the shapes that the engine gives to objects with them.
+//! Every node parses every action, so this path is optimized. Property names repeat, usually in the same order, so
+//! they are cached, as are the engine's shapes for objects with those names.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -13,27 +13,27 @@ use super::engine::{Atom, Engine, Held, Thrown};
 use crate::json::{DEPTH_MAX, Made, Maker, Scalar, Walk};
 use crate::tree::Tree;
 
-/// So many names are remembered, of so many bytes at most. They stay until the heap is gone.
+/// Limits on the number and length of cached names, which are kept for the life of the heap.
 const NAMES_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 64;
 
-/// Shapes of objects with so many properties at most are remembered: each takes as many steps, and as much memory, as it has properties.
+/// Maximum number of properties in a cached shape. A shape's time and memory grow with that number.
 const SHAPE_MAX: usize = 32;
 
-/// How properties are made: as an assignment does, or as they are in a frozen object.
+/// Property flags, as set by an assignment and as in a frozen object.
 const WRITABLE: u32 = qjs::JS_PROP_C_W_E;
 const FROZEN: u32 = qjs::JS_PROP_ENUMERABLE;
 
-/// The names that were read in a heap.
+/// A heap's cache of property names.
 #[derive(Default)]
 pub(super) struct Names(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
     names: Vec<(Box<[u8]>, JSAtom)>,
-    /// The one that came behind the last one when they were read first.
+    /// Index of the name that is expected next: the one cached after the last match.
     next: usize,
-    /// There was a new one since this was last asked.
+    /// Set when a name is added, and cleared when an action's shapes are cached.
     is_new: bool,
 }
 
@@ -56,8 +56,8 @@ impl Known {
 }
 
 impl Names {
-    /// The arguments that the text of a JSON array holds. Where this cannot read it, the engine's own parser may: where a name
-    /// comes twice, or what nests very deep. What went wrong in the engine is its pending exception.
+    /// Parses a JSON array of arguments. On `None`, the engine's parser may still succeed, as with duplicate keys
+    /// or very deep nesting. An engine error is left as the pending exception.
     pub(super) fn arguments(&self, engine: Engine<'_>, text: &str) -> Option<Vec<Held>> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let maker = &mut Values { engine, known: &mut known, flags: WRITABLE };
@@ -65,7 +65,7 @@ impl Names {
         serde_json::Deserializer::from_str(text).deserialize_seq(arguments).ok()
     }
 
-    /// The action that JSON text holds, frozen.
+    /// Parses an action and freezes it.
     pub(super) fn action(&self, engine: Engine<'_>, text: &str) -> Option<Held> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let maker = &mut Values { engine, known: &mut known, flags: FROZEN };
@@ -78,8 +78,8 @@ impl Names {
     }
 }
 
-/// Has the engine keep the shapes that an object goes through as its properties are added: it forgets a shape with the last object
-/// that has it, and makes it anew for the next one.
+/// Keeps alive the shapes that an object passes through as its properties are added. Otherwise the engine frees a
+/// shape with its last object, and rebuilds it for the next one.
 fn remember_shapes(engine: Engine<'_>, object: &Held) -> Result<(), Thrown> {
     if engine.is_array(object) || object.kind() != super::engine::Kind::Object {
         return Ok(());
@@ -100,7 +100,7 @@ fn remember_shapes(engine: Engine<'_>, object: &Held) -> Result<(), Thrown> {
     Ok(())
 }
 
-/// Makes values of the engine.
+/// A `Maker` of engine values.
 struct Values<'a, 'e> {
     engine: Engine<'e>,
     known: &'a mut Known,
@@ -138,7 +138,7 @@ impl Maker for Values<'_, '_> {
     }
 
     fn add(&mut self, object: &mut Held, name: Atom, value: Held) -> Made<()> {
-        // A name that comes twice cannot be defined again; the engine's parser knows what to do.
+        // A duplicate key cannot be redefined. Leave it to the engine's parser.
         let is_new = self.engine.define(object, &name, &value, self.flags)?;
         if is_new { Ok(()) } else { Err("a name comes twice") }
     }
@@ -151,14 +151,14 @@ impl Maker for Values<'_, '_> {
     }
 }
 
-/// The exception says what it was.
+/// The details are in the pending exception.
 impl From<Thrown> for &'static str {
     fn from(_: Thrown) -> Self {
         "an exception is pending"
     }
 }
 
-/// Reads a list as the items that it has.
+/// Parses a JSON array into a `Vec` of its items.
 struct Arguments<'a, 'e>(Walk<'a, Values<'a, 'e>>);
 
 impl<'de> Visitor<'de> for Arguments<'_, '_> {

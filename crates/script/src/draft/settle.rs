@@ -1,4 +1,4 @@
-//! From what a script made to a tree: at the end of an action, all or nothing.
+//! Converts a script's values to a tree. At the end of an action, either all changes are applied or none.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,19 +10,19 @@ use super::parts::{Drafts, Inner, View};
 use super::values::Entry;
 use crate::tree::{Builder, Tree};
 
-/// Values nest at most this deep, as in `values.js`. Like all limits it binds on the leader only.
+/// Maximum nesting depth, as in `values.js`. Like all limits, it applies only on the leader.
 pub(super) const DEPTH_MAX: usize = 100;
 
-/// A text of more bytes is looked at by itself: whether there is memory for it.
+/// A string with more bytes than this triggers an immediate check of the limits.
 const TEXT_LONG: usize = 4096;
 
 /// Why a value cannot be a state.
 pub(crate) enum Refused {
-    /// There is something in it that JSON does not have, or it nests too deep.
+    /// The value contains something that JSON cannot represent, or nests too deeply.
     NotJson,
     /// An exception is pending.
     Thrown,
-    /// A draft was changed, and something else was returned, in which the change is not.
+    /// A draft was changed, but the returned value does not contain the change.
     ChangeIsLost,
 }
 
@@ -32,7 +32,7 @@ impl From<Thrown> for Refused {
     }
 }
 
-/// What is done to a tree.
+/// A change to one property or item of a tree.
 enum Change {
     Put(Tree),
     Remove,
@@ -41,26 +41,26 @@ enum Change {
 
 type Changes = Vec<(Atom, Change)>;
 
-/// A view as it was when it was asked what was done to it. To read a value may run code, which may go on changing the view.
+/// A snapshot of a view's changes. Reading a value can run script code, which may change the view further.
 struct Changed {
     tree: Tree,
-    /// Names came or went.
+    /// Keys were added or removed.
     has_other_names: bool,
     changes: Changes,
 }
 
-/// One value on its way into the state.
+/// The conversion of one script value to a tree or to JSON.
 pub(super) struct Settling<'a> {
     pub(super) engine: Engine<'a>,
     pub(super) drafts: &'a Drafts,
     is_limited: bool,
-    /// How many values were gone through.
+    /// Number of values visited.
     pub(super) steps: usize,
-    /// How many bytes the tree takes so far, roughly.
+    /// Approximate size of the tree so far, in bytes.
     bytes: usize,
-    /// Where it is looked for copies of what was large: how it came here.
+    /// The path to the current value. Tracked only while advice on large copies is enabled.
     path: Option<Path>,
-    /// How many changed drafts were come by.
+    /// Number of changed drafts visited.
     seen: u64,
 }
 
@@ -69,8 +69,8 @@ impl<'a> Settling<'a> {
         Settling { engine, drafts, is_limited, steps: 0, bytes: 0, path: None, seen: 0 }
     }
 
-    /// The state that a reducer leaves: the draft, if that is what it returned, or nothing. Where what it returned is refused, that is
-    /// given back.
+    /// Computes the next state from the reducer's return value `said`, or from the draft if it returned nothing. If
+    /// the value is refused, the error contains `said`.
     pub(super) fn finish(&mut self, draft: &Held, said: Held) -> Result<Tree, (Refused, Held)> {
         let root = self.drafts.view(draft);
         self.path = self.drafts.advice.is_watched().then(|| Path::new(root));
@@ -81,7 +81,7 @@ impl<'a> Settling<'a> {
             Ok(left) => left,
             Err(why) => return Err((why, said)),
         };
-        // From here on nothing fails. What no one else has is changed in place, so all views let go of it.
+        // Nothing fails from here on. Release the views' references, so that unshared parts are changed in place.
         drop(said);
         self.path = None;
         let before = root.and_then(|root| let_go(self.drafts, root));
@@ -89,14 +89,14 @@ impl<'a> Settling<'a> {
         if self.drafts.advice.is_watched() {
             self.drafts.advice.action_ends(said_nothing && changes.is_empty() && is_as_before);
         }
-        // Names may take memory to be read. There is no way back any more, so they get it.
+        // Decoding names may allocate. Rollback is no longer possible, so the memory limit is lifted.
         match self.drafts.memory.without_bound(|| apply(self.engine, &mut tree, changes)) {
             Ok(()) => Ok(tree),
             Err(Thrown) => Err((Refused::Thrown, self.engine.undefined())),
         }
     }
 
-    /// A tree, and what is still to be done to it.
+    /// Returns the tree of `value` and the changes that remain to be applied to it.
     fn left(&mut self, value: &Held, is_draft: bool) -> Result<(Tree, Changes), Refused> {
         let left = match self.drafts.view(value) {
             Some(view) => {
@@ -105,14 +105,14 @@ impl<'a> Settling<'a> {
             }
             None => (self.value(value, 0)?, Vec::new()),
         };
-        // What was changed and then taken out of the draft was meant to go. But who returns a part that was changed in place,
-        // as `list.sort()` does, hardly means that it is the whole state from now on.
+        // A part that was changed and then removed from the draft is dropped on purpose. But a reducer that returns
+        // a part changed in place, such as `list.sort()`, hardly intends it to become the whole state.
         let changed = self.drafts.changed.load(Relaxed);
         let is_part = self.drafts.view(value).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
         if !is_draft && (self.seen < changed || is_part && changed > 0) { Err(Refused::ChangeIsLost) } else { Ok(left) }
     }
 
-    /// The tree of a value, so many levels deep.
+    /// Converts `value`, which is nested `depth` levels deep, to a tree.
     pub(super) fn value(&mut self, value: &Held, depth: usize) -> Result<Tree, Refused> {
         self.steps(1)?;
         match value.kind() {
@@ -132,7 +132,7 @@ impl<'a> Settling<'a> {
 
     fn text(&mut self, text: &Held) -> Result<Tree, Refused> {
         let (tree, length) = self.engine.with_text(text, |text| {
-            // Half a character is no UTF-8.
+            // A lone surrogate is not valid UTF-8.
             (std::str::from_utf8(text).map(|_| Tree::text(text)), text.len())
         })?;
         self.takes(length)?;
@@ -140,7 +140,7 @@ impl<'a> Settling<'a> {
     }
 
     fn view(&mut self, view: &View, depth: usize) -> Result<Tree, Refused> {
-        // Where it was lent, it was not too deep. What a script put into each other may nest without an end.
+        // A view is valid at the depth where it was lent. A script can nest views in each other without limit.
         if depth >= DEPTH_MAX.max(view.depth + 1) {
             return Err(Refused::NotJson);
         }
@@ -188,7 +188,7 @@ impl<'a> Settling<'a> {
         Ok(object)
     }
 
-    /// Goes a step down.
+    /// Runs `go` with `name` appended to the path.
     fn below<R>(&mut self, name: &Atom, go: impl FnOnce(&mut Self) -> R) -> R {
         if let Some(path) = &mut self.path {
             path.names.push(name.clone());
@@ -200,7 +200,7 @@ impl<'a> Settling<'a> {
         gone
     }
 
-    /// Looks whether something large was copied.
+    /// Checks whether `made` is a copy of a large value.
     fn look(&self, made: &Tree) {
         if let Some(path) = &self.path
             && made.len() >= LARGE / 2
@@ -209,7 +209,7 @@ impl<'a> Settling<'a> {
         }
     }
 
-    /// How many items a list has that is one for JSON, too: without holes, and with nothing beside its items.
+    /// Returns the length of a plain array. Refuses arrays with holes or extra properties.
     pub(super) fn length(&self, list: &Held) -> Result<usize, Refused> {
         let names = self.engine.names(list)?;
         let length = names.len().saturating_sub(1);
@@ -219,7 +219,7 @@ impl<'a> Settling<'a> {
         if is_plain { Ok(length) } else { Err(Refused::NotJson) }
     }
 
-    /// The names of an object that is one for JSON, too, as far as can be seen without its values.
+    /// Returns the keys of a plain object, and refuses other objects. Does not check the values.
     pub(super) fn names(&self, object: &Held) -> Result<Vec<Atom>, Refused> {
         let prototype = self.engine.prototype(object)?;
         let names = self.engine.names(object)?;
@@ -229,7 +229,7 @@ impl<'a> Settling<'a> {
         if is_plain { Ok(names) } else { Err(Refused::NotJson) }
     }
 
-    /// Shows a name as UTF-8; symbols and halves of characters are refused.
+    /// Calls `see` with a name as UTF-8. Refuses symbols and lone surrogates.
     pub(super) fn named(&self, name: &Atom, see: impl FnOnce(&[u8])) -> Result<(), Refused> {
         self.engine.with_key(name, |key| {
             match key {
@@ -245,7 +245,7 @@ impl<'a> Settling<'a> {
         names.try_fold(true, |is_plain, name| Ok(is_plain && self.engine.is_plain(object, name)?))
     }
 
-    /// What was done to a view since it was made.
+    /// Collects the changes to a view since it was created.
     fn changes(&mut self, view: &View, depth: usize) -> Result<Changed, Refused> {
         view.holds(self.engine)?;
         view.gather(self.engine)?;
@@ -274,12 +274,12 @@ impl<'a> Settling<'a> {
                             apply(self.engine, &mut tree, inside)?;
                             Change::Put(tree)
                         }
-                        // It is as it was.
+                        // Unchanged.
                         (false, true) => continue,
                         (false, false) => Change::Inside(inside),
                     }
                 }
-                // Not in a list: it would have a hole.
+                // `undefined` removes a property. In a list it would leave a hole.
                 _ if entry.value.kind() == Kind::Undefined && !is_list => Change::Remove,
                 _ => Change::Put(self.below(&entry.name, |settling| settling.value(&entry.value, depth + 1))?),
             };
@@ -288,7 +288,7 @@ impl<'a> Settling<'a> {
         Ok(changes)
     }
 
-    /// Looks at the limits now and then: the engine is not there to do so.
+    /// Counts visited values and periodically checks the limits, which the engine cannot do while Rust code runs.
     pub(super) fn steps(&mut self, count: usize) -> Result<(), Refused> {
         let before = self.steps;
         self.steps += count;
@@ -296,7 +296,7 @@ impl<'a> Settling<'a> {
         if self.steps / 1024 > before / 1024 { self.look_at_limits() } else { Ok(()) }
     }
 
-    /// Counts a text of so many bytes.
+    /// Accounts for a string of `length` bytes.
     pub(super) fn takes(&mut self, length: usize) -> Result<(), Refused> {
         self.bytes += length;
         if length > TEXT_LONG { self.look_at_limits() } else { Ok(()) }
@@ -314,7 +314,7 @@ impl<'a> Settling<'a> {
     }
 }
 
-/// Does to a tree what was done to its view.
+/// Applies a view's changes to its tree.
 fn apply(engine: Engine<'_>, tree: &mut Tree, changes: Changes) -> Result<(), Thrown> {
     for (name, change) in changes {
         engine.with_key(&name, |key| match change {
@@ -332,7 +332,7 @@ fn apply(engine: Engine<'_>, tree: &mut Tree, changes: Changes) -> Result<(), Th
     Ok(())
 }
 
-/// Has what a tree has under a name changed in place.
+/// Changes the value at `key` in place.
 fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) -> R) -> R {
     let changed = match key {
         Key::Index(nth) if tree.is_list() => tree.change_item(nth as usize, change),
@@ -341,7 +341,7 @@ fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) ->
     changed.expect("the name came to the tree when it was written to")
 }
 
-/// Has the drafts of an action that is over let go of the state; gives it as it was.
+/// Releases the references that a finished action's drafts hold to the state. Returns the original state.
 fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
     if !matches!(view.lent(), Lent::Draft(_)) {
         return None;
@@ -358,7 +358,7 @@ fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
     Some(before.unwrap_or(tree))
 }
 
-/// What is needed to look at what a script made: the state before, and the names on the way.
+/// Context for advice on copies: the previous state and the path to the current value.
 pub(super) struct Path {
     pub(super) before: Tree,
     pub(super) names: Vec<Atom>,

@@ -1,4 +1,4 @@
-//! What a view keeps beside its tree, by name.
+//! The engine values that a view stores alongside its tree, by property name.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,19 @@ use rquickjs::qjs::JSAtom;
 
 use super::engine::{Atom, Engine, Held};
 
-/// A value beside the tree.
+/// A value stored alongside the tree.
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) name: Atom,
     pub(super) value: Held,
-    /// The script put it there. Else it is the view of what the tree has there.
+    /// Whether the script wrote the value. Otherwise it is the view of the tree's value under this name.
     pub(super) is_written: bool,
 }
 
-/// The entries of a view. Where items of a list come or go, those on one side of them have other numbers from then on: the side with
-/// fewer items is moved. So a queue may be long.
+/// The entries of a view. A splice renumbers only the side with fewer items, so a long queue stays cheap.
 #[derive(Clone, Default)]
 pub(super) struct Values {
-    /// By the numbers of their names, and `moved` more.
+    /// Keyed by atom id plus `moved`.
     entries: BTreeMap<JSAtom, Entry>,
     moved: JSAtom,
 }
@@ -37,7 +36,7 @@ impl Values {
         self.entries.contains_key(&self.key(name))
     }
 
-    /// Gives what was there.
+    /// Returns the previous entry, if any.
     pub(super) fn insert(&mut self, entry: Entry) -> Option<Entry> {
         let (key, name) = (self.key(&entry.name), entry.name.clone());
         self.entries.insert(key, entry).map(|before| Entry { name, ..before })
@@ -55,16 +54,16 @@ impl Values {
         self.entries.values().map(|entry| &entry.value).for_each(see);
     }
 
-    /// Those of the items from one on, and before another, as of a list of their own.
+    /// Returns the entries of the items `from..to`, renumbered from 0.
     pub(super) fn part(&self, engine: Engine<'_>, from: usize, to: usize) -> Values {
         let first = self.key(&index(engine, from));
         let entries = self.entries.range(first..self.key(&index(engine, to.max(from))));
         let entries = entries.map(|(key, entry)| (*key, entry.clone())).collect();
-        // What has the key `first` is the item 0 there.
+        // The entry with the key `first` becomes item 0.
         Values { entries, moved: first.wrapping_sub(index(engine, 0).raw()) }
     }
 
-    /// Adds those of a list that comes behind the `length` items there are.
+    /// Appends the entries of another list to this list of `length` items.
     pub(super) fn append(&mut self, engine: Engine<'_>, length: usize, other: &Values) {
         for entry in other.iter() {
             let nth = entry.name.index().expect("a list has items only");
@@ -72,7 +71,8 @@ impl Values {
         }
     }
 
-    /// Takes out those of `removed` items of a list from `at` on, and leaves room for `added` ones there. The list has `length` items.
+    /// Removes and returns the entries of `removed` items at `at`, leaving room for `added` items. The list has
+    /// `length` items.
     pub(super) fn splice(
         &mut self,
         engine: Engine<'_>,
@@ -110,7 +110,7 @@ impl Values {
         name.raw().wrapping_add(self.moved)
     }
 
-    /// An entry with the name that it has now.
+    /// Updates an entry's name to its current index.
     fn named(&self, key: JSAtom, entry: Entry) -> Entry {
         match key.wrapping_sub(self.moved) {
             name if name == entry.name.raw() => entry,
@@ -119,7 +119,7 @@ impl Values {
     }
 }
 
-/// The name of an item.
+/// Returns the atom of a list index.
 pub(super) fn index(engine: Engine<'_>, nth: usize) -> Atom {
     engine.index(u32::try_from(nth).expect("a list has fewer items"))
 }

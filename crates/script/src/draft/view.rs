@@ -1,11 +1,11 @@
-//! What an object of the engine that shows a tree does when it is read and written.
+//! Property reads and writes on views.
 //!
-//! A view keeps what the script wrote, and the views of inner objects and lists, as values of the engine beside its tree. They
-//! are put into the tree when the action is over (`settle.rs`): a reducer that throws has changed nothing. Only names that come
-//! and go change the view's own copy of the tree at once, as their order counts.
+//! A view stores written values, and the views of nested objects and lists, as engine values alongside its tree.
+//! They are merged into the tree when the action ends (`settle.rs`), so a reducer that throws changes nothing. Only
+//! adding or removing a key changes the view's own copy of the tree at once, because key order matters.
 //!
-//! Nothing is asked of the engine while a view is borrowed to be changed: the engine may look for what it can free, and then
-//! reads all views.
+//! Do not call into the engine while a view is mutably borrowed: the engine may collect garbage, which reads all
+//! views.
 
 mod copy;
 
@@ -24,7 +24,7 @@ use super::parts::{Account, Drafts, ENTRY_BYTES, Inner, VIEW_BYTES, View};
 use super::values::{Entry, Values, index};
 use crate::tree::Tree;
 
-/// What the engine shows of a property.
+/// Property flags reported to the engine.
 const WRITABLE: u32 = qjs::JS_PROP_C_W_E;
 const READ_ONLY: u32 = qjs::JS_PROP_ENUMERABLE;
 
@@ -66,7 +66,7 @@ impl View {
         self.lent.get()
     }
 
-    /// From now on this shows a tree, to be read only.
+    /// Makes this a read-only view of `tree`.
     pub(super) fn seal(&self, tree: Tree) {
         self.lent.set(Lent::Read);
         let before = {
@@ -80,7 +80,7 @@ impl View {
         self.inner.borrow().tree.is_list()
     }
 
-    /// Shows all values that it has a count of.
+    /// Calls `see` with each engine value that the view holds a reference to.
     pub(super) fn each_held(&self, mut see: impl FnMut(&Held)) {
         let inner = self.inner.borrow();
         inner.values.each_held(&mut see);
@@ -88,7 +88,7 @@ impl View {
         inner.since.iter().for_each(|since| since.each_held(&mut see));
     }
 
-    /// Whether it may still be used; throws if not.
+    /// Throws if the view is a draft of a finished action.
     pub(super) fn holds(&self, engine: Engine<'_>) -> Result<(), Thrown> {
         match self.lent() {
             Lent::Draft(action) if action != self.drafts.action.load(Relaxed) => Err(engine.throw(
@@ -104,7 +104,7 @@ impl View {
         Ok(inner.values.has(name) || inner.find(engine, name)?.is_some() || (inner.tree.is_list() && name.is_length()))
     }
 
-    /// Notices where something large is gone through.
+    /// Counts a read, to detect iteration over a large value.
     fn was_read(&self, engine: Engine<'_>) {
         if !self.drafts.advice.is_watched() {
             return;
@@ -119,7 +119,7 @@ impl View {
         }
     }
 
-    /// The value of a property, and what the engine is to show of it.
+    /// Returns the value and flags of a property.
     pub(super) fn get(&self, engine: Engine<'_>, object: &Held, name: &Atom) -> Result<Option<(Held, u32)>, Thrown> {
         self.holds(engine)?;
         self.was_read(engine);
@@ -147,7 +147,7 @@ impl View {
         }
     }
 
-    /// The view of an inner object or list: always the same one.
+    /// Creates and caches the view of a nested object or list, so that its identity is stable.
     fn part(&self, engine: Engine<'_>, name: &Atom, tree: Tree) -> Result<Held, Thrown> {
         let nth = if self.is_list() { name.index().unwrap_or_default() } else { 0 };
         let origin = self.inner.borrow().origins.find(nth);
@@ -164,16 +164,16 @@ impl View {
         Ok(part)
     }
 
-    /// Lets go of what is no more where it was.
+    /// Releases an entry that was removed or replaced.
     fn leave(&self, gone: Option<Entry>) {
         if let Some(since) = &mut self.inner.borrow_mut().since {
             since.leave(gone.as_slice());
         }
-        // Only now: to free it, the engine may come here.
+        // Drop only after the borrow ends: freeing the value may re-enter this view.
         drop(gone);
     }
 
-    /// Puts a value beside the tree.
+    /// Stores a value alongside the tree.
     fn keep(&self, engine: Engine<'_>, name: &Atom, value: Held, is_written: bool) -> Result<(), Thrown> {
         let is_granted = {
             let inner = &mut *self.inner.borrow_mut();
@@ -188,7 +188,7 @@ impl View {
         Ok(())
     }
 
-    /// All names in their order.
+    /// Returns all keys in order.
     pub(super) fn names(&self, engine: Engine<'_>) -> Result<Vec<Atom>, Thrown> {
         self.holds(engine)?;
         let tree = self.inner.borrow().tree.clone();
@@ -207,7 +207,7 @@ impl View {
         done.map(|()| names)
     }
 
-    /// `object[name] = value`. False, or an exception, where that cannot be.
+    /// Implements `object[name] = value`. Returns `false` or throws if the assignment is not allowed.
     pub(super) fn set(
         &self,
         engine: Engine<'_>,
@@ -312,7 +312,7 @@ impl View {
         Ok(())
     }
 
-    /// `list.splice(at, removed, ...items)`, without what it gives.
+    /// Implements `list.splice(at, removed, ...items)`, without returning the removed items.
     pub(super) fn replace(&self, engine: Engine<'_>, at: usize, removed: usize, items: &[Held]) -> Result<(), Thrown> {
         self.holds(engine)?;
         if !self.is_writable() {
@@ -356,7 +356,7 @@ impl View {
         }
         if self.is_list() {
             if !name.is_length() {
-                // A hole, which the state cannot have; it may be filled, or cut off, before the action is over.
+                // The state cannot have holes, but the script may fill or truncate this one before the action ends.
                 self.changes();
                 self.keep(engine, name, engine.undefined(), true)?;
             }
@@ -369,7 +369,7 @@ impl View {
         Ok(true)
     }
 
-    /// `Object.defineProperty`, and what freezes and seals.
+    /// Implements `Object.defineProperty`, and with it freezing and sealing.
     pub(super) fn define(
         &self,
         engine: Engine<'_>,
@@ -406,18 +406,18 @@ impl View {
             Key::Name(name) => String::from_utf8_lossy(name).into_owned(),
             Key::Symbol => "a symbol".into(),
         })?;
-        // What to do about it is said where all such errors are explained.
+        // `explain.rs` appends the advice for all such errors.
         Ok(format!("'{shown}' is read-only"))
     }
 
-    /// A draft of this action is not as it was.
+    /// Marks the view as changed, if it is a draft.
     fn changes(&self) {
         if matches!(self.lent(), Lent::Draft(_)) && !std::mem::replace(&mut self.inner.borrow_mut().is_changed, true) {
             self.drafts.changed.fetch_add(1, Relaxed);
         }
     }
 
-    /// Changes which names there are.
+    /// Adds or removes a key, saving the original tree first.
     fn change_names(
         &self,
         engine: Engine<'_>,
@@ -439,7 +439,7 @@ impl Inner {
         self.before.as_ref().unwrap_or(&self.tree)
     }
 
-    /// What the tree has under a name.
+    /// Looks up `name` in the tree.
     fn find(&self, engine: Engine<'_>, name: &Atom) -> Result<Option<&Tree>, Thrown> {
         find(engine, &self.tree, name)
     }

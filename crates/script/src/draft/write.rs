@@ -1,11 +1,12 @@
-//! What a script made as JSON text, without a tree in between: actions, which are small and many.
+//! Serializes script values directly to JSON, without building a tree. Used for actions, which are small and
+//! frequent.
 
 use super::engine::{Held, Kind};
 use super::settle::{DEPTH_MAX, Refused, Settling};
 use crate::tree::{push_number, push_quoted};
 
 impl Settling<'_> {
-    /// Appends the JSON text of a value that lies so many levels deep.
+    /// Appends the JSON of `value`, which is nested `depth` levels deep.
     pub(super) fn write(&mut self, value: &Held, depth: usize, text: &mut Vec<u8>) -> Result<(), Refused> {
         self.steps(1)?;
         match value.kind() {

@@ -1,8 +1,8 @@
-//! A text, and what was changed in it.
+//! Edits to a source text, and the mapping back to the original.
 
 use std::ops::Range;
 
-/// Bytes of a text, and what comes in their place.
+/// A byte range and its replacement.
 #[derive(Debug)]
 pub(super) struct Edit {
     pub(super) place: Range<usize>,
@@ -13,12 +13,12 @@ pub(super) struct Edit {
 pub(super) struct Edited {
     pub(super) text: String,
     written: Box<str>,
-    /// In order: where a change stands in the text now, and where it stood.
+    /// The new and the original range of each edit, in order.
     changes: Vec<(Range<usize>, Range<usize>)>,
 }
 
 impl Edited {
-    /// Of edits that do not overlap. Those at the same place come in the order in which they are given.
+    /// Applies `edits`, which must not overlap. Edits at the same position keep their order.
     pub(super) fn new(written: &str, mut edits: Vec<Edit>) -> Edited {
         edits.sort_by_key(|edit| (edit.place.start, edit.place.end));
         let mut text = String::with_capacity(written.len() + edits.len() * 24);
@@ -35,13 +35,13 @@ impl Edited {
         Edited { text, written: written.into(), changes }
     }
 
-    /// What stood where this part stands.
+    /// Returns the original text for `part` of the edited text.
     pub(super) fn written(&self, part: &str) -> Option<&str> {
         let start = self.text.find(part)?;
         self.written.get(self.place(start)?..self.place(start + part.len())?)
     }
 
-    /// Where this place of the text was; none within a change.
+    /// Maps an offset in the edited text to the original. Returns `None` inside an edit.
     fn place(&self, now: usize) -> Option<usize> {
         let before = self.changes.partition_point(|(new, _)| new.end <= now);
         if self.changes.get(before).is_some_and(|(new, _)| new.start < now) {
@@ -54,5 +54,5 @@ impl Edited {
     }
 }
 
-/// The one global by which the functions are reached. A file that has this name in it stays as it is.
+/// The global through which rewritten code calls the functions. A file that contains this name is not rewritten.
 pub(crate) const GLOBAL: &str = "__conflux_spread";

@@ -1,4 +1,4 @@
-//! Finds the copies in a program, by its syntax tree.
+//! Finds the copies in a program's syntax tree, and produces the edits that rewrite them.
 
 use std::ops::ControlFlow;
 
@@ -7,25 +7,26 @@ use tree_sitter::{Node, ParseOptions, Parser, TreeCursor};
 use super::GLOBAL;
 use super::edits::Edit;
 
-/// The engine has a call's arguments on its stack; so many are in one call at most.
+/// Maximum number of items in a rewritten literal, because the engine keeps call arguments on its stack.
 const ITEMS_MAX: usize = 64;
-/// So many calls may stand in place of one literal.
+/// Maximum number of calls that replace one literal.
 const CALLS_MAX: usize = 8;
-/// Copies below this depth of the syntax tree stay: calls nest deeper than what they stand for, and the engine's parser recurses.
+/// Copies deeper in the syntax tree are not rewritten: calls nest deeper than literals, and the engine's parser
+/// recurses.
 const DEPTH_MAX: usize = 300;
 
-/// What may not stand in place of an expression, or of what it begins with.
+/// The syntactic position of an expression, which determines whether a call may replace it or its start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Free,
-    /// Of the class after `new`: arguments would be taken for those of `new`.
+    /// The constructor after `new`, which would take the call's arguments as its own.
     Class,
-    /// What is assigned to, if only by mistake.
+    /// An assignment target, even an invalid one.
     Target,
 }
 
-/// The edits that rewrite all copies of a program; none where a part of it is not understood. In a quiet one, no code runs when
-/// a property is read.
+/// Returns the edits that rewrite a program's copies, or `None` if any part is not understood. `is_quiet` means
+/// that reading a property never runs script code.
 pub(super) fn edits(text: &str, is_quiet: bool) -> Option<Vec<Edit>> {
     let mut parser = Parser::new();
     parser.set_language(&tree_sitter_javascript::LANGUAGE.into()).ok()?;
@@ -52,19 +53,21 @@ struct Finder<'t> {
 /// A part of a literal.
 enum Item<'n> {
     Spread(Node<'n>),
-    /// A value; in an object with the pair that it is a part of, unless its name is its key.
+    /// A value, with its key-value pair if it is an object property that is not shorthand.
     Value(Node<'n>, Option<Node<'n>>),
 }
 
 impl Finder<'_> {
-    /// Goes through the tree, without recursion: programs may nest deep. False where it has what is not to be trusted.
+    /// Walks the tree iteratively, because programs may nest deeply. Returns `false` if the program is unsafe to
+    /// rewrite.
     fn walk(&mut self, cursor: &mut TreeCursor<'_>) -> bool {
         let mut around = vec![("", Place::Free)];
         loop {
             let node = cursor.node();
             let place = place(cursor.field_name(), *around.last().expect("one for each level"));
             match node.kind() {
-                // Comments to some programs only; names that may be properties; what the engine does not know.
+                // HTML comments are valid only in some programs, `with` can turn names into properties, and the
+                // engine lacks JSX.
                 "html_comment" | "with_statement" | "jsx_element" | "jsx_self_closing_element" => return false,
                 _ if around.len() > DEPTH_MAX => {}
                 "object" if place == Place::Free => self.attempt(|it| it.object(node)),
@@ -112,7 +115,7 @@ impl Finder<'_> {
                 "pair" => {
                     let (key, value) = (part.child_by_field_name("key")?, part.child_by_field_name("value")?);
                     self.is_plain_key(key).then_some(())?;
-                    // A function is named after its key.
+                    // An anonymous function takes its name from its key.
                     (!is_nameless(value)).then_some(())?;
                     Item::Value(value, Some(part))
                 }
@@ -126,7 +129,7 @@ impl Finder<'_> {
             return Some(());
         }
         let mut calls = Vec::new();
-        // How many more values the call in hand takes.
+        // Number of values that the current call can still take.
         let mut room = 0;
         for (nth, item) in items.iter().enumerate() {
             if room == 0 || matches!(item, Item::Spread(_)) {
@@ -134,7 +137,8 @@ impl Finder<'_> {
                 calls.push(match (item, run) {
                     (Item::Spread(_), _) if nth == 0 => "copy",
                     (Item::Spread(_), _) => "all",
-                    // An object is made a key once its value is known, and before the next one is.
+                    // An object used as a key is converted after its value is evaluated, and before the next value
+                    // is.
                     (_, 0) => "at",
                     (_, 1) => "put",
                     (_, 2) => "put2",
@@ -160,7 +164,7 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// One call for all, where nobody can tell that the values are computed before the copy is made.
+    /// Rewrites to a single call, if evaluating the values before the copy is unobservable.
     fn set(&mut self, object: Node<'_>, items: &[Item<'_>]) -> Option<()> {
         let [Item::Spread(spread), values @ ..] = items else { return None };
         let call = *["set", "set2"].get(values.len().checked_sub(1)?)?;
@@ -240,7 +244,7 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// `initialState = ...`, where the value is a new one.
+    /// Rewrites `initialState = ...` if the value is an object, an array or a call.
     fn initial(&mut self, declarator: Node<'_>) -> Option<()> {
         let (name, value) = (declarator.child_by_field_name("name")?, declarator.child_by_field_name("value")?);
         let is_new = matches!(value.kind(), "object" | "array" | "call_expression");
@@ -273,11 +277,11 @@ impl Finder<'_> {
                 }
                 "pair_pattern" => {
                     let key = part.child_by_field_name("key")?;
-                    // What it does with one value must not come between the reading of two.
+                    // A nested pattern or default would be evaluated between the reads of two properties.
                     (part.child_by_field_name("value")?.kind() == "identifier").then_some(())?;
                     edits.push((key.byte_range(), format!("{nth} ")));
                     if key.kind() == "computed_property_name" {
-                        // Its edits, if it had any, would be lost with it.
+                        // The key is moved, so any edits inside it would be lost.
                         let inner = key.named_child(0).filter(|inner| nth == 0 && is_chain(*inner))?;
                         is_computed = true;
                         names += &format!(",( {})", self.of(inner));
@@ -297,7 +301,7 @@ impl Finder<'_> {
             self.edit(place, with);
         }
         let take = ["take0", "take1", "take2"][keys.len()];
-        // Before a key is computed it is looked whether there is anything to take from.
+        // The source value must be checked before a computed key is evaluated.
         let calls = if is_computed { &["some", take][..] } else { &[take] };
         self.open(value.start_byte()..value.start_byte(), calls, "");
         let closed = if is_computed { ")" } else { "" };
@@ -305,7 +309,7 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// A value becomes two arguments.
+    /// Rewrites a property into two arguments, key and value.
     fn value(&mut self, item: &Item<'_>) -> Option<()> {
         match item {
             Item::Spread(_) => None,
@@ -318,7 +322,8 @@ impl Finder<'_> {
         }
     }
 
-    /// The key of a pair becomes an argument. Each kind is written otherwise, so that what was written can be told.
+    /// Rewrites a pair's key into an argument. Each kind of key has a distinct form, so that the original is
+    /// recoverable.
     fn key(&mut self, pair: Node<'_>) -> Option<()> {
         let mut parts = pair.walk();
         let colon = pair.children(&mut parts).find(|part| part.kind() == ":")?;
@@ -343,7 +348,7 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// Whether a key can be an argument as it stands.
+    /// Returns whether a key can be passed as an argument.
     fn is_plain_key(&self, key: Node<'_>) -> bool {
         match key.kind() {
             "property_identifier" | "string" => {
@@ -355,12 +360,12 @@ impl Finder<'_> {
         }
     }
 
-    /// Begins calls, the last of which is the outermost.
+    /// Opens nested calls, with the last one outermost.
     fn open(&mut self, place: std::ops::Range<usize>, calls: &[&str], then: &str) {
         let before = self.text[..place.start].chars().next_back();
         let mut with = String::new();
         if before.is_some_and(|c| c.is_alphanumeric() || matches!(c, '_' | '$') || !c.is_ascii()) {
-            // `return{`
+            // Separates the call from a preceding word, as in `return{`.
             with += "/**/";
         }
         for call in calls.iter().rev().filter(|call| !call.is_empty()) {
@@ -370,7 +375,7 @@ impl Finder<'_> {
         self.edit(place, with);
     }
 
-    /// Ends the call whose last argument this is.
+    /// Closes the call after its `last` argument.
     fn close_after(&mut self, last: &Item<'_>) {
         self.edit(last.end()..last.end(), ")");
     }
@@ -385,7 +390,7 @@ impl Finder<'_> {
 }
 
 impl Item<'_> {
-    /// Whether it has a key that is no object, and can be assigned to.
+    /// Returns whether the item's key cannot be an object, and can be set by assignment.
     fn has_plain_key(&self, text: &str) -> bool {
         match self {
             Item::Spread(_) => false,
@@ -405,7 +410,7 @@ impl Item<'_> {
     }
 }
 
-/// What stands between the brackets and commas; none where something is left out between two commas.
+/// Returns the elements of a literal, or `None` if it has a hole.
 fn parts(literal: Node<'_>) -> Option<Vec<Node<'_>>> {
     let mut cursor = literal.walk();
     let mut parts = Vec::new();
@@ -424,7 +429,7 @@ fn parts(literal: Node<'_>) -> Option<Vec<Node<'_>>> {
     Some(parts)
 }
 
-/// What a part of an expression is, by the name of the part, and by the kind and place of the expression.
+/// Returns the `Place` of a node, given its field name and its parent's kind and `Place`.
 fn place(part: Option<&str>, (kind, place): (&str, Place)) -> Place {
     match (kind, part) {
         ("new_expression", Some("constructor")) => Place::Class,
@@ -455,7 +460,7 @@ fn is_nameless(value: Node<'_>) -> bool {
         && value.child_by_field_name("name").is_none()
 }
 
-/// Names of properties, one behind the other.
+/// Returns whether `node` is a simple value or a chain of property accesses on one, such as `a.b.c`.
 fn is_chain(mut node: Node<'_>) -> bool {
     while node.kind() == "member_expression" && node.child_by_field_name("optional_chain").is_none() {
         let Some(object) = node.child_by_field_name("object") else { return false };
@@ -464,7 +469,7 @@ fn is_chain(mut node: Node<'_>) -> bool {
     matches!(node.kind(), "identifier" | "string" | "number" | "this")
 }
 
-/// Whether an expression changes nothing and calls nothing, in a quiet program.
+/// Returns whether an expression has no side effects and calls nothing, assuming a quiet program.
 fn is_still(expression: Node<'_>) -> bool {
     let mut cursor = expression.walk();
     let mut left = 200;
@@ -498,7 +503,7 @@ fn is_still(expression: Node<'_>) -> bool {
             | "unary_expression"
             | "binary_expression"
             | "ternary_expression" => true,
-            // Of objects: lists may be asked for what they have not.
+            // Meant for object spreads: a list may be asked for properties that it lacks.
             "spread_element" => true,
             "delete" | "instanceof" => false,
             _ => !node.is_named(),

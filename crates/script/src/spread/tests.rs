@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use super::{GLOBAL, is_quiet, rewrite};
 
-/// The text that runs; `$` stands for the global.
+/// Returns the rewritten text, with `$` standing for the global.
 fn rewritten(text: &str) -> String {
     rewrite(text, false).map_or_else(|| text.to_owned(), |edited| edited.text.replace(GLOBAL, "$"))
 }

@@ -1,15 +1,15 @@
-//! Trees as JSON text, and out of it.
+//! Serializes trees to JSON and parses them from it.
 
 use std::io::{self, Write};
 
 use super::{Builder, Tree};
 use crate::json::{self, Made, Maker, Scalar};
 
-/// So many bytes are written at once.
+/// Number of bytes that are buffered before a write.
 const PIECE: usize = 64 << 10;
 
 impl Tree {
-    /// The text, as `JSON.stringify` writes it.
+    /// Returns the same text as `JSON.stringify`.
     pub(crate) fn to_json(&self) -> Vec<u8> {
         let mut text = Vec::new();
         self.append_text(&mut text);
@@ -20,7 +20,7 @@ impl Tree {
         self.push_json(text, &mut |_| Ok(())).expect("writing to memory cannot fail");
     }
 
-    /// The same, piece by piece.
+    /// Like `to_json`, but streams the text to `output`.
     pub(crate) fn write_json(&self, output: &mut dyn Write) -> io::Result<()> {
         let mut text = Vec::with_capacity(PIECE + PIECE / 8);
         self.push_json(&mut text, &mut |text: &mut Vec<u8>| {
@@ -68,7 +68,7 @@ impl Tree {
 
 /// Writes a number as JavaScript does.
 pub(crate) fn push_number(text: &mut Vec<u8>, number: f64) {
-    /// Whole numbers below this are digits and nothing else.
+    /// Integers below this are printed as plain digits.
     const WHOLE: f64 = 9_007_199_254_740_992.0;
     #[expect(clippy::cast_possible_truncation, reason = "it is whole, and small enough")]
     let whole = number as i64;
@@ -80,12 +80,12 @@ pub(crate) fn push_number(text: &mut Vec<u8>, number: f64) {
     }
 }
 
-/// Writes UTF-8 as `JSON.stringify` does a string.
+/// Appends a UTF-8 string, quoted as by `JSON.stringify`.
 pub(crate) fn push_quoted(text: &mut Vec<u8>, string: &[u8]) {
     let is_escaped = |byte: &u8| *byte < b' ' || matches!(byte, b'"' | b'\\');
     text.push(b'"');
     let mut rest = string;
-    // To look at all of them at once is quicker than to look for the first, and most have none.
+    // Scanning without an early exit is faster, and most strings need no escapes.
     while rest.iter().fold(false, |found, byte| found | is_escaped(byte)) {
         let at = rest.iter().position(is_escaped).expect("there is one");
         text.extend_from_slice(&rest[..at]);
@@ -109,7 +109,7 @@ pub(crate) fn push_quoted(text: &mut Vec<u8>, string: &[u8]) {
     text.push(b'"');
 }
 
-/// The tree that JSON text holds.
+/// Parses JSON text into a tree.
 pub(crate) fn read(text: &str) -> Result<Tree, serde_json::Error> {
     json::read(text, &mut Trees)
 }

@@ -1,4 +1,4 @@
-//! The names of an object's properties, which objects of one shape share.
+//! The property names of an object, shared between objects of the same shape.
 
 use std::cell::RefCell;
 use std::sync::OnceLock;
@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use triomphe::ThinArc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A name that is looked for, as UTF-8, with its hash.
+/// A UTF-8 property name with its hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Name<'a> {
     pub(super) hash: u32,
@@ -23,14 +23,15 @@ impl<'a> Name<'a> {
         self.text
     }
 
-    /// The name as an array index, if JavaScript takes it for one: those come first, in ascending order.
+    /// Returns the name as an array index, if JavaScript treats it as one. Such names come first, in ascending
+    /// order.
     pub(super) fn index(self) -> Option<u32> {
         array_index(self.text)
     }
 }
 
-/// What makes hashes differ from process to process: who chooses names must not be able to choose ones that collide. Where
-/// an entry lies in memory follows from it, and nothing else.
+/// Returns a per-process hash seed, so that an attacker cannot choose colliding names. It affects only the memory
+/// layout.
 fn seed() -> u64 {
     static SEED: OnceLock<u64> = OnceLock::new();
     #[expect(clippy::disallowed_types, reason = "no order and no result follows from it")]
@@ -40,7 +41,7 @@ fn seed() -> u64 {
     })
 }
 
-/// Whole numbers from 0 to 2^32 - 2, written as JavaScript writes them.
+/// Parses an integer from 0 to 2^32 - 2 in JavaScript's canonical form.
 pub(super) fn array_index(text: &[u8]) -> Option<u32> {
     let is_written_so = matches!(text, [b'0'] | [b'1'..=b'9', ..]) && text.len() <= 10;
     if !is_written_so || !text.iter().all(u8::is_ascii_digit) {
@@ -50,17 +51,17 @@ pub(super) fn array_index(text: &[u8]) -> Option<u32> {
     u32::try_from(number).ok().filter(|number| *number != u32::MAX)
 }
 
-/// Names in a row, in one piece of memory: of each its hash and where its text ends, then when each came to its object, and then
-/// the texts. How many there are is the header. One that is found has been read by few lines of the processor's cache.
+/// A sequence of names in one allocation, so that a lookup touches few cache lines. The header is their count. The
+/// bytes hold each name's hash and end offset, then each name's insertion order, then the texts.
 #[derive(Clone)]
 pub(super) struct Keys(ThinArc<u32, u8>);
 
-/// The bytes of a number in there, and of a hash with the end of its text.
+/// Sizes in bytes of a stored number, and of a hash with its end offset.
 const WORD: usize = 4;
 const PAIR: usize = 2 * WORD;
 
 impl Keys {
-    /// Names with their order: when each came to its object, among its names.
+    /// Packs names, each with its insertion order in its object.
     pub(super) fn new(names: &[(Name<'_>, u32)]) -> Keys {
         let texts = names.iter().map(|(name, _)| name.text.len()).sum::<usize>();
         u32::try_from(texts).expect("the names of a few properties take less than 4 GiB");
@@ -100,7 +101,7 @@ impl Keys {
         self.number(self.len() * PAIR + nth * WORD)
     }
 
-    /// How many have a lower hash; for names that are sorted by it.
+    /// Returns the number of names with a lower hash. The names must be sorted by hash.
     pub(super) fn lower(&self, hash: u32) -> usize {
         (0..self.len()).take_while(|nth| self.hash(*nth) < hash).count()
     }
@@ -121,30 +122,30 @@ impl Keys {
         &self.0.slice[texts + start..texts + end(nth)]
     }
 
-    /// The number that begins at a byte.
+    /// Reads the number at byte offset `at`.
     fn number(&self, at: usize) -> u32 {
         let bytes = self.0.slice[at..].first_chunk().expect("there are as many");
         u32::from_le_bytes(*bytes)
     }
 
-    /// How many bytes it takes.
+    /// Returns the memory used, in bytes.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         24 + self.0.slice.len()
     }
 }
 
-/// So many shapes are remembered by each thread.
+/// Number of shapes that each thread caches.
 const SHAPES: usize = 256;
-/// Names that take more are not: what is remembered stays.
+/// Larger shapes are not cached, because the cache keeps them alive.
 const SHAPE_BYTES_MAX: usize = 1024;
 
 thread_local! {
-    /// Shapes that were made lately, each where the hashes of its names say.
+    /// Recently created shapes, indexed by the hashes of their names.
     static KNOWN: RefCell<Vec<Option<Keys>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The names of a small object, the same for all that have them in this order.
+/// Returns the keys for a small object. Objects with the same names in the same order share them through a cache.
 pub(super) fn shape(names: &[(Name<'_>, u32)]) -> Keys {
     let place = names.iter().fold(0_u32, |place, (name, _)| place.rotate_left(5) ^ name.hash) as usize % SHAPES;
     KNOWN.with_borrow_mut(|known| {

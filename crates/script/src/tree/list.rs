@@ -1,14 +1,14 @@
-//! Trees that are lists: their items lie in a row while they are few, and else in a persistent vector.
+//! List operations on trees. A short list is a slice, and a long one is a persistent vector.
 
 use imbl::Vector;
 use triomphe::{Arc, ThinArc};
 
 use super::Tree;
 
-/// So many items lie in a row: a vector takes room for 64 at once.
+/// Maximum number of items in a `Row`. A vector allocates room for 64 items at once.
 const ROW_MAX: usize = 32;
 
-/// So many items are put to an end of a vector one by one: that takes less than to join two vectors.
+/// Up to this many items are pushed onto a vector one by one, which is faster than joining two vectors.
 const FEW: usize = 64;
 
 impl Tree {
@@ -25,7 +25,7 @@ impl Tree {
         matches!(self, Tree::Row(_) | Tree::Vector(_))
     }
 
-    /// The items of a list; else none.
+    /// Iterates over the items of a list. Empty for other values.
     pub(crate) fn items(&self) -> Items<'_> {
         match self {
             Tree::Row(row) => Items::Row(row.slice.iter()),
@@ -42,7 +42,7 @@ impl Tree {
         }
     }
 
-    /// Has an item changed in place; `None` where there is none.
+    /// Changes an item in place. Returns `None` if the item does not exist.
     pub(crate) fn change_item<R>(&mut self, nth: usize, change: impl FnOnce(&mut Tree) -> R) -> Option<R> {
         match self {
             Tree::Row(row) if nth < row.slice.len() => {
@@ -90,7 +90,7 @@ impl Tree {
         *self = Tree::Vector(Arc::new(vector));
     }
 
-    /// The items from one on, and before another.
+    /// Returns the items `from..to` as a new list.
     pub(crate) fn part(&self, from: usize, to: usize) -> Tree {
         match self {
             Tree::Vector(vector) if to - from > ROW_MAX => {

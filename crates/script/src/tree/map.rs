@@ -1,7 +1,7 @@
-//! A large object: its properties in a tree by the hashes of their names.
+//! Large objects, stored as trees ordered by the hashes of the property names.
 //!
-//! A value is found, and changed, by one way down. The order of the properties is kept as a number beside each name, and
-//! looked up only where all of them are asked for.
+//! Finding or changing a value takes one descent. Each name is stored with its insertion order, which is needed
+//! only to iterate over all properties.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,18 @@ use triomphe::Arc;
 use super::keys::{Keys, Name};
 use super::slots::Slots;
 
-/// So many properties are in a leaf at most, and a leaf that is made new has a few less.
+/// Maximum number of properties in a leaf. Leaves of a newly built map have slightly fewer.
 const LEAF_MAX: usize = 16;
 const LEAF_MADE: usize = 14;
 const BRANCH_MAX: usize = 16;
-/// There is room for one more, which is there before a branch is split.
+/// Room for the one extra child that a branch holds just before it is split.
 const BRANCH_ROOM: usize = 17;
 
 #[derive(Clone)]
 pub(crate) struct Map<V> {
     root: Node<V>,
     length: usize,
-    /// The order of the name that comes next.
+    /// The insertion order for the next new name.
     next: u32,
 }
 
@@ -35,23 +35,23 @@ enum Node<V> {
 
 #[derive(Clone)]
 struct Branch<V> {
-    /// The least hash that may be in each node but the first.
+    /// The lowest possible hash in each child except the first.
     least: SmallVec<[u32; BRANCH_ROOM]>,
     nodes: SmallVec<[Node<V>; BRANCH_ROOM]>,
 }
 
-/// A property and where it stands among the others.
+/// A property with its sort key for iteration.
 struct Placed<'a, V> {
     place: u64,
     name: Name<'a>,
     value: &'a V,
 }
 
-/// The memory of so many properties is asked for at once.
+/// Number of properties that are prefetched together.
 const AT_ONCE: usize = 64;
 
 impl<V: Clone + Default> Map<V> {
-    /// Properties in their order; of two with one name the last counts, where the first stands.
+    /// Builds a map from properties in order. A duplicate name keeps the first position and the last value.
     pub(super) fn new(properties: Vec<(Name<'_>, V)>) -> Map<V> {
         let next = u32::try_from(properties.len()).expect("an object has fewer properties");
         let mut sorted: Vec<_> = properties.into_iter().zip(0..).collect();
@@ -70,7 +70,7 @@ impl<V: Clone + Default> Map<V> {
             let least = first.hash;
             let (mut names, mut values, mut last) =
                 (Vec::with_capacity(LEAF_MADE), Vec::with_capacity(LEAF_MADE), least);
-            // Names of one hash stay together.
+            // Names with the same hash stay in one leaf.
             while let Some(((name, value), order)) =
                 rest.next_if(|((name, _), _)| names.len() < LEAF_MADE || name.hash == last)
             {
@@ -112,7 +112,7 @@ impl<V: Clone + Default> Map<V> {
         }
     }
 
-    /// Has the value of a property changed in place; `None` where there is none.
+    /// Changes a property's value in place. Returns `None` if the property does not exist.
     pub(super) fn change<R>(&mut self, name: Name<'_>, change: impl FnOnce(&mut V) -> R) -> Option<R> {
         let mut node = &mut self.root;
         loop {
@@ -129,10 +129,10 @@ impl<V: Clone + Default> Map<V> {
         }
     }
 
-    /// Adds a property that is not there yet, as the last.
+    /// Appends a property, which must not exist yet.
     pub(super) fn add(&mut self, name: Name<'_>, value: V) {
         if self.next == u32::MAX {
-            // So many came and went that there are no more numbers.
+            // The insertion counter is exhausted, so renumber the properties.
             let all = self.clone();
             let mut properties = Vec::with_capacity(all.len());
             all.each(|_| 0, |name, value| properties.push((name, value.clone())));
@@ -160,15 +160,15 @@ impl<V: Clone + Default> Map<V> {
         Some(removed)
     }
 
-    /// Goes through all properties in JavaScript's order: array indexes first, by size, then the others as they came. `touch` reads a
-    /// little of a value.
+    /// Visits all properties in JavaScript's order: array indexes ascending, then the others in insertion order.
+    /// `touch` should read a little of a value, to prefetch it.
     pub(super) fn each<'a>(&'a self, touch: impl Fn(&V) -> usize, mut see: impl FnMut(Name<'a>, &'a V)) {
         let mut all = Vec::with_capacity(self.length);
         self.root.collect(&mut all);
         all.sort_unstable_by_key(|placed| placed.place);
         for some in all.chunks(AT_ONCE) {
-            // Neighbours lie far apart in memory. To read a little of each first, which the processor does for several at a time,
-            // makes writing a large object twice as quick.
+            // Consecutive properties are far apart in memory. Touching each one first lets the processor overlap
+            // the loads, which makes serializing a large object twice as fast.
             let touched = some
                 .iter()
                 .map(|placed| touch(placed.value) + placed.name.text.first().map_or(0, |byte| usize::from(*byte)));
@@ -207,12 +207,12 @@ impl<V: Clone + Default> Map<V> {
         Some(changes)
     }
 
-    /// In no order.
+    /// Returns whether any value matches, visiting them in no particular order.
     pub(super) fn any(&self, is_it: &mut impl FnMut(&V) -> bool) -> bool {
         self.root.any(is_it)
     }
 
-    /// How many bytes it takes, without what its values refer to.
+    /// Returns the memory used in bytes, excluding what the values point to.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.root.bytes()
@@ -256,7 +256,7 @@ fn unshared<V: Clone + Default>(roots: [&Node<V>; 2]) -> [Vec<&Slots<V>>; 2] {
     leaves
 }
 
-/// Whether two leaves are to be one.
+/// Returns whether two leaves with these lengths should be merged.
 fn is_few(left: usize, right: usize) -> bool {
     left == 0 || right == 0 || left + right <= LEAF_MAX / 2
 }
@@ -266,13 +266,13 @@ impl<V: Clone + Default> Branch<V> {
         self.least.partition_point(|least| *least <= name.hash)
     }
 
-    /// Puts a node beside the one that it was split from.
+    /// Inserts a node after the one that it was split from.
     fn insert(&mut self, way: usize, least: u32, node: Node<V>) {
         self.least.insert(way, least);
         self.nodes.insert(way + 1, node);
     }
 
-    /// Makes one of two nodes beside each other, if both are small.
+    /// Merges two adjacent nodes if they are small.
     fn join(&mut self, way: usize) {
         let first = way.min(self.nodes.len().saturating_sub(2));
         let Some([left, right]) = self.nodes.get_mut(first..first + 2) else { return };
@@ -311,7 +311,7 @@ impl<V: Clone + Default> Node<V> {
         }
     }
 
-    /// Gives the second half of the node, and its least hash, where it had to be split.
+    /// Adds a property. If the node had to be split, returns the lowest hash of the second half, and that half.
     fn add(&mut self, name: Name<'_>, order: u32, value: V) -> Option<(u32, Node<V>)> {
         match self {
             Node::Leaf(slots) => {
@@ -319,7 +319,7 @@ impl<V: Clone + Default> Node<V> {
                 let nth = keys.lower(name.hash);
                 let mut names: Vec<_> = keys.iter().collect();
                 names.insert(nth, (name, order));
-                // Names of one hash stay together.
+                // Names with the same hash stay in one leaf.
                 let hash = |nth: usize| names[nth].0.hash;
                 let middle = names.len() / 2;
                 let cut = (middle..names.len()).chain((1..middle).rev()).find(|at| hash(at - 1) != hash(*at));
@@ -376,7 +376,7 @@ impl<V: Clone + Default> Node<V> {
         }
     }
 
-    /// Whether it is there: nothing is copied to remove what is not.
+    /// Checks that `name` exists, so that removing a missing name copies nothing.
     fn get_only(&self, name: Name<'_>) -> Option<()> {
         match self {
             Node::Leaf(slots) => slots.get(name).map(|_| ()),

@@ -1,15 +1,15 @@
-//! A few properties in a row: a small object, or a leaf of a large one.
+//! A short array of properties: a small object, or a leaf of a large one.
 
 use triomphe::{Arc, ThinArc};
 
 use super::keys::{Keys, Name};
 
-/// Names and values. What is changed while someone else holds it is copied first.
+/// Names and their values, copied on write if shared.
 #[derive(Clone)]
 pub(crate) struct Slots<V>(ThinArc<Keys, V>);
 
 impl<V: Clone + Default> Slots<V> {
-    /// As many values as there are names.
+    /// There must be one value for each name.
     pub(super) fn new(keys: Keys, values: impl IntoIterator<Item = V, IntoIter: ExactSizeIterator>) -> Slots<V> {
         let values = values.into_iter();
         assert_eq!(keys.len(), values.len(), "each name has a value");
@@ -28,7 +28,7 @@ impl<V: Clone + Default> Slots<V> {
         self.keys().position(name).map(|nth| &self.values()[nth])
     }
 
-    /// Has a value changed in place.
+    /// Changes a value in place.
     pub(super) fn change<R>(&mut self, nth: usize, change: impl FnOnce(&mut V) -> R) -> R {
         self.own();
         self.0.with_arc_mut(|slots| {
@@ -37,7 +37,7 @@ impl<V: Clone + Default> Slots<V> {
         })
     }
 
-    /// With one more property, or one less.
+    /// Returns the slots with `value` inserted at `nth` or, for `None`, with that value removed.
     pub(super) fn resized(&mut self, keys: Keys, nth: usize, value: Option<V>) -> Slots<V> {
         let mut values = self.take();
         match value {
@@ -47,9 +47,9 @@ impl<V: Clone + Default> Slots<V> {
         Slots::new(keys, values)
     }
 
-    /// The values; they are left in place only if someone else has them, too.
+    /// Moves the values out, or clones them if they are shared.
     pub(super) fn take(&mut self) -> Vec<V> {
-        // Room for the one that may come.
+        // Reserve room for one insertion.
         let mut values = Vec::with_capacity(self.values().len() + 1);
         let is_taken = self.0.with_arc_mut(|slots| {
             let slots = Arc::get_mut(slots)?;

@@ -1,4 +1,4 @@
-//! Trees against the plainest way to do the same.
+//! Compares trees with a naive reference implementation.
 
 use conflux_core::Random;
 
@@ -47,7 +47,7 @@ fn the_last_of_two_with_one_name_counts() {
     assert_eq!(shown(&read(&format!("{{{}}}", many.trim_end_matches(',')))), format!("{{{}}}", expected.join(",")));
 }
 
-/// Properties in a row, as JavaScript orders them.
+/// A list of properties in JavaScript's order.
 #[derive(Clone, Default)]
 struct Plain(Vec<(String, u32)>);
 
@@ -75,7 +75,7 @@ fn objects_do_as_plain_ones_whatever_is_done_to_them() {
         let (mut tree, mut plain) = (read("{}"), Plain::default());
         let mut kept = Vec::new();
         for step in 0..if names > 1000 { 6000 } else { 300 } {
-            // Long runs in which there are more and more, and less and less.
+            // Alternate long phases of growing and shrinking.
             let grows = (step / (names as u32 * 2)).is_multiple_of(2);
             let number = random.below(names);
             let name = match number % 4 {
@@ -153,7 +153,7 @@ fn depth_is_told_exactly() {
     assert!(!read("1").is_deeper_than(0, &mut |_| false));
 }
 
-/// What states of users look like takes at most three times its text.
+/// A typical state takes at most three times the memory of its JSON.
 #[test]
 fn memory_is_in_proportion_to_the_text() {
     let flat: Vec<_> = (0..20_000).map(|nth| format!(r#""account-{nth}":{}"#, nth * 7)).collect();

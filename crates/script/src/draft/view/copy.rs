@@ -1,5 +1,5 @@
-//! Copies of what a script was lent. Their inner objects are the same as those of what they were copied from, for as long as
-//! nobody puts others there.
+//! Shallow copies of views. A copy shares the identity of its nested objects with its source until they are
+//! replaced.
 
 use crate::draft::engine::{Atom, Engine, Held, Thrown};
 use crate::draft::lent::Lent;
@@ -9,7 +9,7 @@ use crate::draft::values::{Entry, index};
 use crate::tree::Tree;
 
 impl Since {
-    /// Notes what is no more where it was.
+    /// Records entries that were removed or replaced.
     pub(super) fn leave(&mut self, gone: &[Entry]) {
         let version = self.edits.len();
         let views = gone.iter().filter(|entry| !entry.is_written);
@@ -26,7 +26,7 @@ impl Since {
 }
 
 impl View {
-    /// A view of its own that begins as this one is, with the same inner objects; of a list, a part of it.
+    /// Creates a shallow copy of this view or, for a list, of the range `part`.
     pub(in crate::draft) fn copy(
         &self,
         engine: Engine<'_>,
@@ -62,9 +62,9 @@ impl View {
         Ok(copy)
     }
 
-    /// Puts all items of another list behind those of this copy.
+    /// Appends all items of another list to this copy.
     pub(in crate::draft) fn append(&self, engine: Engine<'_>, object: &Held, other: &View) -> Result<(), Thrown> {
-        // It takes no memory here, but each item does where the state is written, or gone through.
+        // Shared items take no memory here, but each one does when the state is serialized or traversed.
         let length = self.inner.borrow().tree.len() + other.inner.borrow().tree.len();
         if !self.drafts.memory.grants(length.saturating_mul(size_of::<Tree>())) {
             return Err(engine.throw_out_of_memory());
@@ -79,7 +79,8 @@ impl View {
         Ok(())
     }
 
-    /// The view of a part that copies have in common with this: there it has this name, and came from there.
+    /// Returns the view of a nested value that a copy shares with this view. `name` and `from` are its name and
+    /// origin in the copy.
     pub(super) fn common_part(
         &self,
         engine: Engine<'_>,
@@ -119,7 +120,7 @@ impl View {
         if is_here {
             return self.part(engine, &name, tree.clone()).map(Some);
         }
-        // It went before anyone had looked at it. Other copies may have it, too.
+        // The value was removed before it was first read. Record its view, because other copies may share it.
         let part =
             self.drafts.show(engine, View::new(engine, &self.drafts, tree.clone(), from.lent, self.depth + 1)?)?;
         let since = &mut self.inner.borrow_mut().since;
@@ -127,7 +128,7 @@ impl View {
         Ok(Some(part))
     }
 
-    /// Has a copy hold all views of inner objects that it has in common with others: what was done to them is done in it, too.
+    /// Adds to a copy all existing views of the nested objects that it shares, so that it includes their changes.
     pub(in crate::draft) fn gather(&self, engine: Engine<'_>) -> Result<(), Thrown> {
         let (pieces, is_list) = {
             let inner = self.inner.borrow();
@@ -157,8 +158,8 @@ impl View {
         Ok(())
     }
 
-    /// The views of inner objects that there are, also of those that are gone: the name of each, and after how many edits it
-    /// had that.
+    /// Returns the existing views of nested objects, including removed ones, each with its name and the edit count
+    /// at which it had that name.
     fn parts(&self) -> Vec<(Atom, usize, Held)> {
         let inner = self.inner.borrow();
         let Some(since) = &inner.since else { return Vec::new() };
@@ -168,10 +169,10 @@ impl View {
         there.chain(gone).collect()
     }
 
-    /// Which item it was after `earlier` edits that was the `nth` after `later` ones.
+    /// Maps the index `nth` after `later` edits to the same item's index after `earlier` edits.
     fn index_at(&self, earlier: usize, later: usize, nth: usize) -> Option<usize> {
         let inner = self.inner.borrow();
-        // What was gone before the copy was made is not in it.
+        // An item that was removed before the copy was made is not in the copy.
         before(inner.since.as_ref()?.edits.get(earlier..later)?, nth)
     }
 }
