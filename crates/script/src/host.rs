@@ -289,7 +289,7 @@ fn log(level: u8, text: String, stack: String) {
 pub(crate) enum Purpose {
     /// A node's heap, whose results take effect.
     Node,
-    /// A heap of the development check. It inspects values closely and does not log. Limits always apply, because
-    /// it also runs code that no node would.
+    /// A heap of the development check, which does not log. Limits always apply, because it also runs code that no
+    /// node would.
     Comparison,
 }

@@ -1,4 +1,4 @@
-//! The development check: state that hides is found.
+//! Tests that the development check finds hidden state.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn checked(text: &str) -> ScriptContainer {
     ScriptContainer::from_sources("app.js", [("app.js", text)], options).unwrap()
 }
 
-/// What the check finds in the very first call.
+/// Returns the check's finding for the very first call.
 fn found(container: &ScriptContainer) -> String {
     let mut state = container.initial();
     let failure = failure(decide(container, &mut state, "go", &json!([])));
@@ -58,7 +58,8 @@ fn state_that_hides_is_found_in_the_first_call() {
 
 #[test]
 fn a_limit_that_only_the_check_hits_blames_nobody() {
-    // In the order of the calls nothing is deep; the check also tries another order, in which the limit is hit and caught.
+    // In call order nothing recurses deeply. The check also tries another order, in which the limit is hit and
+    // caught.
     let container = checked(
         "const f = (n) => n === 0 ? 0 : f(n - 1) + 1; export const initialState = { n: 0 }; \
         export const methods = { go: (_, n) => n }; \
@@ -85,7 +86,7 @@ fn applying_is_checked_too() {
     );
     let mut state = container.initial();
     let one = Action::decode(b"1").unwrap();
-    // Nodes that looked at other batches must not stop differently: it is reported, and applied.
+    // The action is reported but still applied, because other nodes may have checked other batches.
     apply(&container, &mut state, &[one], 0).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"a":null}"#);
     let said = container.reports()[0].to_string();
@@ -142,7 +143,7 @@ fn what_is_pure_passes() {
 
 #[test]
 fn only_the_guilty_call_fails_and_says_where() {
-    // Once anything was seen, it is rejected; that is not in the state. The others have nothing to do with it.
+    // `seen` is hidden state that makes `claim` reject. The other calls are unaffected.
     let text = "\
 const seen = new Set()
 export const initialState = []
@@ -239,11 +240,11 @@ fn an_invariant_that_breaks_is_reported_once_with_its_action() {
             reports[0].to_string(),
             format!("the action {{\"x\":3}} at 13 broke the invariant (app.js:4): {said}")
         );
-        // While it stays broken, it is news only if it says something else.
+        // While the invariant stays violated, it is reported again only if its message changes.
         action(decide(&container, &mut state, "add", &json!([0])));
         let again = container.reports();
         assert!(again.len() <= 1, "{again:?}");
-        // Mended, and broken again.
+        // Restore the invariant, then violate it again.
         action(decide(&container, &mut state, "add", &json!([-10])));
         action(decide(&container, &mut state, "add", &json!([6])));
         assert_eq!(container.reports().len(), 1);

@@ -1,4 +1,4 @@
-//! A state that is lent to a reducer does what a plain value does, and may be changed in place.
+//! Tests that a draft behaves like a plain value, and can be changed in place.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const STATE: &str = "{
   long: Array.from({ length: 100 }, (_, i) => ({ n: i })),
 }";
 
-/// Reducers as people write them: what is to be seen of them is in `s.out`.
+/// Typical reducer bodies. Each stores its observations in `s.out`.
 const CASES: &[&str] = &[
     "s.out = [s.a === s.a, s.list[0] === s.list[0], s.a === s.b, s.long[7] === s.long.at(7)]",
     "s.out = [Array.isArray(s.list), Array.isArray(s.a), String(Object.prototype.toString.call(s.list)), s.list instanceof Array, \
@@ -95,7 +95,7 @@ fn programs(bodies: &[String], reduce: &str) -> ScriptContainer {
     ScriptContainer::from_sources("t.js", [("t.js", text.as_str())], options).unwrap()
 }
 
-/// Decides calls that run these bodies on a draft, and on a plain copy; gives both outcomes and states.
+/// Runs each body on a draft and on a plain copy, and returns both outcomes and states.
 fn both(bodies: &[String]) -> Vec<[String; 2]> {
     let reduce =
         "const s = isPlain ? make() : state, said = bodies[nth](s); return isPlain && said === undefined ? s : said";
@@ -111,10 +111,10 @@ fn both(bodies: &[String]) -> Vec<[String; 2]> {
     (0..bodies.len()).map(|nth| [run(nth, false), run(nth, true)]).collect()
 }
 
-/// As with Immer, a draft may not be changed and another value returned. A plain value may.
+/// As in Immer, changing a draft and returning another value is an error. With a plain value it is allowed.
 const REFUSED: &str = "changed the state in place and returned another value";
 
-/// Gives how many were refused for the rule that plain values do not have.
+/// Compares drafts with plain values. Returns how many bodies failed with `REFUSED`, which applies only to drafts.
 fn compare(bodies: &[String]) -> usize {
     let mut refused = 0;
     for (body, [draft, plain]) in bodies.iter().zip(both(bodies)) {
@@ -134,7 +134,7 @@ fn a_draft_does_what_a_plain_value_does() {
     assert_eq!(compare(&CASES.iter().map(|body| (*body).to_owned()).collect::<Vec<_>>()), 0);
 }
 
-/// What people do to lists and copies; `NUMBER` is any small one.
+/// Typical operations on lists and copies. `NUMBER` stands for any small number.
 const STEPS: &[&str] = &[
     "s.a = s.b",
     "s.list.push(s.a)",
@@ -154,7 +154,7 @@ const STEPS: &[&str] = &[
     "const l = [...s.list, ...s.list]; out.push(l.map((i) => l.indexOf(i)).length); if (l[0]) l[0].n = -1; s.list = l",
 ];
 
-/// Statements that do anything to anything.
+/// A generator of random statements.
 struct Program<'a>(&'a mut Random);
 
 impl Program<'_> {
@@ -202,7 +202,7 @@ impl Program<'_> {
         let (object, list, key, value) = (self.object(), self.list(), self.key(), self.value());
         let number = self.0.below(6);
         match self.0.below(34) {
-            // Lists have neither holes nor named properties in a state: a draft says so at once.
+            // Lists in a state cannot have holes or named properties, and a draft throws at once.
             0..=4 => format!("if (!Array.isArray({object})) {object}[{key}] = {value}"),
             5 => format!("if (!Array.isArray({object})) delete {object}[{key}]"),
             6 => format!("{list}.push({value})"),
@@ -243,7 +243,7 @@ impl Program<'_> {
         }
     }
 
-    /// An error is seen, and the rest goes on.
+    /// Generates a body that records each error and continues.
     fn body(&mut self) -> String {
         let mut body = "const out = []; let p = s.a, q = s.nums; ".to_owned();
         for _ in 0..=self.0.below(10) {
@@ -254,7 +254,8 @@ impl Program<'_> {
     }
 }
 
-/// Programs by their seeds, 200 at a time. With `PROGRAMS` more of them, and from `SEED` on: for a long run by hand.
+/// Generates programs from seeds, 200 at a time. For a long manual run, set `PROGRAMS` to their number and `SEED`
+/// to the first seed.
 fn made_up() -> impl Iterator<Item = (u64, Vec<String>)> {
     let given = |name: &str, otherwise| std::env::var(name).map_or(otherwise, |text| text.parse().unwrap());
     let (seed, programs) = (given("SEED", 1), given("PROGRAMS", 2_000));
@@ -269,7 +270,7 @@ fn any_program_does_the_same_on_a_draft() {
     }
 }
 
-/// What one program left, the next one goes on from: on the state that it left, as on one that was restored from its text.
+/// Each program continues from the previous one's state, and must behave the same on that state restored from JSON.
 #[test]
 fn any_program_does_the_same_on_a_restored_state() {
     for (seed, bodies) in made_up() {
@@ -383,7 +384,7 @@ fn what_a_method_reads_stays_as_it_was() {
     assert_eq!((&*last, &*state.json().unwrap()), (r#"{"n":0,"of":0,"now":2}"#, r#"{"n":3,"list":[{"n":3}]}"#));
 }
 
-/// What a copy, a snapshot or a reader holds is not changed with the state.
+/// Changing the state does not affect a copy, a snapshot or a reader.
 #[test]
 fn earlier_states_stay_as_they_were() {
     let container = container(
@@ -401,7 +402,7 @@ fn earlier_states_stay_as_they_were() {
     }
 }
 
-/// A walk over a thousand entries to change one is told once, with the line and what to write there.
+/// Copying a thousand entries to change one is reported once, with the line and a suggested replacement.
 #[test]
 fn who_copies_much_to_change_little_is_told() {
     let text = "export const initialState = {

@@ -1,4 +1,4 @@
-//! Drafts at their limits: long chains of copies, values that run code while they are read, memory that ends in the middle.
+//! Edge cases of drafts: long chains of copies, values that run code when read, and running out of memory midway.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use conflux_core::{Container, Decision};
 use conflux_script::{Options, ScriptContainer, ScriptState};
 use serde_json::json;
 
-/// A container whose method `go` gives its argument as the action; `reduce` is the reducer's body.
+/// A container whose method `go` wraps its argument in the action. `reduce` is the reducer's body.
 fn container(initial: &str, reduce: &str, options: Options) -> ScriptContainer {
     let text = format!(
         "export const initialState = {initial}\nexport const methods = {{ go: (_, a) => ({{ a }}) }}\n\
@@ -16,12 +16,12 @@ fn container(initial: &str, reduce: &str, options: Options) -> ScriptContainer {
     ScriptContainer::from_sources("t.js", [("t.js", text.as_str())], options).unwrap()
 }
 
-/// For what takes long on a machine that is busy.
+/// Options for tests that are slow on a busy machine.
 fn patient() -> Options {
     Options { method_time: Duration::from_secs(600), ..Options::default() }
 }
 
-/// What became of calls in one batch.
+/// Decides all calls in as few batches as possible, and describes each outcome.
 fn together(container: &ScriptContainer, state: &mut ScriptState, calls: &[serde_json::Value]) -> Vec<String> {
     let mut said = Vec::new();
     while said.len() < calls.len() {
@@ -44,7 +44,7 @@ fn one(container: &ScriptContainer) -> (String, String) {
     (said, state.chars().take(300).collect())
 }
 
-/// Each within so many MiB; the state begins with the last column.
+/// Each row has a memory limit in MiB, an initial state, a reducer, and the expected start of the resulting state.
 #[test]
 fn drafts_may_be_copied_and_written_many_times() {
     for (memory, initial, reduce, left) in [
@@ -128,7 +128,7 @@ fn a_proxy_changes_the_state_while_it_is_read() {
     }
 }
 
-/// The names of properties that are no ASCII take memory when they are asked for.
+/// Decoding non-ASCII property names allocates memory.
 #[test]
 fn memory_that_ends_while_a_state_is_settled_leaves_no_trace() {
     let options = Options { memory_bytes: 8 << 20, ..patient() };
@@ -154,7 +154,7 @@ fn memory_that_ends_while_a_state_is_settled_leaves_no_trace() {
     }
 }
 
-/// What a state was made by must not be seen.
+/// A script must not be able to observe how a state was built.
 #[test]
 fn parts_that_were_one_are_two() {
     let reduce = "if (a === 0) { state.a = state.b; return }
@@ -172,10 +172,10 @@ fn parts_that_were_one_are_two() {
     assert_eq!(grown.json().unwrap(), restored.json().unwrap());
 }
 
-/// Calls that fail in every way, in all orders, leave what they leave one by one.
+/// Calls that fail in any way and order leave the same state in a batch as one at a time.
 #[test]
 fn a_batch_comes_to_what_its_calls_come_to_one_by_one() {
-    // In steps: a busy machine must not stop a call that is short.
+    // Count steps, so that a busy machine does not stop a short call.
     let options =
         Options { method_time: Duration::from_millis(80), count_steps: true, memory_bytes: 16 << 20, ..patient() };
     let reduce = "state.log.push(a); state.by[a] = (state.by[a] ?? 0) + 1; state.last.a = a; delete state.by.gone; state.by.gone = a
@@ -194,7 +194,7 @@ fn a_batch_comes_to_what_its_calls_come_to_one_by_one() {
     for _ in 0..60 {
         let calls: Vec<_> = (0..5).map(|_| json!(kinds[random.below(kinds.len() as u64) as usize])).collect();
         let (mut all, mut single) = (container.initial(), container.initial());
-        // Whether the line of a limit is known hangs on the moment at which it was hit.
+        // Whether a limit's error has a line depends on when the limit was hit.
         let limit = |said: String| {
             let limits = ["needed more than", "ran longer than", "recursed deeper than"];
             limits.into_iter().find(|limit| said.contains(limit)).map_or(said.clone(), str::to_owned)
@@ -218,7 +218,7 @@ fn an_action_may_have_many_names() {
     assert_eq!(&*state.json().unwrap(), "3000");
 }
 
-/// As a queue does it: all items have been looked at, and then some of them go.
+/// Uses a list as a queue: reads all items, then removes some.
 #[test]
 fn items_that_go_do_not_move_all_others() {
     let reduce = "for (const item of state.l) item.n
@@ -229,7 +229,7 @@ fn items_that_go_do_not_move_all_others() {
     assert_eq!(one(&container), ("done".to_owned(), r#"{"l":[96000,1999,2003,2004,97999]}"#.to_owned()));
 }
 
-/// A part that is there twice takes no more memory than one, but what is written and gone through is all of it.
+/// A part that occurs twice is stored once, but serialization and traversal visit every occurrence.
 #[test]
 fn a_state_cannot_double_for_ever() {
     for (initial, reduce) in [
@@ -248,7 +248,7 @@ fn a_state_cannot_double_for_ever() {
     }
 }
 
-/// Immer's production builds have other names for the properties of its drafts, and other ones in each version.
+/// Immer's production builds mangle the property names of its drafts, differently in each version.
 #[test]
 fn any_build_of_immer_reads_a_draft() {
     for [modified, copy, base] in [["modified_", "copy_", "base_"], ["s", "e", "t"]] {

@@ -1,4 +1,4 @@
-//! The forms in which a script comes: ES modules, what compilers make of them, CommonJS, and files as editors save them.
+//! Tests of script formats: ES modules, compiler output, CommonJS, and files as different editors save them.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ fn load(files: &[(&str, &str)]) -> Result<ScriptContainer, String> {
         .map_err(|error| error.to_string())
 }
 
-/// One module, as these compilers write it as CommonJS: a method with a context and one argument.
+/// The same module, compiled to CommonJS by different compilers. Its method takes a context and one argument.
 const COMPILED: [(&str, &str); 8] = [
     (
         "tsc",
@@ -58,7 +58,7 @@ const initialState = 0;
 const methods = { increase(_ctx, by = 1) { return by; } };
 function reduce(count, by) { return count + by; }"#,
     ),
-    // Rollup leaves the mark out where there is no default export.
+    // Rollup omits the `__esModule` marker if there is no default export.
     (
         "rollup",
         r"'use strict';
@@ -134,12 +134,12 @@ fn a_compiled_module_gets_its_context() {
     }
 }
 
-/// In TypeScript, say: it is marked as an ES module, and is none.
+/// Compiled from TypeScript, for example, such a script is marked as an ES module although it has the 2016 form.
 #[test]
 fn the_compiled_form_of_2016_gets_arguments_only() {
     for text in [
         "exports.methods = { add(word) { return String(word) } }\nexports.reduce = (words = [], word) => word ? [...words, word] : words",
-        // Nothing tells that it is none of an ES module, and it has always run so.
+        // This cannot be distinguished from a compiled ES module, and must keep running as it does.
         "exports.initialState = []\nexports.methods = { add(word) { return word } }\nexports.reduce = (words, word) => [...words, word]",
         "exports.initialState = []\nexports.methods = { add(order) { return order.state ?? order } }\nexports.reduce = (s, a) => [...s, a]",
         "exports.initialState = []\nexports.methods = { add(word) { return this.getProvisionalState().length ? null : word } }\n\
@@ -247,7 +247,7 @@ fn imported_json_is_what_the_file_says() {
     decide(&kept, &mut state, "go", &json!([]));
     assert_eq!(&*state.json().unwrap(), r#"{"__proto__":{"a":1},"b":2,"n":1}"#);
 
-    // The log warns of it. A script that ran with such a file runs on.
+    // This only logs a warning, so that a script that already ran with such a file keeps running.
     assert!(import("{\"id\": 1097452337651531801}").is_ok());
 
     for (json, said) in [

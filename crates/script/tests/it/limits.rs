@@ -1,4 +1,4 @@
-//! Limits: they bind on the leader only, and the heap goes on afterwards.
+//! Tests that limits apply only on the leader, and that the heap stays usable after one is hit.
 
 use std::time::Duration;
 
@@ -21,25 +21,25 @@ fn an_endless_method_is_stopped_and_the_rest_goes_on() {
     let mut state = container.initial();
     let calls = |from: i32| (from..=3).map(|n| call(&container, "go", &json!([n]))).collect();
     let decided = container.decide_batch(&mut state, &batch(0), calls(1));
-    // It stops early: what waits behind the heap has waited enough.
+    // The batch ends early, so that other work does not wait longer for the heap.
     assert_eq!(decided.decisions.len(), 2);
     assert!(!decided.damaged);
     let Decision::Failed(failure) = &decided.decisions[1] else { panic!("{:?}", decided.decisions[1]) };
     assert_eq!(failure.message, "go ran longer than 100ms and was stopped");
-    // An empty loop has no line of its own: that of the statement before is told.
+    // An empty loop has no line of its own, so the previous statement's line is reported.
     assert_eq!(failure.at.as_deref(), Some("t.js:4"));
     let decided = container.decide_batch(&mut state, &batch(1), calls(3));
     assert_eq!(decided.decisions.len(), 1);
     assert_eq!(&*state.json().unwrap(), r#"{"n":4}"#);
 }
 
-/// Its text would be a hundred gigabytes, though it takes a megabyte itself.
+/// The action takes a megabyte of memory, but its JSON would be a hundred gigabytes.
 #[test]
 fn an_action_that_shares_much_is_written_under_the_limits() {
     let container = script_with("() => Array(100000).fill('x'.repeat(1 << 20))", "(s, a) => s", patient());
     let failure = failure(go(&container));
     assert!(failure.message.contains("needed more than 16 MiB of memory"), "{failure}");
-    // Where the text fits into memory, it is said how long it is.
+    // If the JSON fits into memory, the error states its length.
     let list = "() => { let a = 'x'.repeat(1000); for (let i = 0; i < 4; i++) a = Array(9).fill(a); return a }";
     let container = script_with(
         list,
@@ -57,7 +57,7 @@ fn a_stack_that_does_not_show_is_no_part_of_an_action() {
     assert!(!format!("{said:?}").contains("at go"), "{said:?}");
 }
 
-/// How many rounds just fit is the same each time, whatever else the machine does.
+/// The number of iterations that fit is the same in every run, regardless of machine load.
 #[test]
 fn where_steps_are_counted_a_call_is_stopped_at_the_same_step() {
     let text = "(_, n) => { for (let i = 0; i < n; i++) {} return 1 }";
@@ -110,7 +110,7 @@ fn a_method_that_eats_memory_is_stopped_and_the_heap_goes_on() {
         "return 'x'.repeat(1 << 29)",
         "return new ArrayBuffer(1 << 29) && 1",
     ] {
-        // A batch has a quarter of it, also on a busy machine.
+        // A batch gets a quarter of this, which must suffice on a busy machine.
         let options = Options { method_time: Duration::from_secs(200), ..tight() };
         let container = script_with(
             &format!("(_, n) => {{ if (n === 2) {{ {hog} }} return n }}"),
@@ -135,7 +135,7 @@ fn a_method_that_eats_memory_is_stopped_and_the_heap_goes_on() {
 
 #[test]
 fn a_state_larger_than_the_limit_is_no_reason_to_stop() {
-    // Grows by 3 MiB a call to 60; the limit of 16 is what a batch may add.
+    // The state grows by 3 MiB per call to 60 MiB. The 16 MiB limit applies to what one batch adds.
     let container =
         script_with("() => 1", "s => ({ n: s.n + 1, list: [...(s.list ?? []), 'x'.repeat(3 << 20)] })", patient());
     let mut state = container.initial();
@@ -209,7 +209,7 @@ fn what_is_too_large_is_never_reduced_and_what_is_said_is_bounded() {
     assert_eq!(state, container.initial());
 }
 
-/// Limits that differ from those of `tight` in the time only: memory and stack are to be hit first.
+/// Like `tight`, but with more time, so that the memory and stack limits are hit first.
 fn patient() -> Options {
     Options { method_time: Duration::from_secs(20), ..tight() }
 }
@@ -227,7 +227,7 @@ fn catching_a_limit_does_not_help() {
         (format!("{deep} try {{ [1].map(function g() {{ return [1].map(g) }}) }} finally {{ return s }}"), stack),
         (format!("{deep} try {{ JSON.parse('['.repeat(1e5)) }} catch {{}}"), stack),
         (format!("{deep} try {{ new RegExp('(?:'.repeat(1e5)) }} catch {{}}"), stack),
-        // The stack of an error is written with what is left of the stack.
+        // An error's stack trace is formatted on the remaining stack.
         ("const f = (n) => { try { f(n + 1) } catch { new Error() } }; f(0)".into(), stack),
         (format!("try {{ {hog} }} catch {{}}"), memory),
         (format!("try {{ {hog} }} finally {{ return s }}"), memory),
@@ -248,7 +248,7 @@ fn catching_a_limit_does_not_help() {
             assert!(failed.message.contains(said), "{who} {code}: {failed}");
             assert!(failed.message.starts_with("go") || failed.message.starts_with(who), "{who} {code}: {failed}");
             assert!(failed.at.as_deref().is_some_and(|at| at.starts_with("t.js:")), "{who} {code}: {failed}");
-            // Also among others, of which each is decided as if it were alone.
+            // In a batch, each call is decided as if it were alone.
             let calls = (0..3).map(|_| call(&container, "go", &json!([]))).collect();
             let decided = container.decide_batch(&mut state, &batch(0), calls);
             assert!(!decided.decisions.is_empty());
@@ -295,7 +295,7 @@ fn deepest(mut fits: impl FnMut(u32) -> bool) -> u32 {
 
 #[test]
 fn what_fits_on_the_leader_fits_where_it_is_applied() {
-    // As deep as it gets without a failure, on a thread with little stack left: applying has twice as much.
+    // The deepest recursion that succeeds, on a thread with little stack left. Applying gets twice the stack.
     let container = script(
         "(_, n) => n",
         "(s, a) => { const f = (n) => n === 0 ? 0 : f(n - 1) + 1; let n; try { n = f(a) } catch { n = 'too deep' } return { n } }",
@@ -306,7 +306,7 @@ fn what_fits_on_the_leader_fits_where_it_is_applied() {
     let action = Action::decode(fits.to_string().as_bytes()).unwrap();
     crate::common::apply(&container, &mut state, &[action], 0).unwrap();
     assert_eq!(&*state.json().unwrap(), format!(r#"{{"n":{fits}}}"#));
-    // Where it does end all the same, the node stops instead of going another way.
+    // If the stack still overflows, the node stops instead of diverging.
     let action = Action::decode(b"100000").unwrap();
     let failed = crate::common::apply(&container, &mut state, &[action], 1).unwrap_err();
     assert!(failed.message.contains("reduce recursed deeper than 1024 KiB of stack"), "{failed}");
@@ -333,7 +333,7 @@ fn errors_made_on_the_way_down_do_not_move_the_limit_of_the_stack() {
 
 #[test]
 fn who_looks_at_an_error_runs_no_code_of_the_script() {
-    // Its errors would not be heard of.
+    // Errors in such code would go undetected.
     let container = script_with(
         "() => 1",
         "s => { let n = 0; const f = () => f() + 1; class E extends Error { get message() { try { f() } catch { n++ } } } try { throw new E() } catch {} return { n } }",
@@ -379,7 +379,7 @@ fn a_batch_of_loops_takes_one_limit_and_names_each() {
             let started = std::time::Instant::now();
             let decided = container.decide_batch(&mut state, &batch(base), calls);
             let took = started.elapsed();
-            // Where other programs are busy, too, a limit by the clock is soon over.
+            // On a busy machine, a real-time limit is easily overrun.
             assert!(took < limit * 5, "{took:?}");
             let failed = decided.decisions.iter().filter(|decision| matches!(decision, Decision::Failed(_))).count();
             assert!(failed <= 1, "a batch stops behind the first");
@@ -428,7 +428,7 @@ fn loops_of_the_engine_and_in_promises_are_stopped() {
 
 #[test]
 fn limits_bind_while_a_script_loads() {
-    // Where there is no memory for an error either, the line is not known.
+    // If there is no memory even for the error, the line is unknown.
     for (text, seconds, said) in [
         ("for (;;) {}", 1, "x.js:1: it did not finish loading within 1s: an endless loop?"),
         (
@@ -438,7 +438,7 @@ fn limits_bind_while_a_script_loads() {
         ),
         ("\n\nexport const a = []; for (;;) a.push([1])", 20, ": it needed more than 16 MiB of memory to load"),
         ("const f = () => f() + 1; f()", 20, "Maximum call stack size exceeded"),
-        // Caught, and the rest would be good.
+        // The error is caught, and the rest of the script is valid.
         (
             "const f = () => f() + 1; try { f() } catch {}; export const initialState = 0, methods = { go: () => 1 }, reduce = s => s",
             20,

@@ -1,10 +1,10 @@
-//! Files that do not load.
+//! Tests of scripts that fail to load.
 
 use std::fs;
 
 use conflux_script::{Options, ScriptContainer, ScriptError};
 
-/// A good end for a script that breaks elsewhere.
+/// Valid exports, to complete a script that is broken elsewhere.
 const REST: &str =
     "export const initialState = 0\nexport const methods = { go: () => 1 }\nexport const reduce = (s) => s\n";
 
@@ -140,12 +140,12 @@ fn files_on_disk() {
     let linked = write("app/linked.js", format!("import {{ x }} from './link.js'\n{REST}").as_bytes());
     assert!(said(&linked).contains("there is no file link.js"), "{}", said(&linked));
 
-    // It runs, and no cluster could upgrade to it.
+    // The script runs, but is too large for a cluster to upgrade to.
     let large = write("large.js", format!("{REST}\n// {}", "x".repeat(4 << 20)).as_bytes());
     let large = ScriptContainer::load(&large).unwrap().with_editions().err().unwrap().to_string();
     assert!(large.contains("4194304 bytes at most"), "{large}");
 
-    // A mistake in an imported file is told there.
+    // An error in an imported file is reported with that file's location.
     write("app/lib/inner.js", b"export const x = 1\nthrow new Error('inner')\n");
     let outer = write("app/outer.js", format!("import {{ x }} from './lib/inner.js'\n{REST}").as_bytes());
     assert_eq!(
@@ -153,7 +153,7 @@ fn files_on_disk() {
         format!("{}: threw while it loaded: Error: inner", shown(&directory.join("app/lib/inner.js:2")))
     );
 
-    // What is loaded counts for the code's digest, and the place of the directory does not.
+    // The digest depends on the loaded files, but not on the directory's location.
     use conflux_core::Container;
     write("app/lib/inner.js", b"\xef\xbb\xbf#!/usr/bin/env node\nexport const x = 1\n");
     let one = ScriptContainer::load(&outer).unwrap();

@@ -1,6 +1,6 @@
-//! Tests of scripts by what their authors see.
+//! Tests of the behaviour that script authors see.
 //!
-//! One program holds all these tests: what they are built from is made once.
+//! All tests are in one binary, so that their shared code is built once.
 
 mod check;
 mod common;

@@ -1,4 +1,4 @@
-//! The plain path, in both forms.
+//! Tests of basic use, with both script forms.
 
 use std::path::Path;
 
@@ -115,7 +115,7 @@ fn hostile_bytes_are_errors() {
         assert!(conflux_script::Method::decode(bytes).is_err());
     }
     assert!(conflux_script::ScriptState::decode(b"[]").unwrap_err().to_string().contains("Container::restore"));
-    // A method that this script does not have, from a node that has another one.
+    // A call of an unknown method, from a node that runs a different script.
     let method = conflux_script::Method::decode(br#"["explode",1]"#).unwrap();
     let calls = vec![conflux_core::Call { method, origin: crate::common::origin() }];
     let decided = words.decide_batch(&mut words.initial(), &batch(0), calls);
@@ -154,7 +154,7 @@ fn a_state_gets_the_keys_that_are_new() {
     };
     for (before, now, expected) in [
         (r#"{"n":5}"#, r#"{"n":0,"tags":[],"m":{"deep":1}}"#, r#"{"n":5,"tags":[],"m":{"deep":1}}"#),
-        // Deeper ones are the script's own, as are those that have gone.
+        // Nested keys and removed keys are left to the script.
         (r#"{"m":{},"old":1}"#, r#"{"m":{"deep":1}}"#, r#"{"m":{},"old":1}"#),
         ("[1]", r#"{"n":0}"#, "[1]"),
         (r#"{"n":0}"#, "[1]", r#"{"n":0}"#),
@@ -164,12 +164,12 @@ fn a_state_gets_the_keys_that_are_new() {
         of(now).migrate(1, &mut state);
         assert_eq!(&*state.json().unwrap(), expected, "{before} becomes {now}");
     }
-    // What was deleted since stays so where the script before is known: that key is not new.
+    // If the previous script is known, a deleted key stays deleted, because it is not new.
     let (before, now) = (of(r#"{"n":0,"dark":false}"#), of(r#"{"n":0,"dark":false,"tags":[]}"#));
     let mut state = before.restore(&mut br#"{"n":5}"#.as_slice()).unwrap();
     now.take_over(&before, &mut state, true).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"n":5,"tags":[]}"#);
-    // A script keeps its `migrate` for years, and gains keys meanwhile.
+    // A script may keep its `migrate` for years and gain keys meanwhile.
     let later = of("{ n: 0, dark: false, tags: [], more: 1 }, migrate = (state) => state");
     later.take_over(&now, &mut state, true).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"n":5,"tags":[],"more":1}"#);

@@ -1,4 +1,4 @@
-//! What people bring along from Redux.
+//! Tests of existing Redux code running as a script.
 
 use std::path::Path;
 

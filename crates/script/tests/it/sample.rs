@@ -1,4 +1,4 @@
-//! Calls that are made up for a simulation.
+//! Tests of the generation of calls for simulations.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -75,7 +75,7 @@ fn a_script_makes_its_own() {
         "{made:?}"
     );
     assert_eq!(made.len(), 8, "{made:?}");
-    // The stream is all that counts, and not what ran before.
+    // The result depends only on the random stream, not on what ran before.
     let other = sampling(body);
     crate::common::decide(&container, &mut container.initial(), "add", &serde_json::json!([]));
     assert_eq!(calls(&container, 9), calls(&other, 9));
@@ -112,7 +112,7 @@ fn what_is_wrong_with_it_is_told() {
     let text = format!("{REST}export const methods = {{ a() {{}} }}\nexport const sample = 1");
     let error = ScriptContainer::from_source("app.js", &text).map(drop).unwrap_err().to_string();
     assert_eq!(error, "app.js: \"sample\" is 1, but must be a function");
-    // It goes on after it was stopped.
+    // Sampling still works after a run was stopped.
     let container = sampling("if (random() < 0.5) for (;;) {} return ['add']");
     let made: Vec<_> = (0..6).map(|seed| container.sample(&mut Random::new(seed)).is_ok()).collect();
     assert!(made.contains(&true) && made.contains(&false), "{made:?}");

@@ -1,4 +1,4 @@
-//! Copies that the loader rewrites do as they are written.
+//! Tests that rewritten copies behave like the original syntax.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use crate::common::{action, go};
 use conflux_script::ScriptContainer;
 use serde_json::{Value, json};
 
-/// What the expressions work on: all that can be noticed is logged.
+/// Fixtures for the expressions, which log every observable effect.
 const WORLD: &str = r"
 let log = []
 const t = (name, value = name) => { log.push('t ' + String(name)); return value }
@@ -50,7 +50,7 @@ const run = (f) => {
 }
 ";
 
-/// The same without anything that runs when a property is read: fewer calls are enough then.
+/// The same fixtures without code that runs on property reads, so that the rewrite can use fewer calls.
 const QUIET: &str = r"
 const inner = { deep: [1, 2], more: { x: 1 } }, at = { id: 'one', key: 'two', n: 5 }, none = undefined
 const a = { one: 1, two: { x: 2 }, 7: 'seven' }, b = { two: 'b', three: inner, ['__proto__']: 'own', 3: 3 }
@@ -67,7 +67,7 @@ const run = (f) => {
 }
 ";
 
-/// What each function comes to, by the text as it is, or rewritten.
+/// Returns the result of each function, with or without rewriting.
 fn results(world: &str, functions: &[String], is_rewritten: bool) -> Vec<Value> {
     let mut text = format!(
         "{world}export const initialState = 0, reduce = () => 0\nexport const methods = {{ go: () => ({{ type: 'X', all: all.map(run) }}) }}\n\
@@ -274,7 +274,7 @@ fn rewritten_expressions_do_as_they_are_written() {
         .iter()
         .filter(|expression| !expression.contains("...{ y }"))
         .flat_map(|expression| {
-            // Once more over several lines: errors have to name the same one.
+            // Also test a multi-line version, in which errors must name the same line.
             let lines = format!("() => (\n{}\n)", expression.replace(", ", ",\n").replace("{ ...", "{\n..."));
             [format!("() => ({expression})"), lines]
         })
@@ -282,7 +282,7 @@ fn rewritten_expressions_do_as_they_are_written() {
     assert_same(&functions);
 }
 
-/// Expressions made up by a seed.
+/// A seeded generator of expressions.
 struct Made(u64);
 
 impl Made {
@@ -366,7 +366,7 @@ fn random_nested_copies_do_as_they_are_written() {
 
 #[test]
 fn what_cannot_be_spread_is_named() {
-    // On its own line: the engine names the one before.
+    // The error must name the spread's own line. The engine names the previous one.
     let functions = ["() => [1, ...5]", "() => [1, 2, 3, ...{}]", "() => [...[], ...{}]"];
     assert_same(&functions.map(str::to_owned));
 }

@@ -1,4 +1,4 @@
-//! What a state and an action may hold.
+//! Tests of the values that states and actions may contain.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use conflux_core::{Container, Decision, Payload, Random, Reject};
 use conflux_script::{Options, ScriptContainer};
 use serde_json::{Value, json};
 
-/// What is put in, and how it is called.
+/// Invalid values, each with its description in error messages.
 const BAD: &[(&str, &str)] = &[
     ("NaN", "NaN"),
     ("Infinity", "Infinity"),
@@ -72,7 +72,7 @@ fn minus_zero_and_undefined_go() {
     let said = crate::common::decide(&container, &mut state, "go", &json!([]));
     assert_eq!(action(said), r#"{"a":0,"c":[0]}"#);
     assert_eq!(&*state.json().unwrap(), r#"{"a":0,"c":[0],"same":true,"d":0,"f":[0],"g":{"i":0,"j":1},"k":{"l":1}}"#);
-    // The heap holds what a restored one would: seen from inside.
+    // The script sees the same values as it would in a restored state.
     let looking = script(
         "() => 1",
         "(s) => s.g === undefined ? { g: -0, k: Object.create(null), u: undefined } : \
@@ -96,7 +96,7 @@ fn depth_counts_through_what_was_checked_before() {
     assert!(
         matches!(&decided.decisions[99], Decision::Failed(failure) if failure.message.contains("nested more than 100 deep"))
     );
-    // What passes can be shown and restored.
+    // An accepted state can be serialized and restored.
     assert!(conflux_core::Payload::to_json(&state).is_ok());
     assert!(container.restore(&mut &*saved(&container, &state)).is_ok());
 }
@@ -132,7 +132,7 @@ fn mutation_says_what_to_do() {
         assert!(failure.message.contains("frozen"), "{go_text} {reduce}: {failure}");
         assert!(failure.at.is_some(), "{failure}");
     }
-    // Undeclared variables are strict mode's.
+    // Strict mode rejects undeclared variables.
     assert!(failure(go(&script("() => { hidden = 1 }", "s => s"))).message.contains("hidden is not defined"));
 }
 
@@ -165,7 +165,7 @@ fn ways_to_say_no() {
         ("() => { throw new RangeError('r') }", "go: RangeError: r"),
         ("() => JSON.parse('{')", "go: SyntaxError: "),
         ("() => { throw 'no' }", "go threw \"no\", which is no Error; throw an Error instead"),
-        // It looks like a lack of memory.
+        // The engine also throws `null` when it runs out of memory.
         ("() => { throw null }", "go threw null, which is no Error; throw an Error instead"),
         ("({ reject }) => reject('x', { a: NaN })", "go rejected with NaN at data.a"),
         ("async () => 1", "go returned a Promise; a method is synchronous: fetch first, then perform with the result"),
@@ -208,7 +208,7 @@ fn a_reducer_that_breaks_fails_the_call_only() {
     assert_eq!(&*state.json().unwrap(), r#"{"n":4}"#);
 }
 
-/// One rule, whatever else is in the script, in the batch, or checked: what a call newly made is refused with its path.
+/// A getter in a new value is refused with its path, regardless of the rest of the script, the batch, or the check.
 #[test]
 fn getters_are_refused_everywhere() {
     for check in [false, true] {
@@ -284,17 +284,17 @@ fn what_is_lent_to_methods_cannot_hold_anything() {
     for method in ["(c) => { c.x = 1 }", "({ random }) => { random.x = 1 }", "({ reject }) => { reject.x = 1 }"] {
         assert!(failure(go(&script(method, "s => s"))).message.contains("are frozen"), "{method}");
     }
-    // How much of a stack there is, neither.
+    // The length of stack traces cannot be changed either.
     assert_eq!(
         action(go(&script("() => { Error.stackTraceLimit = 3; return Error.stackTraceLimit }", "s => s"))),
         "10"
     );
 }
 
-/// A comment that looks like a getter: then every property is looked at closely.
+/// A comment that looks like a getter, which enables the check of every property.
 const CLOSELY: &str = "/* get x() */";
 
-/// What JSON has no word for, or only one of two.
+/// Values that JSON cannot represent, or does not distinguish from others.
 const ODD: &[&str] = &[
     "-0",
     "0.1 + 0.2",
@@ -333,13 +333,13 @@ const ODD: &[&str] = &[
     "(() => { let a = {}; for (let i = 0; i < 100; i++) a = { a }; return a })()",
 ];
 
-/// The same script twice: in one the properties of values are looked at closely. No call runs out of time.
+/// Loads the same script twice, once with the check of every property enabled. No call runs out of time.
 fn both(go: &str, reduce: &str) -> [ScriptContainer; 2] {
     let options = Options { method_time: Duration::from_secs(600), ..Options::default() };
     ["", CLOSELY].map(|comment| script_with(&format!("{go} {comment}"), reduce, options.clone()))
 }
 
-/// Functions of a state that give all that, by itself and inside of something.
+/// Returns functions of a state that produce each odd or invalid value, alone and nested.
 fn odd_values() -> Vec<String> {
     let odd = ODD.iter().chain(BAD.iter().map(|(value, _)| value));
     odd.flat_map(|value| [format!("s => ({value})"), format!("s => ({{ ...s, value: {value} }})")]).collect()
@@ -366,7 +366,7 @@ fn an_action_looked_at_closely_comes_to_the_same() {
     }
 }
 
-/// Numbers are written by another library than the engine's, and have to come to the same text.
+/// Numbers are formatted by a library other than the engine, and the text must be the same.
 #[test]
 fn numbers_are_written_as_the_engine_writes_them() {
     let container = script(
@@ -415,7 +415,7 @@ fn an_action_is_read_as_the_engines_parser_reads_it() {
         let mut state = container.initial();
         let said = crate::common::decide(&container, &mut state, "go", &json!([value]));
         assert!(matches!(said, Decision::Action(_)), "{value}: {said:?}");
-        // What is kept of it is known as frozen JSON, or becomes that.
+        // The retained part must be frozen JSON, or be converted to it.
         assert!(container.restore(&mut &*saved(&container, &state)).is_ok());
     }
 }
@@ -428,7 +428,7 @@ fn arguments_may_nest_deeper_than_what_is_kept() {
     assert_eq!(action(crate::common::decide(&container, &mut container.initial(), "go", &json!([deep]))), "300");
 }
 
-/// Only the bytes of others hold such; where the engine's parser takes the last, so does everybody.
+/// Duplicate keys occur only in JSON from outside. The last one wins, as in the engine's parser.
 #[test]
 fn of_a_name_that_comes_twice_the_last_counts() {
     let container = script("() => 1", "(s, a) => ({ a, frozen: Object.isFrozen(a) })");

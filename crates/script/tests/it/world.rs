@@ -1,11 +1,11 @@
-//! The world inside: what is there, what is not, and what is the same everywhere.
+//! Tests of the script environment: which globals exist, and that they are deterministic.
 
 use crate::common::{action, batch, call, decide, failure, go, script};
 use conflux_core::{Container, Index};
 use conflux_script::ScriptContainer;
 use serde_json::{Value, json};
 
-/// What an expression gives inside a method.
+/// Evaluates an expression inside a method.
 fn eval(expression: &str) -> Value {
     let said = go(&script(&format!("(context) => ({{ it: {expression} }})"), "s => s"));
     serde_json::from_str::<Value>(&action(said)).unwrap()["it"].take()
@@ -48,7 +48,7 @@ fn randomness_is_the_contexts() {
     }
     let shown: Value = serde_json::from_str(&state.json().unwrap()).unwrap();
     assert_eq!(shown["drawn"], json!(drawn));
-    // The follower draws the same.
+    // The follower draws the same random numbers.
     let follower = container.another().unwrap();
     let mut there = follower.initial();
     crate::common::apply(&follower, &mut there, &actions, 0).unwrap();
@@ -92,7 +92,7 @@ fn what_is_not_there_is_explained() {
         assert!(failure.message.contains(" is not defined") && failure.message.contains(part), "{failure}");
         assert_eq!(failure.at.as_deref(), Some("t.js:3"));
     }
-    // Libraries that look first can do without.
+    // Libraries that use feature detection can fall back.
     assert_eq!(
         eval("[typeof WeakRef, typeof setTimeout, typeof Proxy, typeof Reflect]"),
         json!(["undefined", "undefined", "function", "object"])

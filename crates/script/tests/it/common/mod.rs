@@ -1,4 +1,4 @@
-//! What the tests share: batches without a cluster.
+//! Shared test helpers that run batches without a cluster.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) fn batch(base: u64) -> BatchContext {
     BatchContext { base: Index(base), stamps, seed: 7 }
 }
 
-/// An ES module around a method `go` and a reducer, both given as text.
+/// Builds an ES module from the sources of a method `go` and a reducer.
 pub(crate) fn script(go: &str, reduce: &str) -> ScriptContainer {
     script_with(go, reduce, Options::default())
 }
@@ -33,7 +33,7 @@ pub(crate) fn script_with(go: &str, reduce: &str, options: Options) -> ScriptCon
     ScriptContainer::from_sources("t.js", [("t.js", text.as_str())], options).unwrap()
 }
 
-/// As another node sends it: with whatever numbers.
+/// Builds a call as another node would send it, without validating its numbers.
 pub(crate) fn call(container: &ScriptContainer, name: &str, arguments: &Value) -> Call<conflux_script::Method> {
     assert!(container.methods().iter().any(|method| method == name), "{name}");
     let arguments = arguments.as_array().expect("arguments are an array").clone();
@@ -58,7 +58,7 @@ pub(crate) fn go(container: &ScriptContainer) -> ScriptDecision {
     decide(container, &mut container.initial(), "go", &serde_json::json!([]))
 }
 
-/// What became of calls in one batch: `Act`, `Not`, `Rej` or `Fai` for each.
+/// Decides calls in one batch. Returns `Act`, `Not`, `Rej` or `Fai` for each.
 pub(crate) fn kinds(container: &ScriptContainer, state: &mut ScriptState, calls: &[(&str, Value)]) -> Vec<String> {
     let calls = calls.iter().map(|(name, arguments)| call(container, name, arguments)).collect();
     let decided = container.decide_batch(state, &batch(0), calls);
@@ -109,7 +109,7 @@ pub(crate) fn apply(
     container.reduce_batch(state, &batch(base), &reductions)
 }
 
-/// A state as it is written for a snapshot.
+/// Serializes a state as for a snapshot.
 pub(crate) fn saved(container: &ScriptContainer, state: &ScriptState) -> Vec<u8> {
     let mut bytes = Vec::new();
     container.save(state, &mut bytes).unwrap();
