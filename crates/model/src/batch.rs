@@ -1,26 +1,26 @@
-//! The unit of the log, as far as the rules look at it.
+//! Batches, the entries of the log, reduced to what the protocol rules need.
 
-/// What was judged on the state behind `prev`, and holds behind that one only.
+/// Decisions that were made on the state after `prev`, and are valid only directly after that batch.
 ///
-/// `I` names batches, `S` sessions. In a trace both are strings.
+/// `I` identifies batches and `S` sessions. In a trace both are strings.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Batch<I = String, S = String> {
-    /// Its name: never given to another batch, refused or not.
+    /// The batch's id. It is never reused, even if the batch is refused.
     pub id: I,
-    /// The batch that it was judged on top of.
+    /// The preceding batch, on whose state this one was decided.
     pub prev: I,
-    /// The place of the state that it was judged on: its first action takes the one after.
+    /// The place (number of actions) of that state. The batch's first action gets the next place.
     pub base: u64,
     /// The replicated clock.
     pub elapsed: u64,
-    /// What it does, in order.
+    /// The batch's operations, in order.
     pub records: Vec<Record<S>>,
 }
 
-/// One thing that a batch does.
+/// One operation in a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record<S = String> {
-    /// A session is opened: from here on its calls are decided, the first one first.
+    /// Opens a session. Its calls can then be decided, starting with the first.
     Open {
         /// The session.
         session: S,
@@ -29,38 +29,38 @@ pub enum Record<S = String> {
     Call {
         /// Its session.
         session: S,
-        /// Its number there: from 1, without gaps.
+        /// The call's number in its session, counted from 1 without gaps.
         number: u64,
-        /// The origin holds the outcomes of all calls below.
+        /// The origin has received the outcomes of all calls with lower numbers.
         floor: u64,
-        /// The request id, where the user chose one.
+        /// The request id, if the user chose one.
         chosen: Option<Chosen>,
-        /// What became of it.
+        /// The call's result.
         verdict: Verdict,
     },
-    /// A call was given up before it was decided: it never takes effect.
+    /// A call was given up before it was decided, and never takes effect.
     Void {
         /// Its session.
         session: S,
-        /// Its number there.
+        /// The call's number in its session.
         number: u64,
         /// As in `Call`.
         floor: u64,
     },
-    /// What was not seen since then is forgotten.
+    /// Expires old sessions and request ids.
     Sweep {
-        /// Sessions seen last before this instant of the replicated clock have expired.
+        /// Sessions last seen before this time on the replicated clock expire.
         sessions_before: u64,
-        /// Chosen ids decided before this instant are forgotten.
+        /// User-chosen ids decided before this time are forgotten.
         ids_before: u64,
     },
-    /// The history goes on with other code, at a place of its own. Alone in its batch.
+    /// Switches to new code. An upgrade takes its own place in the history, and is the only record in its batch.
     Upgrade,
-    /// Something that neither the chain nor the sessions look at.
+    /// A record that affects neither the chain nor the sessions.
     Other,
 }
 
-/// A request id that the user chose, and what tells the call it names from another one.
+/// A user-chosen request id, with a digest that identifies its call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Chosen {
     /// The id.
@@ -69,19 +69,19 @@ pub struct Chosen {
     pub call: String,
 }
 
-/// What became of a call.
+/// The result of deciding a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verdict {
-    /// It made an action.
+    /// The method returned an action.
     Action,
     /// There was nothing to do.
     Nothing,
-    /// Its method refused.
+    /// The method rejected the call.
     Rejected,
-    /// Its method or the reducer broke.
+    /// The method or the reducer failed.
     Failed,
-    /// Its chosen id names the same call, decided before: the outcome is that one's.
+    /// The same call was already decided under this request id, and that outcome applies.
     Repeated,
-    /// Its chosen id names another call.
+    /// The request id was already used for a different call.
     Conflict,
 }

@@ -1,39 +1,40 @@
-//! How far the model goes.
+//! The bounds of the model's state space.
 
-/// What there is, and how often each thing may happen. The space is finite because all of these are.
+/// The size of the system and how often each event may occur. These bounds keep the state space finite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// How many nodes, all of which vote.
+    /// Number of nodes, all of which vote.
     pub nodes: u8,
-    /// How many calls each origin makes. Origin A is at node 0, which leads first; origin B at node 1.
+    /// Number of calls that each origin makes. Origin A is at node 0, the first leader, and origin B at node 1.
     pub calls: [u8; 2],
-    /// Whether the sessions are open from the start, so that their opening costs no steps.
+    /// Whether the sessions start open, so that opening them takes no steps.
     pub opened: bool,
-    /// The last term: node 0 leads the first.
+    /// The highest term. Node 0 leads term 1.
     pub terms: u8,
-    /// The most batches on their way at once.
+    /// Maximum number of batches in flight.
     pub in_flight: usize,
-    /// The most calls in a batch.
+    /// Maximum number of calls in a batch.
     pub batch: u8,
     /// How many batches the engine may refuse.
     pub refusals: u8,
-    /// How many answers of the engine may be lost: what became of the batch is unknown, and it may still come.
+    /// How many of the engine's answers may be lost. The batch's fate is then unknown, and it may still be
+    /// appended.
     pub losses: u8,
     /// How many calls may be given up at their deadline.
     pub give_ups: u8,
     /// How often all sessions may expire.
     pub sweeps: u8,
-    /// How many snapshots may be taken; each may be installed elsewhere, or started from.
+    /// How many snapshots may be taken. Each may be installed on another node or used for a restart.
     pub snapshots: u8,
-    /// How many crashes there may be. The node starts again at once.
+    /// How many crashes may occur. A crashed node restarts immediately.
     pub crashes: u8,
-    /// How many operators ask for an upgrade, each to an edition of their own that was tested on the first one. Their requests stay
-    /// on their way for ever.
+    /// Number of operators that request an upgrade, each to a different edition that was tested against the initial
+    /// one. Their requests stay in the network forever.
     pub upgrades: u8,
 }
 
 impl Bounds {
-    /// One leader, a pipeline of two, and an engine that refuses, and loses its answers.
+    /// One leader, two batches in flight, and an engine that refuses batches and loses answers.
     pub const PIPELINE: Bounds = Bounds {
         nodes: 3,
         calls: [2, 1],
@@ -50,14 +51,14 @@ impl Bounds {
         upgrades: 0,
     };
 
-    /// A leader change among larger batches, one of which may be refused.
+    /// A leader change with larger batches, one of which may be refused.
     pub const BATCHES: Bounds = Bounds { terms: 2, batch: 2, losses: 0, ..Bounds::PIPELINE };
 
     /// Leaders change twice, with batches in flight.
     pub const LEADERS: Bounds =
         Bounds { calls: [1, 1], terms: 3, refusals: 0, losses: 0, give_ups: 1, ..Bounds::PIPELINE };
 
-    /// Snapshots are taken, installed, and started from after a crash.
+    /// Snapshots are taken, installed, and used to restart after a crash.
     pub const SNAPSHOTS: Bounds = Bounds {
         calls: [1, 1],
         terms: 2,
@@ -72,7 +73,7 @@ impl Bounds {
     /// Two operators upgrade while the leader changes, and the engine refuses a batch.
     pub const UPGRADES: Bounds = Bounds { calls: [1, 0], terms: 2, losses: 0, upgrades: 2, ..Bounds::PIPELINE };
 
-    /// An upgrade reaches nodes by snapshots, and outlives a crash.
+    /// An upgrade reaches nodes through snapshots, and survives a crash.
     pub const EDITIONS: Bounds = Bounds { calls: [1, 0], upgrades: 1, ..Bounds::SNAPSHOTS };
 
     /// Sessions are opened and expire, and leaders change.

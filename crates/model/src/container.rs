@@ -1,23 +1,24 @@
-//! The container of the model: its state is the sequence of the calls that took effect, so each state is another one.
+//! The model's container. Its state is the sequence of calls that took effect, so different histories have
+//! different states.
 
 use std::fmt;
 
 use crate::batch::Verdict;
 
-/// A call: the how-many-th of which origin.
+/// A call, identified by its origin and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Call {
-    /// From 0.
+    /// The origin, counted from 0.
     pub origin: u8,
-    /// From 1.
+    /// The sequence number, counted from 1.
     pub nth: u8,
 }
 
-/// The origin of upgrades. A `migrate` leaves its mark in the state as an action does.
+/// The origin of upgrades. A migration is recorded in the state like an action.
 const OPERATOR: u8 = 3;
 
 impl Call {
-    /// Stands for the upgrade to an edition, from 1.
+    /// Returns the pseudo-call for the upgrade to `edition`, counted from 1.
     pub(crate) fn upgrade(edition: u8) -> Call {
         Call { origin: OPERATOR, nth: edition }
     }
@@ -27,8 +28,9 @@ impl Call {
         (self.origin == OPERATOR).then_some(self.nth)
     }
 
-    /// Runs its method. Of an origin's calls every other one always makes an action. The ones between refuse a state of
-    /// odd length: what becomes of them, and of all behind them, depends on the state they see. Odd editions swap the two kinds.
+    /// Runs the call's method. An origin's calls alternate between two kinds: one always returns an action, and the
+    /// other rejects a state of odd length. Its outcome, and so all later ones, depend on the state it sees. Odd
+    /// editions swap the two kinds.
     pub(crate) fn judge(self, state: History, edition: u8) -> Verdict {
         let refuses_odd = self.origin != OPERATOR && (self.origin + self.nth + edition).is_multiple_of(2);
         if refuses_odd && state.len() % 2 == 1 { Verdict::Rejected } else { Verdict::Action }
@@ -41,7 +43,8 @@ impl fmt::Display for Call {
     }
 }
 
-/// A state: the calls that took effect, in order. Four bits for each behind a leading one, to be small and quick to hash.
+/// A state: the calls that took effect, in order. Packed as a leading 1 bit and four bits per call, to be small and
+/// fast to hash.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct History(u64);
 
@@ -49,7 +52,7 @@ impl History {
     /// The initial state.
     pub(crate) const EMPTY: History = History(1);
 
-    /// How many actions led here: its place.
+    /// Returns the number of actions, which is the state's place.
     pub(crate) fn len(self) -> u64 {
         u64::from((63 - self.0.leading_zeros()) / 4)
     }
@@ -60,12 +63,12 @@ impl History {
         History(self.0 << 4 | u64::from(call.origin << 2 | call.nth))
     }
 
-    /// The state that it went through at a place, if it has come so far.
+    /// Returns the earlier state at `place`, or `None` if the history is shorter.
     pub(crate) fn at(self, place: u64) -> Option<History> {
         Some(History(self.0 >> (4 * self.len().checked_sub(place)?)))
     }
 
-    /// The call whose action has a place, from 1.
+    /// Returns the call whose action is at `place`, counted from 1.
     pub(crate) fn call(self, place: u64) -> Option<Call> {
         if place == 0 {
             return None;
@@ -79,12 +82,12 @@ impl History {
         (1..=self.len()).filter_map(move |place| self.call(place))
     }
 
-    /// The edition whose `migrate` ran last; 0 where none did.
+    /// Returns the edition whose `migrate` ran last, or 0 if none did.
     pub(crate) fn edition(self) -> u8 {
         self.calls().filter_map(Call::edition).last().unwrap_or(0)
     }
 
-    /// Whether the one goes on where the other ends, or they are the same.
+    /// Returns whether `other` equals or extends this history.
     pub(crate) fn is_prefix_of(self, other: History) -> bool {
         other.at(self.len()) == Some(self)
     }

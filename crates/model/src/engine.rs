@@ -1,13 +1,13 @@
-//! The log, in the abstract: what is taken for granted of Raft, and the freedoms that it is not trusted with.
+//! An abstract Raft log: the guarantees that the model assumes, and the faults that it allows.
 //!
-//! There are no messages. What a leader sends takes effect at once or not at all; that it could be late is the same as
-//! that it was sent later, or that its receiver did something else afterwards.
+//! There are no messages. Replication takes effect at once or not at all. A delayed message is equivalent to one
+//! that was sent later, or to a different order of the receiver's steps.
 
 use crate::model::Model;
 use crate::world::{Entry, Leading, Node, Stage, World};
 
 impl World {
-    /// A node is voted for by another one, which with three nodes is a quorum, and leads the next term.
+    /// Returns whether `voter` can elect `candidate` for the next term. With three nodes, the two form a quorum.
     pub(crate) fn can_elect(&self, model: &Model, candidate: usize, voter: usize) -> bool {
         let up_to_date = |node: usize| {
             let log = &self.nodes[node].log;
@@ -30,7 +30,7 @@ impl World {
         self.commit();
     }
 
-    /// A node hears of a term: an earlier leadership ends, and what waits in its engine with it.
+    /// Tells a node about `term`. A newer term ends its leadership and drops the batches queued in its engine.
     pub(crate) fn follow(&mut self, node: usize, term: u8) {
         let node = &mut self.nodes[node];
         if node.term < term {
@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    /// A leader sends one entry, or only its term.
+    /// Returns whether the leader `from` can send `to` an entry or a newer term.
     pub(crate) fn can_replicate(&self, from: usize, to: usize) -> bool {
         let (leader, follower) = (&self.nodes[from], &self.nodes[to]);
         from != to
@@ -61,7 +61,7 @@ impl World {
         self.commit();
     }
 
-    /// Whatever a quorum has of its leader's own term is committed, and all before it.
+    /// Commits the last entry of the leader's term that a quorum holds, and all entries before it.
     pub(crate) fn commit(&mut self) {
         let quorum = self.nodes.len() / 2 + 1;
         for leader in self.nodes.iter().filter(|node| node.leading.is_some() && !node.stopped) {
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// The engine takes a batch of the leader into its log; or refuses it, and may take the next; or loses its answer.
+    /// Appends a batch in flight to the leader's log. Refusals and lost answers are handled by `answer`.
     pub(crate) fn append(&mut self, node: usize, at: usize) {
         let node = &mut self.nodes[node];
         let ticket = &mut node.leading.as_mut().expect("it leads").in_flight[at];
@@ -86,7 +86,7 @@ impl World {
         self.commit();
     }
 
-    /// A batch whose answer was lost comes into the log all the same.
+    /// Appends a batch whose answer was lost.
     pub(crate) fn append_late(&mut self, node: usize, at: usize) {
         let node = &mut self.nodes[node];
         let made = node.leading.as_mut().expect("it leads").limbo.remove(at);
@@ -94,7 +94,7 @@ impl World {
         self.commit();
     }
 
-    /// A node's memory is lost; its disk is not.
+    /// Restarts a node, which loses its memory but keeps its disk.
     pub(crate) fn crash(&mut self, node: usize) {
         self.spent.crashes += 1;
         let (applied, store) = self.nodes[node].saved.clone().unwrap_or_default();
@@ -106,7 +106,7 @@ impl World {
     }
 }
 
-/// How many entries two logs have in common.
+/// Returns the length of the common prefix of two logs.
 pub(crate) fn common(one: &[Entry], other: &[Entry]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }

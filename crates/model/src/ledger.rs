@@ -1,23 +1,23 @@
-//! The rules of the chain and of the sessions: what is made of a batch that is committed.
+//! The rules of the batch chain and of sessions, which define the effect of a committed batch.
 //!
-//! They are written anew from the protocol, and share no line with the store that they are a second opinion on. The model
-//! and the judge of traces both go by them.
+//! They are implemented independently from the protocol, and share no code with the real store that they
+//! cross-check. Both the model and the trace validator use them.
 
 use std::collections::BTreeMap;
 
 use crate::batch::{Batch, Record, Verdict};
 
-/// What a node holds beside the state: the place in the history, the head of the chain, and the session table.
+/// A node's metadata besides the state: its place in the history, the head of the chain, and the session table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ledger<I, S> {
     /// The last batch that was applied.
     pub head: I,
-    /// How many actions there have been.
+    /// Number of actions so far.
     pub place: u64,
     /// The replicated clock.
     pub elapsed: u64,
     pub sessions: BTreeMap<S, Session>,
-    /// What was not seen since this instant has expired. It only grows.
+    /// Sessions last seen before this time have expired. It never decreases.
     pub swept_before: u64,
     chosen: BTreeMap<String, Remembered>,
 }
@@ -25,20 +25,21 @@ pub struct Ledger<I, S> {
 /// An open session.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Session {
-    /// The outcomes below are forgotten.
+    /// Outcomes of calls with lower numbers are forgotten.
     pub floor: u64,
     /// The call to be decided next. `floor <= next`.
     pub next: u64,
-    /// When something of it was decided last.
+    /// The time of the session's last decision.
     pub last_seen: u64,
-    /// What became of the calls `floor..next`.
+    /// The outcomes of the calls `floor..next`.
     pub outcomes: Vec<Outcome>,
 }
 
-/// What finally became of a call.
+/// The final outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It was judged, never as `Repeated` or `Conflict`. The place is that of its action; of what made none, where it was judged.
+    /// The call was decided; `verdict` is never `Repeated` or `Conflict`. `place` is that of its action or, without
+    /// an action, of the state that it was decided on.
     Judged { verdict: Verdict, place: u64 },
     /// It was given up, and never takes effect.
     Void,
@@ -56,13 +57,13 @@ struct Remembered {
 /// Whether a batch took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Applied {
-    /// It fits the head of the chain.
+    /// The batch's predecessor is the head of the chain.
     Applied,
-    /// It was judged on another state, and is passed over whole.
+    /// The batch was decided on a different state, and is skipped entirely.
     Skipped,
 }
 
-/// A batch that fits the chain and contradicts the ledger: no honest leader can have made it.
+/// A batch that fits the chain but contradicts the ledger. A correct leader cannot produce one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Contradiction(String);
@@ -72,13 +73,13 @@ fn contradiction<T>(why: String) -> Result<T, Contradiction> {
 }
 
 impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I, S> {
-    /// The beginning of a history; `root` is the predecessor of its first batch.
+    /// Creates the ledger of an empty history. `root` is the predecessor of the first batch.
     pub(crate) fn new(root: I) -> Self {
         Ledger { head: root, place: 0, elapsed: 0, sessions: BTreeMap::new(), swept_before: 0, chosen: BTreeMap::new() }
     }
 
-    /// Takes the ledger through a committed batch. `heard` is told of every record that decides a call, by its position. After
-    /// an error the ledger is of no use.
+    /// Applies a committed batch. Calls `heard` with the position and outcome of each record that decides a call.
+    /// After an error, the ledger must not be used.
     pub(crate) fn apply(
         &mut self,
         batch: &Batch<I, S>,
@@ -111,7 +112,7 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
             Record::Other => Ok(None),
             Record::Upgrade => {
                 self.place += 1;
-                // The same call may be written otherwise from now on: an id names its call alone.
+                // New code may encode the same call differently, so existing ids match regardless of the digest.
                 self.chosen.values_mut().for_each(|known| known.call.clear());
                 Ok(None)
             }
@@ -175,7 +176,7 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
         session.outcomes.push(outcome);
         session.next += 1;
         session.last_seen = now;
-        // An older floor may overtake a newer one.
+        // An older floor may arrive after a newer one.
         let forgotten = floor.saturating_sub(session.floor).min(session.outcomes.len() as u64);
         session.outcomes.drain(..forgotten as usize);
         session.floor += forgotten;
@@ -184,7 +185,7 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
 }
 
 impl Session {
-    /// What became of a call, if that is held.
+    /// Returns the outcome of a call, if it is still stored.
     pub(crate) fn find(&self, number: u64) -> Option<Outcome> {
         self.outcomes.get(usize::try_from(number.checked_sub(self.floor)?).ok()?).copied()
     }

@@ -1,6 +1,6 @@
-//! A model of what conflux adds to Raft: the chain of batches, the sequencer with several of them in flight, sessions,
-//! snapshots, upgrades and changes of leader. [Stateright](https://docs.rs/stateright) tries everything that can happen within small
-//! [`Bounds`], and looks at every state that comes of it: the promises have to hold in each.
+//! A model of what Conflux adds to Raft: the chain of batches, the sequencer with several batches in flight,
+//! sessions, snapshots, upgrades and leader changes. [Stateright](https://docs.rs/stateright) explores every state
+//! that is reachable within small [`Bounds`], and checks that the promises hold in each.
 //!
 //! ```sh
 //! cargo nextest run -p conflux-model                                # within the bounds that CI checks
@@ -8,29 +8,35 @@
 //! cargo run --release -p conflux-model -- pipeline --mutant ChainUnchecked
 //! ```
 //!
-//! # What is ours
-//! `ledger` has the rules of the chain and of the session table, written anew: nothing of conflux is used here.
-//! `sequencer` is the only proposer of a term: it forks where its term's first entry is applied, judges calls that are
-//! next in their session, hands batches to the engine without waiting for the ones before, and starts over when anything
-//! but success comes back. Origins number calls, send them to whoever leads, give them up, and hear what became of them
-//! from their own node's log alone. The `container` has a state that is its own past, and methods that depend on it.
+//! # What is modelled
+//! - `ledger` implements the rules of the chain and the session table, without using any Conflux code.
+//! - `sequencer` is the only proposer of a term. It forks the state once the term's first entry is applied, and
+//!   decides the calls that are next in their sessions. It hands batches to the Raft engine without waiting for
+//!   earlier ones, and starts over on any answer other than success.
+//! - Origins number their calls, send them to the current leader, and may give them up. They learn outcomes only
+//!   from their own node's log.
+//! - `container` has a state that is its own history, and methods that depend on that state.
 //!
-//! # What is taken for granted
-//! Of Raft: a leader of a term is elected by a quorum with no newer logs, followers have what it sends in order, what a
-//! quorum has of the leader's own term is committed, and what is on a disk stays there. But the engine may refuse a batch
-//! and take the next; lose its answer, and take that batch at any time later; and leave what is not committed to be
-//! inherited or cut off. Messages of origins are never lost for good, and may be late, doubled, and out of order.
+//! # Assumptions
+//! Raft is assumed correct: a term's leader is elected by a quorum with no newer logs, followers receive its
+//! entries in order, an entry of the leader's term is committed once a quorum has it, and data on disk is never
+//! lost.
 //!
-//! # What is left out
-//! Who is a member of the cluster, request ids that users choose, failing methods, deploys, digests, deadlines as times
-//! (a call can be given up at any moment), clocks (a session can expire at any moment), reads and subscriptions. And
-//! whatever needs more than the bounds.
+//! The engine may refuse a batch and accept the next one. It may lose its answer and append that batch at any later
+//! time. Uncommitted entries may be inherited or truncated. Messages from origins are never lost permanently, but
+//! may be delayed, duplicated and reordered.
 //!
-//! # Rules that are left out on purpose
-//! Each [`Mutant`] lacks one rule. It has to break the promise that the rule is for, or the model would not notice.
+//! # Not modelled
+//! Cluster membership, user-chosen request ids, failing methods, deploys, digests, reads, subscriptions, and
+//! anything beyond the bounds. There is no real time: a call can be given up, and a session can expire, at any
+//! moment.
+//!
+//! # Mutants
+//! Each [`Mutant`] omits one rule. It must break the promise that the rule protects, which shows that the model can
+//! detect the violation.
 //!
 //! # Traces
-//! [`trace`] judges what was seen of a run of the real thing by the same `ledger`.
+//! [`trace`] validates a recorded run of the real implementation with the same `ledger`.
 
 pub mod batch;
 mod bounds;

@@ -1,4 +1,4 @@
-//! Goes through the model by hand: in other bounds, deeper, or with a rule left out.
+//! Runs the model checker from the command line, with other bounds, a greater depth, or a mutant.
 //!
 //! ```sh
 //! cargo run --release -p conflux-model -- leaders --terms 4 --minutes 10

@@ -1,4 +1,4 @@
-//! The model itself: what can happen in which state, for the checker to try all of it.
+//! The model's configuration. Its transitions are in `step`.
 
 use crate::bounds::Bounds;
 use crate::mutant::Mutant;
@@ -6,16 +6,16 @@ use crate::mutant::Mutant;
 /// The protocol, or a mutant of it, within bounds.
 #[derive(Clone, Debug)]
 pub struct Model {
-    /// How far it goes.
+    /// The bounds of the state space.
     pub bounds: Bounds,
     /// Which rule is left out.
     pub mutant: Mutant,
-    /// The only property that is looked at, where it is not all of them.
+    /// If set, the only property that is checked.
     pub only: Option<&'static str>,
 }
 
 impl Model {
-    /// The protocol as it is.
+    /// Creates a model of the unmodified protocol.
     #[must_use]
     pub fn new(bounds: Bounds) -> Model {
         Model { bounds, mutant: Mutant::None, only: None }

@@ -1,9 +1,10 @@
-//! Rules that are left out, one at a time: a model in which that breaks nothing proves nothing.
+//! Variants of the protocol that each omit one rule. A model that still passes without a rule proves nothing about
+//! it.
 
-/// A rule that is left out.
+/// A variant of the protocol with one rule omitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mutant {
-    /// None is: the protocol as it is.
+    /// The unmodified protocol.
     #[default]
     None,
     /// A store applies every batch, whatever its predecessor.
@@ -12,36 +13,36 @@ pub enum Mutant {
     RefusedIdReused,
     /// A leader forks at once, before its term's first entry is applied.
     ForkedEarly,
-    /// The provisional state leaves out what an earlier leader left in the log.
+    /// The provisional state omits the entries inherited from an earlier leader.
     TailForgotten,
-    /// A rejection is told when it is judged, before its batch is applied.
+    /// A rejection is reported as soon as it is decided, before its batch is applied.
     RejectionToldEarly,
-    /// A success is told when its batch is in the leader's log.
+    /// A success is reported as soon as its batch is in the leader's log.
     SuccessToldEarly,
-    /// A snapshot holds no sessions.
+    /// Snapshots omit the sessions.
     SessionsForgotten,
-    /// A snapshot holds no head of the chain.
+    /// Snapshots omit the head of the chain.
     HeadForgotten,
-    /// A call that is given up is told that it was never proposed, though it left its node.
+    /// A call that is given up is reported as never proposed, although it was already sent.
     NeverProposedToldLate,
     /// A call that is given up is sent again under another number.
     RetriedAnew,
-    /// A call is decided though one before it of its session is not.
+    /// A call is decided although an earlier call of its session is not.
     GapsTaken,
-    /// The opening of a session is taken however old it is.
+    /// A request to open a session is accepted regardless of its age.
     OpeningNotDated,
     /// A node lets its sessions expire by its own clock.
     ExpiredLocally,
     /// An upgrade does not name the edition that it was tested on.
     UpgradeUnconditional,
-    /// A leader goes on behind an upgrade with the edition that it forked with.
+    /// After an upgrade, a leader continues with the edition that it forked with.
     ForkKeepsEdition,
-    /// A snapshot holds no edition: a node runs the one that it was started with.
+    /// Snapshots omit the edition, so a node runs the one that it was started with.
     EditionForgotten,
 }
 
 impl Mutant {
-    /// All but `None`.
+    /// All variants except `None`.
     pub const ALL: [Mutant; 16] = [
         Mutant::ChainUnchecked,
         Mutant::RefusedIdReused,

@@ -17,7 +17,7 @@ enum Without {
     LowerNumbers,
     /// A call whose first try is older than an expired entry is never performed.
     FirstTry,
-    /// The client takes another name after a call whose outcome is unknown.
+    /// The client changes its name after a call whose outcome is unknown.
     NewName,
 }
 
@@ -30,7 +30,7 @@ struct State {
     is_raised: bool,
     /// When each remembered id was decided.
     table: BTreeMap<Id, u8>,
-    /// The latest of those times among expired entries.
+    /// The latest decision time of any expired entry.
     forgotten: u8,
     /// Every request that was ever sent, with the time of its first try. Each may arrive any number of times.
     sent: BTreeMap<Id, u8>,

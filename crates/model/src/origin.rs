@@ -1,4 +1,5 @@
-//! Where calls come from: numbered in a session, kept until the log says what became of them, given up at a deadline.
+//! Origins of calls. An origin numbers calls within a session, keeps them until the log has their outcomes, and
+//! gives them up at their deadlines.
 
 use crate::batch::Verdict;
 use crate::ledger::Outcome;
@@ -11,12 +12,12 @@ impl World {
         SessionId { origin: origin as u8, number: self.lines[origin].session }
     }
 
-    /// How many calls of the present session have left.
+    /// Returns how many calls of the current session were sent.
     fn sent(&self, origin: usize) -> u64 {
         self.network.get(&self.session(origin)).map_or(0, |asked| asked.calls.len() as u64)
     }
 
-    /// There is a call to send, or the opening was asked for so long ago that it has to be asked for again.
+    /// Returns whether there is a call to send, or a stale request to open the session must be renewed.
     pub(crate) fn can_send(&self, origin: usize) -> bool {
         let (line, node) = (&self.lines[origin], &self.nodes[origin]);
         let is_left = line.first + line.pending.len() as u64 > self.sent(origin) + 1;
@@ -25,8 +26,8 @@ impl World {
         !node.stopped && !line.pending.is_empty() && (is_left || is_old)
     }
 
-    /// Sends the next call, and with it, until the session is open, that it be opened. What was sent before is sent again
-    /// whenever it is of use: `network` forgets nothing.
+    /// Sends the next call and, until the session is open, a request to open it. Retransmission is implicit,
+    /// because `network` keeps every message.
     pub(crate) fn send(&mut self, origin: usize) {
         let (session, sent) = (self.session(origin), self.sent(origin));
         let line = &mut self.lines[origin];
@@ -41,7 +42,7 @@ impl World {
         }
     }
 
-    /// The deadline of a call passes.
+    /// Gives up a call because its deadline has passed.
     pub(crate) fn give_up(&mut self, origin: usize, at: usize, mutant: Mutant) {
         self.spent.give_ups += 1;
         let (session, sent) = (self.session(origin), self.sent(origin));
@@ -60,7 +61,7 @@ impl World {
         self.told.push(Told { call, answer: if is_known { Answer::Unknown } else { Answer::NeverProposed } });
     }
 
-    /// The log says what became of a call of the present session.
+    /// Delivers the outcome of a call of the current session from the log.
     pub(crate) fn resolve(&mut self, origin: usize, number: u64, outcome: Outcome, store: &Store) {
         let line = &mut self.lines[origin];
         if number != line.first || line.pending.is_empty() {
@@ -80,8 +81,8 @@ impl World {
         }
     }
 
-    /// Looks what the store says of the present session: when a batch has opened it or let it expire, and after a
-    /// snapshot, which may have skipped over both.
+    /// Updates the origin from the store's entry for its current session. Called when a batch opens or expires the
+    /// session, and after a snapshot, which may have skipped both.
     pub(crate) fn reconcile(&mut self, origin: usize, store: &Store, after_snapshot: bool) {
         let id = self.session(origin);
         let Some(session) = store.ledger.sessions.get(&id) else {
@@ -101,13 +102,13 @@ impl World {
         }
     }
 
-    /// Starts the next session. `undecided`: all that the last one came to was seen here, so what has no outcome goes on
-    /// in the next; else only what never left does.
+    /// Starts the next session. `undecided` means that this node saw every outcome of the old session, so all
+    /// pending calls carry over. Otherwise only unsent calls do.
     fn renew(&mut self, origin: usize, undecided: bool) {
         let sent = self.sent(origin);
         let line = &mut self.lines[origin];
         let mut kept = Vec::new();
-        // What was given up needs no void any more.
+        // Calls that were given up no longer need a void record.
         let waiting = (line.first..).zip(std::mem::take(&mut line.pending)).filter(|(_, pending)| pending.waits);
         for (number, pending) in waiting {
             if undecided || number > sent {
@@ -119,7 +120,8 @@ impl World {
         *line = Line { session: line.session + 1, opened: false, asked: None, first: 1, pending: kept };
     }
 
-    /// The node starts again: who waited is gone. A call that had not left is taken for one that begins after the start.
+    /// Restarts the origin, whose waiting callers are gone. An unsent call is treated as one that begins after the
+    /// restart.
     pub(crate) fn begin_anew(&mut self, origin: usize) {
         let told = self.told.len();
         self.renew(origin, false);

@@ -1,4 +1,4 @@
-//! What every node does with what is committed, and what it shows.
+//! Behaviour common to all nodes: applying committed entries, provisional state, and snapshots.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::store::Store;
 use crate::world::{Stage, World};
 
 impl World {
-    /// There is something to apply. Where neither calls come from a node nor it leads, it makes no difference when it
-    /// does, so it waits until then.
+    /// Returns whether the node has an entry to apply. A node that neither leads nor has pending calls defers
+    /// applying, because the timing makes no difference.
     pub(crate) fn can_apply(&self, node: usize) -> bool {
         let has_calls = self.lines.get(node).is_some_and(|line| !line.pending.is_empty());
         let node = &self.nodes[node];
@@ -21,7 +21,7 @@ impl World {
             && node.log.get(node.applied) == Some(&self.committed[node.applied])
     }
 
-    /// Applies the next committed entry. Whoever waits at this node for a call in it is told, and nobody else.
+    /// Applies the next committed entry, and notifies only the callers that wait at this node.
     pub(crate) fn apply(&mut self, model: &Model, at: usize) {
         let position = self.nodes[at].applied;
         self.nodes[at].applied += 1;
@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// The state that a node shows as provisional: its own with what its log holds behind, as far as that fits.
+    /// Returns a node's provisional state: its applied state plus the later batches in its log that fit the chain.
     pub(crate) fn provisional(&self, node: usize, mutant: Mutant) -> Store {
         let node = &self.nodes[node];
         let tail = node.log.get(node.applied..).unwrap_or_default();
@@ -68,7 +68,7 @@ impl World {
         Store::clone(&node.store).behind(shown.filter_map(|entry| entry.batch.as_ref()), mutant)
     }
 
-    /// What a node would come to from its disk alone: its snapshot, and its log behind.
+    /// Returns the store that a node would recover from its disk: its snapshot plus the rest of its log.
     pub(crate) fn recovered(&self, node: usize, mutant: Mutant) -> Store {
         let node = &self.nodes[node];
         let (applied, saved) = node.saved.as_ref().map_or((0, None), |(applied, saved)| (*applied, Some(saved)));
@@ -82,7 +82,7 @@ impl World {
         node.saved = Some((node.applied, Arc::new(node.store.save(model.mutant))));
     }
 
-    /// A leader has a snapshot that holds more than a follower has applied.
+    /// Returns whether the leader `from` has a snapshot beyond what `to` has applied.
     pub(crate) fn can_install(&self, model: &Model, from: usize, to: usize) -> bool {
         let (leader, follower) = (&self.nodes[from], &self.nodes[to]);
         from != to
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// What of two of the mutants comes with the log.
+    /// Reports success for the batch that was just appended, for `Mutant::SuccessToldEarly`.
     pub(crate) fn tell_logged(&mut self, node: usize) {
         let last = self.nodes[node].log.last().and_then(|entry| entry.batch.clone());
         if let Some(made) = last {
@@ -118,7 +118,7 @@ impl World {
         }
     }
 
-    /// What a node does that goes by a clock of its own.
+    /// Expires a node's sessions by its own clock, for `Mutant::ExpiredLocally`.
     pub(crate) fn expire_locally(&mut self, node: usize) {
         self.spent.sweeps += 1;
         let store = Arc::make_mut(&mut self.nodes[node].store);

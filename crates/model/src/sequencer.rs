@@ -1,4 +1,5 @@
-//! The only proposer of a term: it judges calls on its fork, and hands batches to the engine, several at a time.
+//! The sequencer, the only proposer of a term. It decides calls on its fork of the state, and keeps several batches
+//! in flight.
 
 use std::sync::Arc;
 
@@ -9,22 +10,22 @@ use crate::mutant::Mutant;
 use crate::store::{BatchId, Made, SessionId};
 use crate::world::{Answer, Sent, Stage, Ticket, Told, World};
 
-/// What a batch is made of.
+/// The input for a new batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
-    /// A session is opened.
+    /// Opens a session.
     Open(SessionId),
-    /// The next calls of a session are decided, from number `first` on. `void`: of a first one that was given up, the message
-    /// that says so came before the one with the call.
+    /// Decides the next `count` calls of a session, starting at number `first`. `void` means that the first call
+    /// was given up, and that message arrived before the call itself.
     Calls { session: SessionId, first: u64, count: u8, void: bool },
-    /// All sessions expire.
+    /// Expires all sessions.
     Sweep,
-    /// The history goes on with this edition.
+    /// Upgrades to this edition.
     Upgrade(u8),
 }
 
 impl World {
-    /// Everything up to the first entry of its term has to be applied: then nobody else writes what comes behind.
+    /// A leader may fork once the first entry of its term is applied, because only it writes the later entries.
     pub(crate) fn can_fork(&self, model: &Model, node: usize) -> bool {
         let node = &self.nodes[node];
         let first = node.log.iter().position(|entry| entry.term == node.term);
@@ -39,7 +40,7 @@ impl World {
         node.leading.as_mut().expect("it leads").fork = Some(node.store.clone());
     }
 
-    /// What a leader could make its next batch of.
+    /// Returns the possible inputs for a leader's next batch.
     pub(crate) fn requests(&self, model: &Model, node: usize) -> Vec<Request> {
         let mut requests = Vec::new();
         let Some(leading) = &self.nodes[node].leading else { return requests };
@@ -96,7 +97,7 @@ impl World {
             Request::Upgrade(edition) => {
                 records.push(Record::Upgrade);
                 judged.push(Some((Call::upgrade(edition), fork.state)));
-                // The next fork begins behind it.
+                // The next fork starts after the upgrade.
                 leading.draining = model.mutant != Mutant::ForkKeepsEdition;
             }
             Request::Sweep => {
@@ -129,7 +130,7 @@ impl World {
         let (base, edition) = (fork.ledger.place, fork.edition);
         let batch = Batch { id, prev: fork.ledger.head, base, elapsed, records };
         let made = Arc::new(Made::new(batch, judged));
-        // A fork goes by the same rules as a store, so what it makes cannot contradict it.
+        // A fork follows the same rules as a store, so its own batch cannot contradict it.
         Arc::make_mut(&mut fork).apply(&made, model.mutant).expect("a fork agrees with itself");
         if model.mutant == Mutant::ForkKeepsEdition {
             Arc::make_mut(&mut fork).edition = edition;
@@ -141,7 +142,7 @@ impl World {
         }
     }
 
-    /// What two of the mutants do.
+    /// Reports outcomes of the given `kind` before the batch is applied. Used only by two mutants.
     pub(crate) fn tell_early(&mut self, made: &Made, kind: Verdict) {
         let mut place = made.batch.base;
         for (record, judged) in made.batch.records.iter().zip(&made.judged) {

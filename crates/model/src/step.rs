@@ -1,4 +1,4 @@
-//! What can happen in which state, for the checker to try all of it.
+//! The model's transitions, which the checker explores exhaustively.
 
 use std::fmt;
 
@@ -10,8 +10,8 @@ use crate::promises;
 use crate::sequencer::Request;
 use crate::world::{Stage, World};
 
-/// One step. `at` is a position: among the calls of an origin that have no outcome, or among a leader's batches. Only a mutant
-/// lets sessions expire locally.
+/// One transition. `at` is an index into an origin's pending calls or a leader's batches. Only a mutant uses
+/// `ExpireLocally`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     Send { origin: usize },
@@ -59,7 +59,7 @@ impl stateright::Model for Model {
             }
             steps.extend(world.requests(self, node).into_iter().map(|request| Step::Propose { node, request }));
             if let Some(leading) = &it.leading {
-                // The engine takes what it is given in order, and may pass over any.
+                // The engine takes batches in order, and may skip any of them.
                 if let Some(at) = leading.in_flight.iter().position(|ticket| ticket.stage == Stage::Queued) {
                     steps.push(Step::Append { node, at });
                     if spent.refusals < bounds.refusals {

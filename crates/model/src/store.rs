@@ -1,4 +1,4 @@
-//! What a node holds of the history: the state, and the ledger of chain and sessions.
+//! A node's store: the state, and the ledger of the chain and sessions.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::container::{Call, History};
 use crate::ledger::{Applied, Contradiction, Ledger, Outcome};
 use crate::mutant::Mutant;
 
-/// Names a batch. A term has one leader, so no incarnation is needed.
+/// Identifies a batch. A term has one leader, so no incarnation is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId {
     pub term: u8,
@@ -25,14 +25,16 @@ pub struct SessionId {
     pub number: u8,
 }
 
-/// A batch as a leader makes it, with what it was judged on: no rule looks at that, only the promises do.
+/// A batch together with the states that it was decided on. Only the promises inspect those states; the rules do
+/// not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Made {
-    /// What is in the log.
+    /// The batch as stored in the log.
     pub batch: Batch<BatchId, SessionId>,
-    /// For each record of a call or an upgrade: which, and the state that its method saw.
+    /// For each call or upgrade record, the call and the state that its method saw.
     pub judged: Vec<Option<(Call, History)>>,
-    /// Of all that. A state holds a batch several times, and is hashed whenever it is reached.
+    /// Cached hash of the other fields. A state contains a batch several times, and is hashed whenever it is
+    /// reached.
     hash: u64,
 }
 
@@ -50,7 +52,7 @@ impl Hash for Made {
     }
 }
 
-/// A decided call, as a node's history has it. Nothing of this is ever forgotten: it is for the promises.
+/// A decided call in a node's history. Kept forever, to check the promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Decision {
     pub call: Call,
@@ -60,7 +62,7 @@ pub struct Decision {
     pub seen: History,
 }
 
-/// What a node holds.
+/// A node's replicated data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Store {
     pub state: History,
@@ -72,7 +74,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Takes it through a committed batch. After an error the node stops.
+    /// Applies a committed batch. After an error the node stops.
     pub(crate) fn apply(
         &mut self,
         made: &Made,
@@ -110,7 +112,7 @@ impl Store {
         Ok((applied, outcomes))
     }
 
-    /// Makes whatever comes the next call of its session.
+    /// Treats each call in the batch as the next of its session, for `Mutant::GapsTaken`.
     fn take_gaps(&mut self, made: &Made) {
         for record in &made.batch.records {
             if let Record::Call { session, number, .. } | Record::Void { session, number, .. } = record
@@ -126,7 +128,7 @@ impl Store {
         self.decided.iter().any(|decision| decision.call == call)
     }
 
-    /// A snapshot of it.
+    /// Takes a snapshot.
     pub(crate) fn save(&self, mutant: Mutant) -> Store {
         let mut saved = self.clone();
         match mutant {
@@ -138,12 +140,12 @@ impl Store {
         saved
     }
 
-    /// The same behind all of these that fit, up to the first that contradicts it.
+    /// Returns the store after the `batches` that fit the chain, stopping before the first one that contradicts it.
     pub(crate) fn behind<'a>(self, batches: impl Iterator<Item = &'a Arc<Made>> + Clone, mutant: Mutant) -> Store {
         let mut store = self.clone();
         for (count, made) in batches.clone().enumerate() {
             if store.apply(made, mutant).is_err() {
-                // It may have left half of what it does.
+                // The failed batch may be partly applied, so start again without it.
                 return self.behind(batches.take(count).collect::<Vec<_>>().into_iter(), mutant);
             }
         }

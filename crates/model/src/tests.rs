@@ -1,5 +1,5 @@
-//! With any of its rules left out, the model breaks the promise that the rule is for. The judge of traces agrees with the
-//! model: whatever that does, the judge allows, and of a mutant it refuses what can be seen from outside.
+//! Tests that each mutant breaks the promise that its rule protects, and that the trace validator agrees with the
+//! model. The validator must accept every run of the model, and refuse a mutant's externally visible violations.
 
 use stateright::{Checker, Model as _};
 
@@ -46,8 +46,8 @@ fn restored(world: &World, node: usize) -> Event {
     Event::Restored { node: node.to_string(), index: applied as u64, place, head }
 }
 
-/// What there was before the first step. A node without calls that does not lead applies when that changes, so it is not
-/// told that it has.
+/// Returns the events that lead to the initial state. Nodes are reported as restored rather than as having applied,
+/// because a follower without calls defers applying.
 fn beginning(world: &World) -> Vec<Event> {
     let made = World::batches(&world.committed).map(|made| proposed(0, 1, made));
     let nodes = (0..world.nodes.len()).map(|node| restored(world, node));
@@ -61,7 +61,7 @@ fn committed(world: &World, from: usize) -> impl Iterator<Item = Event> {
     })
 }
 
-/// What is seen of a step.
+/// Returns the observable events of a step.
 fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
     let mut events = Vec::new();
     let leading = |world: &'_ World, node: usize| world.nodes[node].leading.clone().expect("it leads");
@@ -108,7 +108,7 @@ fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
             Answer::Rejected { place, .. } => trace::Answer::Rejected { place },
             Answer::NeverProposed => trace::Answer::NeverProposed,
             Answer::Unknown => trace::Answer::Unknown,
-            // Nobody is told: it was given up.
+            // The call was given up, so no caller is notified.
             Answer::Void => continue,
         };
         events.push(Event::Told { node: origin.to_string(), session, number: line.first + at as u64, answer });
@@ -116,7 +116,7 @@ fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
     events
 }
 
-/// What is seen of the steps that `next` chooses, until it chooses none.
+/// Returns the events of the steps that `next` chooses, until it returns `None`.
 fn run(model: &Model, mut next: impl FnMut(&World) -> Option<Step>) -> Vec<Event> {
     let mut world = model.init_states().remove(0);
     let mut events = beginning(&world);
@@ -128,7 +128,7 @@ fn run(model: &Model, mut next: impl FnMut(&World) -> Option<Step>) -> Vec<Event
     events
 }
 
-/// Goes some way through the model, by chance.
+/// Takes a random walk through the model.
 fn walk(model: &Model, mut chance: u64) -> Vec<Event> {
     let (mut steps, mut left) = (Vec::new(), 80);
     run(model, |world| {
@@ -149,7 +149,7 @@ fn whatever_the_model_does_is_allowed() {
     for bounds in
         [Bounds::PIPELINE, Bounds::BATCHES, Bounds::LEADERS, Bounds::SNAPSHOTS, Bounds::SESSIONS, Bounds::UPGRADES]
     {
-        // More than can be tried exhaustively.
+        // Larger bounds than an exhaustive search could cover.
         let model = Model::new(Bounds { terms: bounds.terms + 1, give_ups: 1, calls: [2, 2], ..bounds });
         for seed in 1..=400 {
             let events = walk(&model, seed << 32 | seed);
@@ -167,8 +167,8 @@ fn whatever_the_model_does_is_allowed() {
     assert!([sum.refused, sum.skipped, sum.voids, sum.restored, sum.told].iter().all(|count| *count > 0), "{sum:?}");
 }
 
-/// A mutant breaks a promise in so many steps, and in no fewer: they are found by one thread and breadth first. By what is
-/// seen of them, the judge refuses them for the rule that is named, if one is.
+/// Asserts that the shortest path on which a mutant breaks a promise has `steps` steps, by a single-threaded
+/// breadth-first search. If `rule` names a rule, the validator must refuse the path's trace for it.
 fn caught(mutant: Mutant, breaks: &'static str, bounds: Bounds, steps: usize, rule: &[Rule]) {
     let model = Model { bounds, mutant, only: Some(breaks) };
     let path = model.clone().checker().spawn_bfs().join().discovery(breaks);
@@ -197,7 +197,7 @@ macro_rules! caught {
     };
 }
 
-// Each within the bounds in which it shows in few steps.
+// Each mutant uses bounds in which it fails within few steps.
 caught! {
     chain_unchecked: ChainUnchecked breaks EXACT_VALIDATION in 9 and TheChainDecides, Bounds::PIPELINE;
     refused_id_reused: RefusedIdReused breaks EXACT_VALIDATION in 17, Bounds { batch: 2, give_ups: 1, ..Bounds::PIPELINE };

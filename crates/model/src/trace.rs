@@ -1,8 +1,8 @@
-//! Judges what was seen of a run by the rules that the model goes by.
+//! Validates a recorded run against the rules of the model.
 //!
-//! What happened is written down as [`Event`]s, in the order in which it happened. [`validate`] plays the committed log
-//! through the rules of chain and sessions, and compares: which batches are applied and which are skipped, where each
-//! node is behind each of them, what became of each call, and what callers may be told when.
+//! A run is a chronological sequence of [`Event`]s. [`validate`] replays the committed log under the rules of the
+//! chain and of sessions. It checks which batches are applied or skipped, each node's place after each batch, the
+//! outcome of each call, and what callers were told and when.
 //!
 //! ```
 //! use conflux_model::batch::{Batch, Record, Verdict};
@@ -36,40 +36,40 @@ use crate::batch::{Batch, Record, Verdict};
 pub use crate::ledger::Applied;
 use crate::ledger::{Ledger, Outcome};
 
-/// Something that was seen of a run. Names are any strings, as long as one thing has one name.
+/// An observed event of a run. Names are arbitrary strings, but each thing must have exactly one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A leader has made a batch, and hands it to the engine.
+    /// A leader created a batch and handed it to the engine.
     Proposed {
         /// The leader.
         node: String,
         /// Its term.
         term: u64,
-        /// The batch, with sessions by their full names. Digests, stamps for people and payloads are of no matter here; a
-        /// record of the roster is `Other`.
+        /// The batch, with full session names. Digests, wall-clock stamps and payloads are irrelevant here. A
+        /// roster record is `Other`.
         batch: Batch,
     },
-    /// The engine says that a batch never comes into the log.
+    /// The engine reported that a batch will never enter the log.
     Refused {
         /// The batch.
         batch: String,
     },
-    /// The leader's engine has written a batch to its log. (What followers write is not told.)
+    /// The leader's engine wrote a batch to its log. Writes by followers are not recorded.
     Appended {
         /// The position in the log.
         index: u64,
         /// The batch.
         batch: String,
     },
-    /// An entry is committed: told in the order of the log, without gaps, by the first node that knows. Others may tell it
-    /// again.
+    /// An entry was committed. The first node that knows reports it, in log order and without gaps. Other nodes may
+    /// report it again.
     Committed {
-        /// The position in the log. The first one told may be any.
+        /// The position in the log. The first reported index may have any value.
         index: u64,
-        /// The batch; `None` for an entry that holds none (the first of a term, a change of members).
+        /// The batch, or `None` for an entry without one, such as a term's first entry or a membership change.
         batch: Option<String>,
     },
-    /// A node has applied a committed batch, and published what came of it. Entries without a batch are not told.
+    /// A node applied a committed batch and published the result. Entries without a batch are not recorded.
     Applied {
         /// The node.
         node: String,
@@ -77,114 +77,115 @@ pub enum Event {
         index: u64,
         /// The batch.
         batch: String,
-        /// What it made of it.
+        /// Whether the batch took effect or was skipped.
         verdict: Applied,
         /// The place of its state afterwards.
         place: u64,
     },
-    /// A node's store was replaced: it has started, from a snapshot of its own or from nothing, or it was sent one.
+    /// A node's store was replaced: the node started, with or without its own snapshot, or it received a snapshot.
     Restored {
         /// The node.
         node: String,
-        /// The position in the log of the last entry that the snapshot holds; 0 for nothing.
+        /// The log position of the last entry in the snapshot, or 0 without a snapshot.
         index: u64,
         /// The place of its state.
         place: u64,
         /// The head of its chain.
         head: String,
     },
-    /// A caller was told what became of a call: by its perform, or when it asked by the request id.
+    /// A caller received the outcome of a call, from `perform` or from a lookup by request id.
     Told {
-        /// The node that told it.
+        /// The node that answered.
         node: String,
         /// The call's session.
         session: String,
-        /// The call's number there.
+        /// The call's number in its session.
         number: u64,
-        /// What.
+        /// The answer.
         answer: Answer,
     },
 }
 
-/// What callers are told.
+/// An answer to a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It took effect.
+    /// The call took effect.
     Done {
         /// The place of its action.
         place: u64,
     },
     /// There was nothing to do.
     Nothing {
-        /// The place it was judged at.
+        /// The place of the state that the call was decided on.
         place: u64,
     },
-    /// Its method refused.
+    /// The method rejected the call.
     Rejected {
-        /// The place it was judged at.
+        /// The place of the state that the call was decided on.
         place: u64,
     },
-    /// Its method or the reducer broke.
+    /// The method or the reducer failed.
     Failed {
-        /// The place it was judged at.
+        /// The place of the state that the call was decided on.
         place: u64,
     },
     /// Its request id was used for another call.
     Conflict,
-    /// It is committed, and not visible at that node yet.
+    /// The call is committed, but not yet visible at that node.
     NotVisible {
-        /// The place of its action, or the one it was judged at.
+        /// The place of its action, or of the state that it was decided on.
         place: u64,
     },
-    /// It has not taken effect, and never will. (So it is when a node is closed, if the call had not left it.)
+    /// The call has not taken effect and never will. This is also the answer if a node closes before it sent the
+    /// call.
     NeverProposed,
-    /// Nobody knows yet. (So it is when a node is closed, if the call had left it.)
+    /// The outcome is not known yet. This is also the answer if a node closes after it sent the call.
     Unknown,
 }
 
 /// A rule that a run broke.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// The id of a batch is given once.
+    /// A batch id is never reused.
     IdsAreGivenOnce,
     /// All batches of a term are made by one node.
     OneProposerATerm,
-    /// A batch is judged on one that was made before, at the place that that one leads to.
+    /// A batch's predecessor was proposed before it, and leads to the batch's base place.
     JudgedOnItsPredecessor,
-    /// Only what was proposed comes into the log.
+    /// Only proposed batches enter the log.
     ProposedFirst,
-    /// What was refused never comes into the log.
+    /// A refused batch never enters the log.
     RefusedStaysOut,
-    /// A batch is in the log once.
+    /// A batch is in the log at most once.
     InTheLogOnce,
-    /// What is committed at an index stays so, and there are no gaps.
+    /// A committed entry never changes, and the committed log has no gaps.
     OneLog,
-    /// A node applies what is committed, in order, and nothing is passed over.
+    /// A node applies only committed batches, in order and without gaps.
     AppliedInOrder,
     /// A batch takes effect if, and only if, its predecessor is the head of the chain.
     TheChainDecides,
-    /// Behind the same entry, all are at the same place and have the same head.
+    /// After the same entry, all nodes have the same place and head.
     PlacesAgree,
-    /// What takes effect agrees with the session table: each call is decided once, as the next of its session.
+    /// Applied batches agree with the session table: each call is decided once, as the next of its session.
     TheTableAgrees,
     /// A session that has expired is not opened again.
     ExpiredStaysExpired,
-    /// A caller is told what was decided, and where.
+    /// An answer matches the decided outcome and its place.
     ToldWhatWasDecided,
-    /// A caller is told that only once the node that tells it has applied it.
+    /// A node reports an outcome only after it has applied it.
     ToldAfterOwnApply,
-    /// What was told never to have been proposed never takes effect.
+    /// A call that was reported as never proposed never takes effect.
     NeverMeansNever,
 }
 
-/// Why a run is not one that the rules allow.
+/// A violation of a rule in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// The position of the event, from 0.
     pub at: usize,
     /// The rule that it breaks.
     pub rule: Rule,
-    /// How.
+    /// A description of the violation.
     pub why: String,
 }
 
@@ -194,7 +195,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// What was looked at: a run of which nothing was seen proves nothing.
+/// Counts of what was validated. Check them, because an empty trace passes but proves nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     /// Batches that were proposed.
@@ -207,18 +208,18 @@ pub struct Seen {
     pub skipped: u64,
     /// Calls that were decided.
     pub decided: u64,
-    /// Of these, voids.
+    /// Decided calls that are void.
     pub voids: u64,
     /// Times that a node's store was replaced.
     pub restored: u64,
-    /// Answers.
+    /// Answers to callers.
     pub told: u64,
 }
 
-/// Whether the rules allow what was seen. `root` is the predecessor of a history's first batch.
+/// Checks a run against the rules. `root` is the predecessor of the history's first batch.
 ///
 /// # Errors
-/// The first event that they do not allow.
+/// Returns a refusal for the first event that breaks a rule.
 pub fn validate<'a>(root: &str, events: impl IntoIterator<Item = &'a Event>) -> Result<Seen, Refusal> {
     let mut judge = Judge::new(root);
     for (at, event) in events.into_iter().enumerate() {
@@ -235,11 +236,11 @@ struct Judge {
     /// The committed entries, from `first_index`.
     log: Vec<Committed>,
     first_index: u64,
-    /// How far each node is.
+    /// The last applied index of each node.
     nodes: BTreeMap<String, u64>,
     /// All sessions that were ever opened.
     opened: BTreeSet<String>,
-    /// What became of each call, and where in the log.
+    /// The log index and outcome of each decided call.
     decided: BTreeMap<(String, u64), (u64, Outcome)>,
     denied: BTreeSet<(String, u64)>,
     seen: Seen,
@@ -247,7 +248,7 @@ struct Judge {
 
 struct Proposal {
     batch: Batch,
-    /// The place it leads to.
+    /// The place after the batch.
     leads_to: u64,
     fate: Fate,
 }
@@ -262,7 +263,7 @@ enum Fate {
 
 struct Committed {
     batch: Option<(String, Applied)>,
-    /// Behind it.
+    /// The place and head after this entry.
     place: u64,
     head: String,
 }
@@ -274,7 +275,7 @@ fn broken<T>(rule: Rule, why: impl Into<String>) -> Judged<T> {
 }
 
 impl Judge {
-    /// Of a history that begins with nothing: not one that was taken up again from a backup.
+    /// The history must start empty, not from a restored backup.
     fn new(root: &str) -> Judge {
         Judge {
             root: root.into(),
@@ -291,7 +292,7 @@ impl Judge {
         }
     }
 
-    /// Takes the next event. After an error, nothing can be said of what comes behind.
+    /// Checks the next event. After an error, later events cannot be checked.
     fn take(&mut self, event: &Event) -> Judged {
         match event {
             Event::Proposed { node, term, batch } => self.propose(node, *term, batch),
@@ -409,7 +410,7 @@ impl Judge {
         Ok(())
     }
 
-    /// Plays a committed batch through the rules.
+    /// Applies a committed batch to the ledger.
     fn play(&mut self, index: u64, batch: &Batch) -> Judged<Applied> {
         let mut outcomes = Vec::new();
         let applied = self.ledger.apply(batch, |record, outcome| outcomes.push((record, outcome)));
@@ -539,7 +540,7 @@ impl Judge {
         Ok(())
     }
 
-    /// The place is told, and the outcome is not.
+    /// Checks an answer that has a place but no outcome.
     fn tell_not_visible(&self, session: &str, number: u64, place: u64, decided: Option<(u64, Outcome)>) -> Judged {
         match decided {
             Some((_, Outcome::Judged { place: is, .. })) if is == place => Ok(()),

@@ -1,4 +1,4 @@
-//! A state of the model: all nodes, what is on its way between them, and what callers were told.
+//! A state of the model: all nodes, the messages between them, and the answers that callers received.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +16,10 @@ pub struct World {
     pub nodes: Vec<Node>,
     /// The calls of each origin; the one at position `i` is at node `i`.
     pub lines: Vec<Line>,
-    /// What origins have ever sent. It stays: what a leader takes may be late, doubled and out of order.
+    /// Every message that origins have sent. Messages are never removed, so a leader may receive them late,
+    /// repeatedly and out of order.
     pub network: BTreeMap<SessionId, Asked>,
-    /// The entries that were ever committed, in order: nobody knows that, but the promises do.
+    /// All committed entries, in order. This is global knowledge that no node has; the promises use it.
     pub committed: Vec<Entry>,
     pub told: Vec<Told>,
     pub spent: Spent,
@@ -26,45 +27,46 @@ pub struct World {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
-    /// On its disk.
+    /// Stored on disk.
     pub term: u8,
-    /// On its disk, from the first entry: what a snapshot has made superfluous is the same everywhere.
+    /// Stored on disk. It is never compacted, because the entries that a snapshot covers are the same on every
+    /// node.
     pub log: Vec<Entry>,
-    /// On its disk: how many entries the snapshot holds, and what they come to.
+    /// The snapshot on disk: the number of entries that it covers, and the resulting store.
     pub saved: Option<(usize, Arc<Store>)>,
-    /// How many entries `store` holds.
+    /// Number of entries applied to `store`.
     pub applied: usize,
     /// The published state.
     pub store: Arc<Store>,
-    /// It leads `term`, as far as it knows.
+    /// Set while the node believes that it leads `term`.
     pub leading: Option<Leading>,
     /// A batch contradicted its store.
     pub stopped: bool,
 }
 
-/// What a caller was told of a call.
+/// The answer that a caller received for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Told {
     pub call: Call,
     pub answer: Answer,
 }
 
-/// What callers are told.
+/// An answer to a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
     /// It took effect at this place.
     Done { place: u64 },
-    /// Its method refused, judged on the state at this place, which is the one that it saw.
+    /// The method rejected the call. It saw the state `seen`, at `place`.
     Rejected { place: u64, seen: History },
     /// It has not taken effect and never will.
     NeverProposed,
-    /// The deadline passed. What became of it may still be told.
+    /// The deadline passed. The outcome may still be reported later.
     Unknown,
     /// It was given up, and a void is in the log.
     Void,
 }
 
-/// How often things have happened that are [bounded](Bounds).
+/// Counts of the events that are [bounded](Bounds).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Spent {
     pub refusals: u8,
@@ -73,12 +75,13 @@ pub struct Spent {
     pub sweeps: u8,
     pub snapshots: u8,
     pub crashes: u8,
-    /// How many snapshots were installed: as many as were taken at most.
+    /// Number of installed snapshots. It has the same bound as the snapshots taken.
     pub installs: u8,
 }
 
 impl World {
-    /// Node 0 leads term 1, everybody has its first entry, and, if they are, the sessions are opened by its first batch.
+    /// Creates the initial state: node 0 leads term 1, and all nodes have its first entry. With `bounds.opened`,
+    /// its first batch has opened the sessions.
     pub(crate) fn new(bounds: &Bounds) -> World {
         let origins: Vec<u8> = (0..).zip(bounds.calls).filter(|(_, calls)| *calls > 0).map(|(at, _)| at).collect();
         let sessions = || origins.iter().map(|origin| SessionId { origin: *origin, number: 1 });
@@ -135,17 +138,18 @@ pub struct Entry {
     pub batch: Option<Arc<Made>>,
 }
 
-/// The calls of a node's present session that have no outcome yet: `first..first + pending.len()`.
+/// The calls of a node's current session that have no outcome yet: `first..first + pending.len()`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Line {
     pub session: u8,
-    /// This node's store has seen it open.
+    /// Whether this node's store has seen the session open.
     pub opened: bool,
-    /// How far the replicated clock was here when the opening was first asked for.
+    /// The replicated clock at this node when it first asked to open the session.
     pub asked: Option<u64>,
     /// The number of the first call that has no outcome here.
     pub first: u64,
-    /// These calls. All are begun at the start: one that begins later is one that leaves later.
+    /// The calls without an outcome. All begin in the initial state, because beginning later is equivalent to being
+    /// sent later.
     pub pending: Vec<Pending>,
 }
 
@@ -153,39 +157,39 @@ pub struct Line {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Pending {
     pub call: Call,
-    /// Somebody waits for it; else it was given up, and is to be a void.
+    /// Whether a caller is waiting. Otherwise the call was given up, and should become void.
     pub waits: bool,
 }
 
-/// What an origin has sent of a session, once or often.
+/// The messages that an origin has sent for a session, at least once each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Asked {
-    /// That it be opened: how far the replicated clock was at the last time.
+    /// The replicated clock in the latest request to open the session.
     pub as_of: Option<u64>,
     /// Its calls, from number 1.
     pub calls: Vec<Sent>,
 }
 
-/// What an origin has sent of a call.
+/// The messages that an origin has sent for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Sent {
     pub call: Call,
-    /// That it be run.
+    /// A request to run the call was sent.
     pub run: bool,
-    /// That it was given up.
+    /// A notice that the call was given up was sent.
     pub void: bool,
 }
 
-/// What a leader has in its memory.
+/// A leader's in-memory state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Leading {
-    /// Of its last batch. It is never set back.
+    /// The counter of the last batch. It never decreases.
     pub counter: u8,
     /// The state that methods are run on, once there is one.
     pub fork: Option<Arc<Store>>,
-    /// What was handed to the engine behind that fork, and was not answered yet, in order.
+    /// The batches of this fork that the engine has not answered yet, in order.
     pub in_flight: Vec<Ticket>,
-    /// An answer was not what was hoped for: nothing more is made on this fork.
+    /// Set after an unsuccessful answer or an upgrade. No more batches are made on this fork.
     pub draining: bool,
     /// Batches whose answers were lost, and which the engine may still take.
     pub limbo: Vec<Arc<Made>>,
@@ -193,43 +197,43 @@ pub struct Leading {
     pub lost: bool,
 }
 
-/// A batch on its way.
+/// A batch in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ticket {
     pub made: Arc<Made>,
     pub stage: Stage,
 }
 
-/// How far a batch is.
+/// The progress of a batch in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
     /// In the engine's queue.
     Queued,
     /// In the leader's log, at this position.
     Logged(usize),
-    /// Committed, and looked at by the leader's store.
+    /// Committed, and applied or skipped by the leader's store.
     Looked(Applied),
-    /// It never comes into the log.
+    /// The batch will never enter the log.
     Refused,
-    /// Nobody knows.
+    /// The engine's answer was lost, so the batch's fate is unknown.
     Lost,
 }
 
 impl Stage {
-    /// Whether the engine owes its answer.
+    /// Returns whether the engine's answer is outstanding.
     pub(crate) fn is_open(self) -> bool {
         matches!(self, Stage::Queued | Stage::Logged(_))
     }
 
-    /// Whether all goes as hoped.
+    /// Returns whether the batch is still pending or was applied.
     pub(crate) fn is_well(self) -> bool {
         self.is_open() || self == Stage::Looked(Applied::Applied)
     }
 }
 
 impl Leading {
-    /// Takes the engine's answers, in the order of the batches. That they could be taken later makes no difference: a
-    /// batch made meanwhile could as well have been made before the answer.
+    /// Processes the engine's answers in batch order. Delays need not be modelled: a batch made during the delay
+    /// could equally have been made before the answer.
     pub(crate) fn hear(&mut self) {
         while let Some(ticket) = self.in_flight.first()
             && !ticket.stage.is_open()
@@ -243,7 +247,7 @@ impl Leading {
     }
 }
 
-/// What entries come to by the rules, whatever a mutant does.
+/// Replays `entries` under the unmodified rules, regardless of the mutant.
 pub(crate) fn by_the_rules(entries: &[Entry]) -> Store {
     Store::default().behind(World::batches(entries), Mutant::None)
 }

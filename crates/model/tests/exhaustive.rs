@@ -1,6 +1,8 @@
-//! Every state within the bounds is looked at: every promise holds in each of them, and what has to happen somewhere does.
+//! Explores every state within the bounds. Every promise must hold in each state, and every required situation must
+//! be reached.
 //!
-//! The count of states is asserted too. If it changes, the model has: then `docs/model.md` has to say the new one.
+//! The number of states is asserted too. If it changes, the model has changed, and `docs/model.md` needs the new
+//! number.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! The judge of traces: a run with something of everything, which it has to allow, and one change of it for every rule.
+//! Tests of the trace validator: one valid run that covers every kind of event, and a violating change for each
+//! rule.
 
 use conflux_model::batch::{Batch, Chosen, Record, Verdict};
 use conflux_model::trace::{Answer, Applied, Event, Rule, Seen, validate};
@@ -53,8 +54,8 @@ fn told(node: &str, session: &str, number: u64, answer: Answer) -> Event {
     Event::Told { node: node.into(), session: session.into(), number, answer }
 }
 
-/// Two terms. In the first, a batch is refused and its child skipped; in the second, a call is void, ids are used again,
-/// sessions expire, and node c comes back by a snapshot.
+/// A run of two terms. In the first, a batch is refused and its child is skipped. In the second, a call is void,
+/// ids are reused, sessions expire, and node c catches up from a snapshot.
 fn run() -> Vec<Event> {
     use Applied::{Applied as Fits, Skipped};
     vec![
@@ -76,7 +77,7 @@ fn run() -> Vec<Event> {
         told("a", A, 1, Answer::Rejected { place: 1 }),
         told("a", A, 2, Answer::NeverProposed),
         told("a", A, 3, Answer::Unknown),
-        // What the second leader finds is committed by its term's first entry.
+        // The first entry of the second term commits the inherited entries.
         committed(5, None),
         committed(4, Some("1.4")),
         applied("b", 2, "1.1", Fits, 0),
@@ -104,7 +105,7 @@ fn run() -> Vec<Event> {
         ),
         committed(7, Some("2.2")),
         applied("a", 7, "2.2", Fits, 2),
-        // Its outcome is that of the call before it with the same id.
+        // The call gets the outcome of the earlier call with the same id.
         told("a", A, 5, Answer::Done { place: 1 }),
         told("a", A, 6, Answer::Conflict),
         told("a", A, 7, Answer::Failed { place: 2 }),
@@ -119,7 +120,7 @@ fn run() -> Vec<Event> {
     ]
 }
 
-/// The run, with what `change` makes of the event that is equal to `of`.
+/// Returns the run with the event `of` replaced by `change`.
 fn changed(of: &Event, change: Vec<Event>) -> Vec<Event> {
     let mut run = run();
     let at = run.iter().position(|event| event == of).expect("it is in the run");
@@ -127,20 +128,20 @@ fn changed(of: &Event, change: Vec<Event>) -> Vec<Event> {
     run
 }
 
-/// The rules refuse it, at an event that is equal to `at`.
+/// Asserts that the run is refused for `rule` at the event `at`.
 #[track_caller]
 fn refuses(run: &[Event], at: &Event, rule: Rule) {
     let refusal = validate(ROOT, run).expect_err("a rule is broken");
     assert_eq!((&run[refusal.at], refusal.rule), (at, rule), "{refusal}");
 }
 
-/// As [`refuses`], of the run in which one event is another one.
+/// Like [`refuses`], for the run with `of` replaced by `another`.
 #[track_caller]
 fn refuses_instead(of: Event, another: Event, rule: Rule) {
     refuses(&changed(&of, vec![another.clone()]), &another, rule);
 }
 
-/// As [`refuses`], of the run in which behind one event comes another one.
+/// Like [`refuses`], for the run with `another` inserted after `of`.
 #[track_caller]
 fn refuses_behind(of: Event, another: Event, rule: Rule) {
     refuses(&changed(&of, vec![of.clone(), another.clone()]), &another, rule);
@@ -202,7 +203,7 @@ fn there_is_one_log() {
 #[test]
 fn a_node_applies_what_is_committed_in_order() {
     let of = applied("a", 6, "2.1", Applied::Applied, 2);
-    // Not committed; another one than is; twice; and one is passed over.
+    // Cases: not committed, the wrong batch, applied twice, and a gap.
     refuses_instead(of.clone(), applied("a", 7, "2.2", Applied::Applied, 2), Rule::AppliedInOrder);
     refuses_instead(of.clone(), applied("a", 6, "1.4", Applied::Applied, 2), Rule::AppliedInOrder);
     refuses_instead(of.clone(), applied("a", 5, "2.1", Applied::Applied, 2), Rule::AppliedInOrder);
@@ -229,7 +230,7 @@ fn all_are_at_the_same_place() {
     refuses_instead(restored("c", 6, 2, "2.1"), restored("c", 6, 2, ROOT), Rule::PlacesAgree);
 }
 
-/// The run, and then a batch of these.
+/// Asserts that the run is refused if a batch of `records` is appended.
 #[track_caller]
 fn refuses_records(records: Vec<Record>, rule: Rule) {
     let mut run = run();
@@ -241,7 +242,8 @@ fn refuses_records(records: Vec<Record>, rule: Rule) {
 
 #[test]
 fn a_batch_agrees_with_the_table() {
-    // Not next: a gap, and twice. Not open: never, and expired. Open already. An id that is known, and one that is not.
+    // Cases: out of order (a gap, a repeat), not open (never opened, expired), already open, a known id, an unknown
+    // id.
     refuses_records(vec![call("b/1/2", 3, Verdict::Nothing)], Rule::TheTableAgrees);
     refuses_records(vec![call("b/1/2", 1, Verdict::Nothing)], Rule::TheTableAgrees);
     refuses_records(vec![void("c/1/1", 1)], Rule::TheTableAgrees);

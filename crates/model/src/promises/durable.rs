@@ -1,6 +1,6 @@
-//! Promise 3: what was told to have taken effect survives the crash of every node at once, once enough disks to make a
-//! quorum come back. So in every state: of whichever quorum, whoever can be elected comes, from its disk alone, to a
-//! history with that action at that place.
+//! Promise 3: an action that was reported as done survives a simultaneous crash of all nodes, once a quorum of
+//! disks returns. In every state, each node that some quorum could elect must recover, from its own disk, a history
+//! with that action at that place.
 
 use crate::model::Model;
 use crate::world::{Answer, World};
@@ -19,7 +19,7 @@ pub(super) fn holds(model: &Model, world: &World) -> bool {
             told.iter().all(|(call, place)| state.call(*place) == Some(*call))
         })
         .collect();
-    // Of three nodes: of every two, the one whose log is the newer; of equal ones, either.
+    // With three nodes, any two are a quorum. It elects the node with the newer log, or either if they are equal.
     (0..world.nodes.len())
         .all(|one| (0..world.nodes.len()).all(|other| one == other || log(one) < log(other) || holds[one]))
 }

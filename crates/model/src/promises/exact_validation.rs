@@ -1,6 +1,7 @@
-//! Promise 2: an action that takes effect at place i was produced by its method run against exactly the state after place
-//! i-1. So for every decision in any node's history: what its method saw is what the actions before it come to, and the
-//! method of that state's edition comes to the same there. That is more than promised: it holds of rejections too.
+//! Promise 2: an action that takes effect at place i was produced by running its method on exactly the state after
+//! place i-1. For every decision in every node's history, the method must have seen the state that the earlier
+//! actions produce, and that state's edition must reach the same verdict on it. This also covers rejections, which
+//! is more than promised.
 
 use crate::batch::Verdict;
 use crate::container::History;

@@ -1,5 +1,5 @@
-//! Promise 4: a call takes effect at most once; what is told of it is so, everywhere and for ever; and the calls of one
-//! origin are decided in the order in which they were made.
+//! Promise 4: a call takes effect at most once, its reported outcome is true on every node forever, and the calls
+//! of one origin are decided in the order in which they were made.
 
 use crate::batch::Verdict;
 use crate::container::{Call, History};
@@ -17,8 +17,8 @@ fn at_most_once(state: History) -> bool {
     state.calls().enumerate().all(|(at, call)| state.calls().skip(at + 1).all(|other| other != call))
 }
 
-/// Each call is decided once, and behind all earlier ones of its origin that are. A node that has crashed promises that for
-/// what is begun after its start alone: a message that it sent before may still be on its way, and come last.
+/// Checks that each call is decided once, and after all earlier decided calls of its origin. After a crash, order
+/// is promised only for calls begun after the restart, because an older message may still arrive last.
 fn in_order(store: &Store, has_crashed: bool) -> bool {
     store.decided.iter().enumerate().all(|(at, one)| {
         let mut later = store.decided[at + 1..].iter().filter(|later| later.call.origin == one.call.origin);
@@ -26,7 +26,7 @@ fn in_order(store: &Store, has_crashed: bool) -> bool {
     })
 }
 
-/// Whether what was told agrees with a node's history, as far as that has come.
+/// Returns whether a reported answer agrees with a node's history so far.
 fn is_so(call: Call, answer: Answer, store: &Store) -> bool {
     let takes_effect = || store.state.calls().any(|other| other == call);
     match answer {

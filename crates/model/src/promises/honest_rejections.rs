@@ -1,5 +1,5 @@
-//! Promise 5: a rejection is told only once the state it was judged on is committed. So: the state that its method saw is
-//! one that the committed entries go through.
+//! Promise 5: a rejection is reported only after the state that it was decided on is committed. The state that its
+//! method saw must therefore be part of the committed history.
 
 use crate::model::Model;
 use crate::world::{Answer, World, by_the_rules};

@@ -1,5 +1,5 @@
-//! The promises, each as an exact statement about every state that can be reached; and states that have to be reached, or
-//! else the model is too small to mean anything.
+//! The promises, each as a predicate that must hold in every reachable state. Also the states that must be
+//! reachable, or else the model is too small to be meaningful.
 
 mod durable;
 mod exact_validation;
@@ -25,7 +25,7 @@ pub(crate) const PROVISIONAL: &str = "8: provisional state is what it says";
 pub(crate) const TESTED_UPGRADES: &str = "an upgrade meets the edition that it was tested on";
 pub(crate) const NOTHING_CONTRADICTS: &str = "no batch contradicts the table";
 
-/// All that holds in every state, and all that some state within these bounds must be.
+/// Returns the invariants, and the reachability properties for `bounds`.
 pub(crate) fn all(bounds: &Bounds) -> Vec<Property<Model>> {
     let mut all = vec![
         Property::always(ONE_HISTORY, one_history::holds),

@@ -1,5 +1,5 @@
-//! Not a promise, but what all of them lean on: no batch that fits the chain contradicts the session table, or a node would
-//! have to stop.
+//! An invariant that all promises rely on: no batch that fits the chain contradicts the session table. Such a batch
+//! would force a node to stop.
 
 use crate::model::Model;
 use crate::world::World;

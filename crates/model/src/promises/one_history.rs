@@ -1,5 +1,5 @@
-//! Promise 1: all nodes go through the same states in the same order. A state of the model is its whole past, so that is:
-//! of any two, one is the beginning of the other.
+//! Promise 1: all nodes go through the same states in the same order. A model state is its whole history, so of any
+//! two states, one must be a prefix of the other.
 
 use crate::model::Model;
 use crate::world::World;

@@ -1,9 +1,9 @@
-//! Promise 8: provisional state is the committed state plus every uncommitted action in that node's log, those inherited
-//! from an earlier leader included. So: what a node shows is what its whole log comes to from the very beginning.
+//! Promise 8: the provisional state is the committed state plus every uncommitted action in the node's log,
+//! including those inherited from an earlier leader. It must therefore equal the result of replaying the whole log.
 //!
-//! Methods see the leader's fork, which runs ahead of its log by what the engine has not taken yet. It is the same thing as
-//! long as the engine did as it was asked: nothing on it was refused, skipped or lost. (After that the chain alone keeps
-//! what is judged on it from taking effect, and promise 2 says so.)
+//! Methods see the leader's fork, which is ahead of its log by the batches that the engine has not appended yet.
+//! The fork must equal the log plus those batches, unless one was refused, skipped or lost. After that, only the
+//! chain prevents decisions on the fork from taking effect, which promise 2 checks.
 
 use crate::model::Model;
 use crate::mutant::Mutant;
@@ -13,7 +13,7 @@ use crate::world::{Entry, Node, Stage, World, by_the_rules};
 pub(super) fn holds(model: &Model, world: &World) -> bool {
     let mut last: Option<(&[Entry], Store)> = None;
     for (at, node) in world.nodes.iter().enumerate().filter(|(_, node)| !node.stopped) {
-        // Most logs are the same as the one before.
+        // Most nodes have the same log as the previous node, so reuse its result.
         let known = last.take().filter(|(log, _)| *log == node.log).map(|(_, whole)| whole);
         let whole = known.unwrap_or_else(|| by_the_rules(&node.log));
         if world.provisional(at, model.mutant) != whole || !fork_is(node, &whole) {

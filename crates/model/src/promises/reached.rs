@@ -1,4 +1,4 @@
-//! What has to happen somewhere within the bounds.
+//! Situations that must be reachable within the bounds.
 
 use stateright::Property;
 

@@ -1,5 +1,5 @@
-//! A `migrate` runs only on a state of the edition that it was tested on. All were tested on the first one, so of two operators
-//! one succeeds, and a request that comes again does nothing.
+//! A `migrate` runs only on a state of the edition that it was tested on. All upgrades were tested on the initial
+//! edition, so only one of two operators succeeds, and a repeated request does nothing.
 
 use crate::model::Model;
 use crate::world::World;
