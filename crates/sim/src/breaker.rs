@@ -1,4 +1,4 @@
-//! The one who breaks things, as the schedule says.
+//! Injects the faults of the schedule.
 
 mod members;
 mod seizing;
@@ -27,7 +27,7 @@ pub(crate) use self::members::reseat;
 use self::members::{change_members, fresh, interrupt, join, put_in, replace, seat, wipe};
 use self::seizing::{announce, dies, excuse, guest, kill, seize, take_guest};
 
-/// The task that does all that the schedule says, when it says so.
+/// The task that starts each fault at its scheduled time.
 pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
     let begun = Instant::now();
     let faults = world.schedule.faults.clone();
@@ -40,7 +40,7 @@ pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
     }
 }
 
-/// One fault, from its beginning to its end. It is counted when it has happened.
+/// Runs one fault from start to end, and counts it if it had an effect.
 async fn befall<C: Container>(world: Arc<World<C>>, fault: Fault) {
     let happened = match fault.kind {
         FaultKind::Partition | FaultKind::LeaderAlone | FaultKind::Bridge | FaultKind::OneWay | FaultKind::SlowLink => {
@@ -77,12 +77,12 @@ async fn befall<C: Container>(world: Arc<World<C>>, fault: Fault) {
     }
 }
 
-/// Something is between nodes, for a while: it happened if a message met it.
+/// Partitions the network, or cuts or slows a link, for a while. Returns whether a message was affected.
 async fn part<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     if world.schedule.settings.nodes < 2 {
         return false;
     }
-    // Whoever joined is on one of the sides, too.
+    // The guest node is assigned to a side too.
     let nodes = 0..=guest(world);
     let random = &mut Random::new(fault.seed);
     let mut sides: [Vec<&'static str>; 2] = Default::default();
@@ -130,11 +130,11 @@ async fn part<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     met() > before
 }
 
-/// A connection breaks in the middle of what it carries.
+/// Resets a connection while messages are in flight.
 async fn reset<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     announce(world, fault);
     let (one, other) = (name(fault.node), name(fault.other));
-    // Something must be under way.
+    // Slow the link first, so that messages are in flight.
     let by = Duration::from_millis(20);
     let slow =
         [Between::Slow(one, other, by), Between::Slow(other, one, by)].map(|slow| world.known().weather.put(slow));
@@ -145,14 +145,14 @@ async fn reset<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     world.channel.fault_counts().reset > before.reset
 }
 
-/// The next call is huge. It has happened, and is counted, when that is decided.
+/// Makes the next call huge. Returns `false`: the fault is counted when that call is decided.
 fn make_huge<C: Container>(world: &World<C>, fault: &Fault) -> bool {
     announce(world, fault);
     world.known().huge = Some(HUGE << (1 + Random::new(fault.seed).below(6)));
     false
 }
 
-/// Something befalls messages, for a while.
+/// Loses, duplicates, corrupts or delays messages for a while. Returns whether a message was affected.
 async fn rain<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     announce(world, fault);
     let strength = fault.strength;
@@ -186,7 +186,7 @@ async fn kill_for<C: Container>(world: &Arc<World<C>>, fault: &Fault, keep: Keep
     true
 }
 
-/// Has a node that was killed die once more as it opens, now and then: what it does there must be able to be done again.
+/// Sometimes makes a killed node crash again during startup, because recovery must be safe to repeat.
 fn may_die_as_it_opens<C: Container>(world: &World<C>, fault: &Fault, keep: Keep) {
     let random = &mut Random::new(fault.seed);
     if chance(random, 40) {
@@ -200,7 +200,7 @@ async fn kill_all<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     announce(world, fault);
     let seized: Vec<_> = world.open_nodes().into_iter().filter_map(|node| Some((node, seize(world, node)?))).collect();
     let all = world.known().slots.iter().enumerate().all(|(node, slot)| {
-        // Whoever is down, and not about to open, has no power anyway.
+        // A node that is down and not about to start counts as powered off.
         seized.iter().any(|(seized, _)| *seized == node) || (slot.node.is_none() && !slot.busy)
     });
     for (node, life) in &seized {
@@ -210,11 +210,11 @@ async fn kill_all<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     for (node, _) in &seized {
         world.open(*node).await;
     }
-    // A disk in memory loses nothing.
+    // In-memory disks lose nothing.
     all && !seized.is_empty() && !world.schedule.settings.in_memory
 }
 
-/// A node dies by itself: at one of the next polls of its tasks, or in one of the next operations of its disk.
+/// Crashes a node at one of the next polls of its tasks, or during one of its next disk operations.
 async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     let at_disk = fault.kind == FaultKind::KillAtDisk;
     let medium = world.known().slots[fault.node].disk.medium.clone();
@@ -241,7 +241,7 @@ async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool 
     true
 }
 
-/// Closes a node as its owner would, and opens it again.
+/// Closes a node gracefully and reopens it after `lasts`.
 pub(crate) async fn close_for<C: Container>(world: &Arc<World<C>>, node: usize, lasts: Duration) -> bool {
     if seize(world, node).is_none() {
         return false;
@@ -270,7 +270,7 @@ async fn pause<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     sleep(fault.lasts).await;
     world.say(Lane::Node(fault.node), format_args!("goes on"));
     life.process.resume();
-    // What it owes it may tell now.
+    // Give the node time to deliver overdue answers.
     sleep(Duration::from_millis(20)).await;
     let mut known = world.known();
     known.slots[fault.node].stands_still = false;
@@ -278,7 +278,7 @@ async fn pause<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     true
 }
 
-/// A disk fails: the node stops, and is opened again once the disk works.
+/// Makes a disk fail. The node stops, and is reopened once the disk works again.
 async fn fail_disk<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
     let Medium::Files(files, _) = medium else { return false };
@@ -299,7 +299,8 @@ async fn fail_disk<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
         sleep(Duration::from_millis(5)).await;
     }
     files.heal();
-    // A write that nobody waits for is heard of with the next one, whenever that is. Whoever has not heard by now is killed.
+    // If nothing waits for a write, its failure only surfaces with the next write, which may come much later. So kill
+    // the node in case it has not noticed yet.
     let failed = files.failures() > before;
     drop(node);
     if failed {
@@ -349,10 +350,10 @@ async fn transfer<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     node.transfer_leadership(None).await.is_ok()
 }
 
-/// A node of another release is started: on the data of one, which it must not go on with, or as one that comes to the
-/// cluster's door, where it must not be let in.
+/// Starts a node with a different container version, either on an existing node's data, which it must refuse, or as a
+/// new node, which the cluster must not admit.
 async fn other_version<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
-    // Alone, before there is a cluster, it would found one of that version.
+    // Before the cluster exists, the node could found one with its own version.
     if world.known().logs.committed.is_empty() {
         return false;
     }
@@ -412,7 +413,7 @@ async fn close<C: Container>(world: &World<C>, node: usize) {
     }
 }
 
-/// Damages a file. The node finds it, or it was of no importance; found, the disk is replaced.
+/// Flips a bit in a file. The node must detect the damage unless it is harmless. The disk is then replaced.
 async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
     let Medium::Files(files, _) = medium else { return false };
@@ -426,7 +427,7 @@ async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     announce(world, fault);
     kill(world, fault.node, &life, Keep::Everything);
     let random = &mut Random::new(fault.seed);
-    // The end of a log cannot be told from a write that was torn: what is damaged lies before it.
+    // Damage at the end of a log is indistinguishable from a torn write, so only damage the part before it.
     let reach = |(file, content): (PathBuf, Vec<u8>)| {
         let is_log = file.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-"));
         let reach = if is_log { conflux::observe::proven(&content) } else { content.len() };
@@ -444,7 +445,7 @@ async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     excuse(world, fault.node, Excuse::Damage);
     sleep(fault.lasts).await;
     if world.open(fault.node).await {
-        // A snapshot is checked as it is read: perhaps later. Until then it is looked at like any other.
+        // A snapshot is only verified when it is read, which may be later. Until then the usual checks apply.
         world.say(Lane::Node(fault.node), format_args!("does not notice, so far"));
         sleep(fault.lasts).await;
         if flipped {
@@ -461,7 +462,7 @@ async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     flipped
 }
 
-/// Whether a node shows the state that is committed, as soon as it is where the history is.
+/// Checks that a node shows the committed state once it has caught up with the history.
 async fn is_whole<C: Container>(world: &World<C>, node: usize) {
     let until = Instant::now() + Duration::from_secs(1);
     while Instant::now() < until {

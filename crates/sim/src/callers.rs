@@ -1,4 +1,5 @@
-//! Those who call: they perform at every node, wait or do not, ask again, try again elsewhere.
+//! Simulated callers. They perform calls on all nodes, wait for or drop the answers, query outcomes and retry
+//! elsewhere.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +20,14 @@ use crate::record::Claim;
 use crate::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
 use crate::world::World;
 
-/// Of one call in so many the id is asked for as it begins, and what became of it is asked while it is under way.
+/// For one call in this many, the caller takes the request id at the start and queries the outcome while the call is in
+/// flight.
 const NAMED: u64 = 16;
 
-/// Of the calls with an id of their own, those whose tag is a multiple of this say when they were tried first.
+/// A call with a caller-chosen id states the time of its first attempt if its tag is a multiple of this.
 const SAYING_FIRST_TRY: u64 = 4;
 
-/// The task that asks for all that the schedule says, when it says so; or as soon as there is somebody to ask.
+/// The task that issues each request at its scheduled time, or as soon after as a node is up.
 pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
     let begun = Instant::now();
     let asks = world.schedule.asks.clone();
@@ -36,7 +38,7 @@ pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
     }
 }
 
-/// A node that is up: this one, or the next.
+/// Returns `wanted` or the next node that is up, waiting if there is none.
 async fn somebody<C: Container>(world: &World<C>, wanted: usize) -> usize {
     let nodes = world.schedule.settings.nodes;
     loop {
@@ -97,9 +99,9 @@ struct Call<C: Container> {
     patience: Duration,
     method: Tagged<C::Method>,
     chosen: Option<String>,
-    /// When its id was used first.
+    /// When the request id was first used.
     first: Instant,
-    /// What the cluster's time was before, where its caller says that. Such a call is tried again however late.
+    /// The cluster time before the first attempt, if the caller states it. Such a call may be retried at any time.
     first_try: Option<ClusterTime>,
     random: Random,
 }
@@ -110,7 +112,7 @@ type Predicted<C> = Result<
 >;
 
 impl<C: Container> Call<C> {
-    /// Starts it, if the node is open.
+    /// Starts the call if the node is open.
     fn begin(mut self) {
         let world = self.world.clone();
         let Some((node, opening)) = world.node(self.node) else { return };
@@ -126,7 +128,7 @@ impl<C: Container> Call<C> {
         let process = world.process(self.node);
         match self.deed {
             Deed::Propose => {
-                // Polled at once, or its place in the order would be another than that of its try.
+                // Poll immediately, so that calls are ordered the same way as their recorded attempts.
                 let mut proposed = Box::pin(wish.proposed());
                 let predicted = (&mut proposed).now_or_never();
                 tokio::spawn(self.wait_proposed(number, process, async move {
@@ -137,7 +139,7 @@ impl<C: Container> Call<C> {
                 }));
             }
             Deed::Drop => {
-                // Polled once and dropped, it has its place and runs, only nobody listens.
+                // After one poll the call is queued and runs even if the future is dropped.
                 let mut wish = Box::pin(wish);
                 match (&mut wish).now_or_never() {
                     Some(answer) => world.told(number, self.method.tag, Claim::of::<C>(&answer)),
@@ -147,7 +149,7 @@ impl<C: Container> Call<C> {
             }
             _ => {
                 let started = wish.start();
-                // A call whose id is known ends with its session; the others go on.
+                // A call whose id was taken ends with its session. Other calls continue.
                 if self.method.tag.is_multiple_of(NAMED)
                     && let Some(id) = started.request_id()
                 {
@@ -159,7 +161,7 @@ impl<C: Container> Call<C> {
         }
     }
 
-    /// An answer comes by the deadline, whatever it is; unless who waits for it is dead with its node.
+    /// Reports a missed deadline as a violation, unless the caller's node has died.
     fn late(&self, number: usize, process: &Process, what: &str) {
         if process.is_dead() {
             self.world.count("caller dead");
@@ -169,7 +171,7 @@ impl<C: Container> Call<C> {
         self.world.stopped_waiting();
     }
 
-    /// How a try stands as it is answered.
+    /// Collects the circumstances of an attempt at the time of its answer.
     fn given(&self, number: usize, claim: &Claim) -> Given {
         let settings = &self.world.schedule.settings;
         let known = self.world.known();
@@ -181,7 +183,7 @@ impl<C: Container> Call<C> {
                 Claim::Unknown { id: RequestId::Call(session, _) } => {
                     restored && store.sessions().key(session).is_none()
                 }
-                // Which session it was in is not told.
+                // The answer does not identify the session.
                 Claim::Unknown { .. } => restored,
                 _ => true,
             };
@@ -196,7 +198,7 @@ impl<C: Container> Call<C> {
             may_be_forgotten: is_before(store.sessions().chosen_forgotten()) || (restored && is_before(by_snapshots)),
             may_be_doubted: is_before(by_snapshots),
             session_is_over,
-            // It tells its callers that it stops before it shows so itself.
+            // A node tells its callers that it is stopping before its status shows it.
             node_ended: dead
                 || known.slots[self.node].life.as_ref().is_some_and(|life| known.is_outdated(life.program))
                 || !slot.excuses.is_empty()
@@ -243,7 +245,8 @@ impl<C: Container> Call<C> {
         }
     }
 
-    /// Performs it once more under its id, from any node; now and then the id is used for another call, by mistake.
+    /// Retries the call with the same id on a random node. Sometimes reuses the id for a different call, as a faulty
+    /// caller would.
     async fn again(mut self) {
         let is_late = self.first_try.is_some() && chance(&mut self.random, 50);
         sleep(Duration::from_millis(self.random.below(if is_late { 30_000 } else { 1500 }))).await;
@@ -253,7 +256,7 @@ impl<C: Container> Call<C> {
             return;
         }
         self.node = pick(&mut self.random, &open);
-        // Behind an upgrade, an id is the call's that had it before, whatever comes with it.
+        // After an upgrade, an id refers to the call that first used it, whatever call is sent with it.
         if chance(&mut self.random, 15) && !self.world.has_editions() {
             self.method.tag |= 1;
             self.method.padding = 1;
@@ -265,7 +268,7 @@ impl<C: Container> Call<C> {
     }
 }
 
-/// What comes of something by its deadline. A node that stands still may be late by as much.
+/// Waits for `answer` until its deadline, which is extended while the node is paused.
 async fn answer_within<C: Container, T>(
     world: &World<C>,
     node: usize,
@@ -285,7 +288,7 @@ async fn answer_within<C: Container, T>(
     timeout(Duration::from_millis(20), &mut answer).await.ok()
 }
 
-/// Asks, at any node, what became of a try.
+/// Queries the outcome of an attempt on a random node.
 async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, mut random: Random) {
     sleep(Duration::from_millis(random.below(3000))).await;
     let open = world.open_nodes();
@@ -296,7 +299,7 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
     let Some((node, _)) = world.node(at) else { return };
     let tag = world.known().tries[number].tag;
     let is_chosen = matches!(id, RequestId::Chosen(_));
-    // A chosen id is forgotten after its time.
+    // Caller-chosen ids expire.
     let decided = !is_chosen && world.known().history.fates.contains_key(&tag);
     let process = world.process(at);
     let deadline = world.schedule.settings.deadline();
@@ -342,8 +345,8 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
     }
 }
 
-/// Which call an answer to the question after a try is about: under an id that was used for two calls, the one that was
-/// first is told of, and an answer that names no call may be about either.
+/// Returns the tag of the call that an outcome query refers to. If two calls used one id, the outcome is that of the
+/// first, so an answer without a tag is ambiguous and yields `None`.
 fn about(tries: &[crate::record::Try], asked: usize, claim: &Claim) -> Option<u64> {
     let own = tries[asked].tag;
     match claim {
@@ -356,7 +359,7 @@ fn about(tries: &[crate::record::Try], asked: usize, claim: &Claim) -> Option<u6
     }
 }
 
-/// A linearizable read.
+/// Runs and checks a linearizable read.
 async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
     let told = world.known().told;
@@ -379,7 +382,7 @@ async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
     }
 }
 
-/// Looks at the provisional state, and at the log by which it has to be what it is.
+/// Checks a node's provisional state against its log.
 fn look<C: Container>(world: &Arc<World<C>>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
     let committed = node.state().index().0;
@@ -387,7 +390,8 @@ fn look<C: Container>(world: &Arc<World<C>>, at: usize) {
     let known = world.known();
     let shelf = &known.logs.shelves[known.slots[at].disk.number];
     let upto = shelf.present.committed.map(|id| id.index);
-    // What it comes to is known where the node is as far as the history, and has applied all that it knows to be committed.
+    // The expected state is only known if the node has caught up with the history and applied all it knows to be
+    // committed.
     if committed != known.history.index() || upto != known.logs.committed.last().map(|line| line.id.index) {
         return;
     }

@@ -1,4 +1,4 @@
-//! A disk that is looked at: whatever is handed to it, and whatever it says, is told to the world.
+//! A disk wrapper that reports every write and acknowledgment to the simulation.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Tells the world what is handed to a disk, and what it says.
+//! Records and checks the writes to a disk and its acknowledgments.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -13,17 +13,17 @@ use crate::names::name;
 use crate::program::Program;
 use crate::world::World;
 
-/// Tells the world of one disk.
+/// Reports the activity of one disk to the world.
 pub(crate) struct DiskWatch<C: Container> {
     pub(crate) world: Weak<World<C>>,
     pub(crate) node: usize,
     pub(crate) disk: DiskNumber,
-    /// Which opening of the node this is of.
+    /// The opening of the node that uses the disk.
     pub(crate) opening: u64,
 }
 
 impl<C: Container> DiskWatch<C> {
-    /// A node opened it, and finds this.
+    /// Called when a node opens the disk and finds `found`.
     pub(crate) fn opened(&self, found: &Log) {
         let Some(world) = self.world.upgrade() else { return };
         let checked = {
@@ -39,7 +39,7 @@ impl<C: Container> DiskWatch<C> {
         world.check(checked);
     }
 
-    /// It is handed a change.
+    /// Called when a change is submitted to the disk.
     pub(crate) fn handed(&self, noted: &Noted) {
         let Some(world) = self.world.upgrade() else { return };
         let lane = Lane::Node(self.node);
@@ -78,13 +78,14 @@ impl<C: Container> DiskWatch<C> {
         world.check(checked);
     }
 
-    /// It says that the oldest change which was not durable is.
+    /// Called when the disk acknowledges the oldest pending change as durable.
     pub(crate) fn durable(&self) {
         let Some(world) = self.world.upgrade() else { return };
         let checked = {
             let mut known = world.known();
             let shelf = &mut known.logs.shelves[self.disk];
-            // The journal of a killed node answers for its last changes when it is dropped. By then others may be waiting.
+            // A killed node's journal acknowledges its last changes when dropped. By then the pending changes may
+            // belong to a later opening.
             let is_present = shelf.opening == self.opening;
             match shelf.waiting.pop_front_if(|_| is_present) {
                 Some(noted) => {
@@ -97,14 +98,14 @@ impl<C: Container> DiskWatch<C> {
         world.check(checked);
     }
 
-    /// It is handed a snapshot that carries its code.
+    /// Called when a node writes a snapshot that includes its code.
     pub(crate) fn writes_code(&self) {
         let Some(world) = self.world.upgrade().filter(|world| world.founded_by() == Program::Released) else { return };
         let checked = world.known().history.editions.new_layout(name(self.node));
         world.check(checked);
     }
 
-    /// A snapshot is not written to its end, or not kept: its writer fails, or dies.
+    /// Called when a snapshot is abandoned because its writer failed or died.
     pub(crate) fn gives_up(&self) {
         let Some(world) = self.world.upgrade() else { return };
         let mut known = world.known();
@@ -114,7 +115,7 @@ impl<C: Container> DiskWatch<C> {
         }
     }
 
-    /// It has kept a snapshot.
+    /// Called when the disk has stored a snapshot.
     pub(crate) fn keeps(&self, taken: &Taken) {
         let Some(world) = self.world.upgrade() else { return };
         world.say(
@@ -128,7 +129,7 @@ impl<C: Container> DiskWatch<C> {
             let committed = known.logs.committed.last().map(|line| line.id);
             let shelf = &mut known.logs.shelves[self.disk];
             let checked = shelf.member.as_ref().map_or(Ok(()), |member| kept(member, &shelf.present, taken, committed));
-            // Its own are of what its log has.
+            // A node's own snapshots end at an entry in its log.
             shelf.restored |=
                 is_copied || taken.last.is_some_and(|last| shelf.present.at(last.index).is_none_or(|at| at.id != last));
             shelf.present.snapshot = Some(taken.clone());

@@ -1,4 +1,4 @@
-//! Draws from a run's chance.
+//! Helpers for drawing from a run's random number generator.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! What can go wrong, by name.
+//! The kinds of faults and their parameters.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,10 +18,10 @@ macro_rules! kinds {
         }
 
         impl FaultKind {
-            /// All of them.
+            /// All kinds of faults.
             pub const ALL: &[FaultKind] = &[$(FaultKind::$kind,)+];
 
-            /// Its name.
+            /// Returns the name of the kind, as accepted by `FromStr`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -33,44 +33,44 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// The nodes are parted in two groups.
+    /// The nodes are partitioned into two groups.
     Partition "partition",
-    /// The leader hears nobody.
+    /// The leader is cut off from all other nodes.
     LeaderAlone "leader-alone",
-    /// One node is not heard by another.
+    /// Messages from one node to another are dropped, in that direction only.
     OneWay "one-way",
-    /// Two groups that only one node hears both of.
+    /// The nodes are partitioned into two groups, and one node can reach both.
     Bridge "bridge",
-    /// Messages are lost, up to 30 of 100.
+    /// Up to 30% of messages are lost.
     Loss "loss",
-    /// Messages come twice, up to 50 of 100.
+    /// Up to 50% of messages are duplicated.
     Duplication "duplication",
-    /// Messages take time, each link another, so that they overtake those of other links.
+    /// Messages are delayed by a different time on each link, which reorders them across links.
     Delay "delay",
     /// One link is slow.
     SlowLink "slow-link",
-    /// What is under way between two nodes is lost.
+    /// The messages in flight between two nodes are lost.
     Reset "reset",
     /// Bits of messages are flipped.
     Corruption "corruption",
     /// A call of up to two megabytes.
     HugeCall "huge-call",
-    /// A node is killed where it stands. What it wrote stays.
+    /// A node is killed abruptly. Everything it wrote is kept.
     Kill "kill",
-    /// A node loses its power: what was not synced is gone, or in part.
+    /// A node loses power. Some or all unsynced writes are lost.
     PowerLoss "power-loss",
     /// A node dies at one of the next awaits of its tasks.
     KillAtAwait "kill-at-await",
-    /// A node loses its power in the middle of one of its next operations on the disk: between a write and its sync, a sync
-    /// and the answer, the pieces of a snapshot.
+    /// A node loses power during one of its next disk operations: between a write and its sync, between a sync and its
+    /// acknowledgment, or between the pieces of a snapshot.
     KillAtDisk "kill-at-disk",
-    /// All nodes lose their power at once.
+    /// All nodes lose power at once.
     PowerLossOfAll "power-loss-of-all",
-    /// One node after the other is closed and opened.
+    /// The nodes are closed and reopened one at a time.
     RollingRestart "rolling-restart",
-    /// A node is closed.
+    /// A node is closed gracefully and reopened later.
     Close "close",
-    /// A node stands still, and goes on.
+    /// A node is paused, then resumes.
     Pause "pause",
     /// One of the next operations of a disk fails.
     DiskError "disk-error",
@@ -80,29 +80,29 @@ kinds! {
     SlowDisk "slow-disk",
     /// A bit of a file flips while its node is down.
     BitFlip "bit-flip",
-    /// A node's wall clock is set.
+    /// A node's wall clock jumps.
     ClockJump "clock-jump",
-    /// A node loses its vote, and gets it again.
+    /// A voter is demoted, then promoted again.
     Seat "seat",
-    /// A node is removed for good, and another one takes its name.
+    /// A node is removed permanently, and a new node takes its name.
     Replace "replace",
     /// A node loses its disk.
     Wipe "wipe",
-    /// A node's lost disk comes back, after another incarnation has its seat.
+    /// A node's lost disk comes back after a new incarnation has replaced it as a voter.
     OldDisk "old-disk",
-    /// The leader is killed in the middle of a change of members.
+    /// The leader is killed during a membership change.
     ChangeInterrupted "change-interrupted",
     /// Leadership is handed over.
     Transfer "transfer",
-    /// A node of another version is opened in the place of one.
+    /// A node is started with a different container version.
     OtherVersion "other-version",
-    /// One node more comes, votes for a while, and is removed.
+    /// An extra node joins, votes for a while, and is removed.
     Join "join",
 }
 
 impl FaultKind {
-    /// With how many nodes it can happen. A node that [joins](FaultKind::Join) counts, too, but where a node
-    /// [loses its memory](Self::takes_memory).
+    /// Returns the minimum number of nodes for this fault. A node that [joins](FaultKind::Join) counts too, except for
+    /// faults that [destroy a disk](Self::takes_memory).
     #[must_use]
     pub fn nodes_min(self) -> usize {
         match self {
@@ -119,13 +119,13 @@ impl FaultKind {
             | FaultKind::ChangeInterrupted
             | FaultKind::Join
             | FaultKind::Transfer => 2,
-            // Two that do not hear each other; a disk is lost only where the others are most.
+            // A bridge needs two other nodes to separate. A disk may only be lost if the others form a majority.
             FaultKind::Bridge | FaultKind::BitFlip | FaultKind::Replace | FaultKind::Wipe | FaultKind::OldDisk => 3,
             _ => 1,
         }
     }
 
-    /// Whether a node's disk is lost, or of no use any more: most must keep theirs.
+    /// Returns whether the fault loses or ruins a node's disk. A majority of nodes must keep theirs.
     #[must_use]
     pub fn takes_memory(self) -> bool {
         matches!(self, FaultKind::BitFlip | FaultKind::Replace | FaultKind::Wipe | FaultKind::OldDisk)
@@ -150,7 +150,7 @@ impl FromStr for FaultKind {
     }
 }
 
-/// What is left on a disk, in words.
+/// Describes what survives a crash on a disk.
 pub(crate) fn kept(keep: Keep) -> &'static str {
     match keep {
         Keep::Everything => "everything",
@@ -159,24 +159,24 @@ pub(crate) fn kept(keep: Keep) -> &'static str {
     }
 }
 
-/// One thing that goes wrong, with all that was drawn for it.
+/// One fault with its randomly drawn parameters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
-    /// What it is.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// The node that it befalls, or the first of two; where it is about the leader, who leads then.
+    /// The affected node, or the first of two. Faults that target the leader affect the leader at that time.
     pub node: usize,
-    /// The other one, where there are two.
+    /// The second node, for faults that involve two.
     pub other: usize,
-    /// For how long.
+    /// How long the fault lasts.
     pub lasts: Duration,
-    /// How strong it is, from 0 to 1.
+    /// The intensity, from 0 to 1.
     pub strength: f64,
-    /// The one after so many: polls, or operations of a disk.
+    /// The number of polls or disk operations that complete before the fault strikes.
     pub nth: u64,
-    /// What is left of what was not synced.
+    /// Which unsynced writes survive.
     pub keep: Keep,
-    /// For what else is drawn as it happens.
+    /// The seed for random choices made while the fault runs.
     pub seed: u64,
 }
 
@@ -188,7 +188,7 @@ impl Fault {
         let strength = (1 + random.below(100)) as f64 / 100.0;
         let nth = if chance(random, 60) { random.below(12) } else { random.below(300) };
         let keep = match kind {
-            // Where all stays, it is a kill.
+            // With `Keep::Everything` this would be a plain kill.
             FaultKind::PowerLoss | FaultKind::PowerLossOfAll => pick(random, &[Keep::Nothing, Keep::Some]),
             _ => pick(random, &[Keep::Everything, Keep::Nothing, Keep::Some, Keep::Some]),
         };

@@ -1,5 +1,5 @@
-//! The history that came to be: the committed log, gone through once more beside the cluster. Each method is run again on
-//! the state before its batch (promise 2), and every state is asked for the container's own invariant.
+//! The reference history: the committed log, replayed outside the cluster. Each method is run again on the state before
+//! its batch (promise 2), and the container's invariant is checked on every state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,49 +24,49 @@ use crate::subject::Subject;
 use crate::words;
 use crate::wrong::{Checked, Promise, Wrong};
 
-/// Stands for an upgrade among the calls whose actions there are: no call has this number.
+/// Marks an upgrade in `History::actions`. No call has this tag.
 const UPGRADE: u64 = u64::MAX;
 
 pub(crate) struct History<C: Container> {
-    /// That of the last batch.
+    /// The container that ran the last batch.
     container: Arc<Observed<C>>,
     store: Store<Observed<C>>,
-    /// The states, from the initial one on.
+    /// The trail of every state, starting with the initial one.
     pub(crate) trails: Vec<Trail>,
-    /// The calls whose actions there are, from the first on.
+    /// The tag of every committed action, in order.
     pub(crate) actions: Vec<u64>,
-    /// What became of the calls.
+    /// The outcomes of calls.
     pub(crate) fates: Fates,
-    /// The calls of which it was told that they are forgotten before anything had become of them.
+    /// Calls that were reported as forgotten before they had an outcome.
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
     pub(crate) editions: Editions,
-    /// As they were before the last batch.
+    /// The store's settled files before the last batch.
     settled: SettledFiles,
     /// The entry of the last upgrade.
     pub(crate) upgraded_by: Option<EntryId>,
     voters: Voters,
-    /// What each call was asked for as.
+    /// The digest of each call as its caller sent it.
     pub(crate) asked: BTreeMap<u64, Digest>,
     /// How many batches were applied, and how many skipped.
     pub(crate) applied: u64,
     pub(crate) skipped: u64,
-    /// How many calls took effect that leaders made by themselves.
+    /// How many calls from `wake` took effect.
     pub(crate) woken: u64,
-    /// What is to be told of what came to be committed, since that was last taken.
+    /// Trace lines for commits, until the disk watcher takes them.
     pub(crate) news: Vec<String>,
     pub(crate) failures: Failures,
     subject: Subject<C>,
-    /// Each call as it was asked for, in words.
+    /// A description of each call, for messages.
     words: BTreeMap<u64, String>,
 }
 
 /// The calls that failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failures {
-    /// How many.
+    /// The number of failed calls.
     pub calls: u64,
-    /// The first of them: the call, and how it failed.
+    /// A description of the first failed call and its failure.
     pub first: Option<String>,
 }
 
@@ -105,28 +105,28 @@ impl<C: Container> History<C> {
         }
     }
 
-    /// Takes note of what a call is asked for as; `true` where it was asked for before.
+    /// Records a call as its caller sent it. Returns `true` if it was sent before.
     pub(crate) fn asks(&mut self, tag: u64, method: &C::Method) -> bool {
-        // What cannot be written fails its call.
+        // A method that cannot be encoded fails its call.
         if let Ok(digest) = method.digest() {
             self.asked.insert(tag, digest);
         }
         self.words.insert(tag, words::call(method)).is_some()
     }
 
-    /// Whoever asked for a call that goes by one id was told that it is forgotten.
+    /// Records that a call with a single request id was reported as forgotten.
     pub(crate) fn told_forgotten(&mut self, tag: u64) {
         if !self.fates.contains_key(&tag) {
             self.over.insert(tag);
         }
     }
 
-    /// A call, in words.
+    /// Returns the description of a call.
     pub(crate) fn words(&self, tag: u64) -> &str {
         self.words.get(&tag).map_or("unknown", String::as_str)
     }
 
-    /// The place of the last action.
+    /// Returns the index of the last action.
     pub(crate) fn index(&self) -> u64 {
         self.actions.len() as u64
     }
@@ -135,7 +135,7 @@ impl<C: Container> History<C> {
         &self.store
     }
 
-    /// Asks the initial state for the invariant.
+    /// Checks the invariant on the initial state.
     pub(crate) fn begin(&self) -> Checked {
         let state = &self.store.state().state;
         holds(&*self.container.inner, state).map_err(|broken| {
@@ -143,7 +143,7 @@ impl<C: Container> History<C> {
         })
     }
 
-    /// Goes through an entry that came to be committed. `order` says of a call which try it is, of which opening.
+    /// Applies and checks a newly committed entry. `order` maps a call's tag to its opening and attempt number.
     pub(crate) fn follow(&mut self, line: &Line, order: impl Fn(u64) -> Option<(u64, usize)>) -> Checked {
         if let Some(voters) = &line.voters {
             self.voters.clone_from(voters);
@@ -222,7 +222,8 @@ impl<C: Container> History<C> {
         Ok(())
     }
 
-    /// Takes note of whose the calls of a batch are: before it is applied, and after, as it may open sessions and end some.
+    /// Records the sessions of a batch's calls. Called before and after applying it, as a batch may open and end
+    /// sessions.
     fn note_sessions(&self, batch: &Batch<Observed<C>>, sessions: &mut Vec<(SessionKey, SessionId)>) {
         for record in batch.records.iter() {
             if let Record::Call { session, .. } = record
@@ -239,7 +240,7 @@ impl<C: Container> History<C> {
         Some(self.container.decided.get(id, number)?.tag)
     }
 
-    /// Promise 2: the methods of a batch, run on exactly the state before it, come to what it says.
+    /// Promise 2: running a batch's methods on the state before it reproduces its verdicts.
     fn judge_again(
         &self,
         batch: &Batch<Observed<C>>,
@@ -276,7 +277,7 @@ impl<C: Container> History<C> {
         comes_to_the_same::<C>(id, &judged, &decisions)
     }
 
-    /// Goes from state to state.
+    /// Reduces the actions one by one and checks each intermediate state.
     fn walk(
         &mut self,
         before: &Arc<Marked<C::State>>,
@@ -300,7 +301,7 @@ impl<C: Container> History<C> {
             self.woken += u64::from(is_woken(*tag));
             self.news.push(format!("{index} is call {tag}: {action}"));
             if let Err(broken) = holds(&*self.container.inner, &state.state) {
-                // Gone to once more, as it is past by now; a copy of each state would cost more.
+                // Recompute the previous state, which is cheaper than copying every state.
                 let mut earlier = Marked::clone(before);
                 for change in changes.iter().take_while(|earlier| earlier.index < index) {
                     let _ = change.reduce(&self.container, &mut earlier);
@@ -320,12 +321,12 @@ impl<C: Container> History<C> {
         one_by_one(state.trail, self.store.state().trail)
     }
 
-    /// What a log's uncommitted tail comes to on top of all this.
+    /// Returns the index and trail after applying an uncommitted log tail on top of the history.
     pub(crate) fn ahead<'a>(&self, tail: impl Iterator<Item = &'a Line>) -> (u64, Trail) {
         let mut store = self.store.clone();
         for bytes in tail.filter_map(|line| line.batch.as_ref()) {
             if let Ok(batch) = Batch::<Observed<C>>::decode(bytes) {
-                // What cannot be applied stops the node once it is committed; until then nobody knows.
+                // A batch that cannot be applied only stops the node once it is committed.
                 let _ = store.apply(&batch, |_, _, _| {});
             }
         }

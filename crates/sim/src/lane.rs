@@ -1,17 +1,17 @@
-//! Where something happens in a run.
+//! The lanes of a trace, which say where an event happened.
 
-/// Where something happens.
+/// The source of a trace event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// At the simulation's own: what it breaks, and its end.
+    /// The simulation itself: faults and the end of the run.
     World,
-    /// At a node.
+    /// A node.
     Node(usize),
-    /// At those who listen.
+    /// The subscribers.
     Listeners,
-    /// Between nodes: messages.
+    /// Messages between nodes.
     Network,
-    /// In what nodes and containers log.
+    /// Log output of nodes and containers.
     Log,
 }
 

@@ -1,13 +1,12 @@
-//! Deterministic simulation for conflux: a container's whole life on a cluster under faults, from one seed.
+//! Deterministic simulation for conflux: runs a container on a cluster under faults, reproducibly from one seed.
 //!
-//! [`check`] runs your container on several nodes, with many callers, on the library as it is: only the channel, the disks,
-//! time and chance are simulated. Nodes are killed in the middle of anything, lose their power, their disks and their seats;
-//! messages are lost, doubled, late and damaged; disks fail, fill and lie about bits. All of that is drawn from the seed
-//! before the run begins, so that a seed is one run, the same one each time and everywhere.
+//! [`check`] runs your container on several nodes with many callers. It uses the real library: only the channel, the
+//! disks, time and randomness are simulated. Nodes are killed at any point and lose their power, disks and votes.
+//! Messages are lost, duplicated, delayed and corrupted. Disks fail, fill up and flip bits. The schedule is drawn from
+//! the seed before the run begins, so a seed gives the same run every time and on every machine.
 //!
-//! Meanwhile everything that callers, readers and subscribers are told is held against the history that came to be, promise
-//! by promise, and Raft's own properties against the disks. [`Container::invariant`] is
-//! asked of every state.
+//! Everything that callers, readers and subscribers observe is checked against the committed history, promise by
+//! promise. Raft's safety properties are checked against the disks, and [`Container::invariant`] on every state.
 //!
 //! ```
 //! use conflux::{Container, Context, Reject};
@@ -56,15 +55,16 @@
 //! ```
 //!
 //! # When it fails
-//! It says the seed, the promise, the shortest schedule that still breaks it, what happened last, and the command that
-//! repeats it: `CONFLUX_SIM='17;nodes=3' cargo test name_of_the_test`. The same seed on the same code breaks the same
-//! promise. [`Simulation::run_one`] does it from code, with everything that happens for a viewer.
+//! A failure reports the seed, the broken promise, the shortest schedule that still breaks it, the last events, and a
+//! command to reproduce it: `CONFLUX_SIM='17;nodes=3' cargo test name_of_the_test`. The same seed on the same code
+//! breaks the same promise. [`Simulation::run_one`] reproduces a run from code and can record a full trace for a
+//! viewer.
 //!
 //! # What is simulated
-//! One thread, and a clock that stands still while anything can be done. A node is a [`Process`](conflux::process::Process):
-//! killed, its tasks end at the await where they are. Its disk is a [`FileDisk`](conflux::FileDisk) on
-//! [`SimulatedFiles`](conflux::disk::SimulatedFiles), its channel a [`MemoryChannel`](conflux::MemoryChannel). That is all:
-//! no flag of the compiler is needed.
+//! A run uses one thread and a clock that only advances when all tasks are idle. A node is a
+//! [`Process`](conflux::process::Process): when it is killed, its tasks end at their current await. Its disk is a
+//! [`FileDisk`](conflux::FileDisk) on [`SimulatedFiles`](conflux::disk::SimulatedFiles), and its channel is a
+//! [`MemoryChannel`](conflux::MemoryChannel). No compiler flag is needed.
 
 mod breaker;
 mod callers;
@@ -123,7 +123,7 @@ pub fn check<C: Container>(container: C) -> Simulation<C> {
     Simulation::new(Subject::new(move || Ok(container.clone())))
 }
 
-/// Simulates a container that each node has to have its own of, as a script's heap: `make` is called for each.
+/// Simulates a container that nodes cannot share, such as one with a script heap. `make` is called for each node.
 pub fn check_each<C: Container>(make: impl Fn() -> Result<C, String> + Send + Sync + 'static) -> Simulation<C> {
     Simulation::new(Subject::new(move || make().map(Arc::new)))
 }

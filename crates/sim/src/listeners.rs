@@ -1,4 +1,4 @@
-//! Those who listen: each goes on where it was when its node comes back, or on another one.
+//! Simulated subscribers. Each resumes from its last index when its node restarts, or on another node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn heard<C: Container>(event: &Event<Observed<C>>) -> Heard {
     }
 }
 
-/// The task of one listener. `home` is where it likes to be; a roaming one takes any node that is open.
+/// The task of one subscriber. It uses node `home`, or any open node if it `roams`.
 pub(crate) async fn listen<C: Container>(world: Arc<World<C>>, home: usize, roams: bool, slow: bool) {
     let listener = {
         let mut known = world.known();

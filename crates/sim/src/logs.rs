@@ -1,4 +1,4 @@
-//! What is on the disks of all nodes, as far as it was handed to them: a node is known by that.
+//! A model of every node's disk, built from the changes submitted to it. The checkers observe nodes through it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,17 +7,17 @@ use conflux::disk::{Change, Contents, EntryId, LogEntry, SnapshotHead};
 use conflux::observe::{self, MemberId, Vote};
 use conflux::{Digest, Incarnation};
 
-/// Who has to agree: one group, or two while a change of members is under way.
+/// The voters: one group, or two during a membership change.
 pub(crate) type Voters = Vec<BTreeSet<MemberId>>;
 
-/// An entry of a log, in short.
+/// A summary of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
     pub(crate) id: EntryId,
     pub(crate) digest: Digest,
-    /// What it says of members, if that is what it is about.
+    /// The voters, if this is a membership entry.
     pub(crate) voters: Option<Voters>,
-    /// Its batch, if it is one.
+    /// The encoded batch, if this is a batch entry.
     pub(crate) batch: Option<Bytes>,
 }
 
@@ -32,7 +32,7 @@ impl Line {
     }
 }
 
-/// A snapshot, in short.
+/// A summary of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
     pub(crate) last: Option<EntryId>,
@@ -45,7 +45,7 @@ impl Taken {
     }
 }
 
-/// A disk.
+/// A summary of a disk's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Log {
     pub(crate) vote: Option<Vote>,
@@ -56,7 +56,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// What a node finds as it opens.
+    /// Summarizes the contents that a node finds when it opens.
     pub(crate) fn of(contents: &Contents) -> Log {
         Log {
             vote: contents.vote.as_ref().and_then(observe::vote),
@@ -67,7 +67,7 @@ impl Log {
         }
     }
 
-    /// The first index that is in it, or would be.
+    /// Returns the index of the first entry, or of the next one if the log is empty.
     pub(crate) fn first(&self) -> u64 {
         self.lines.front().map_or_else(|| self.purged.map_or(0, |id| id.index + 1), |line| line.id.index)
     }
@@ -76,7 +76,7 @@ impl Log {
         self.lines.back().map(|line| line.id).or(self.purged)
     }
 
-    /// Whether anything of a container is in it.
+    /// Returns whether the disk holds any container data: a batch or a snapshot.
     pub(crate) fn has_batches(&self) -> bool {
         self.snapshot.is_some() || self.lines.iter().any(|line| line.batch.is_some())
     }
@@ -89,7 +89,7 @@ impl Log {
         self.lines.get(self.position(index)).filter(|line| line.id.index == index)
     }
 
-    /// What stands at an index, if that is known.
+    /// Returns the id of the entry at `index`, if known.
     pub(crate) fn id_at(&self, index: u64) -> Option<EntryId> {
         let snapshot = self.snapshot.as_ref().and_then(|taken| taken.last);
         self.at(index)
@@ -97,7 +97,7 @@ impl Log {
             .or_else(|| [self.purged, snapshot].into_iter().flatten().find(|id| id.index == index))
     }
 
-    /// Whether it has an entry, or a snapshot that holds its effect.
+    /// Returns whether the disk holds the entry or a snapshot that covers it.
     pub(crate) fn holds(&self, id: EntryId) -> bool {
         self.at(id.index).is_some_and(|line| line.id == id)
             || self.snapshot.as_ref().is_some_and(|taken| taken.last.is_some_and(|last| last.index >= id.index))
@@ -122,14 +122,14 @@ impl Log {
         }
     }
 
-    /// Who votes by the last that it says of it.
+    /// Returns the latest voters in the log, or else those of the snapshot.
     pub(crate) fn voters(&self) -> Option<&Voters> {
         let said = self.lines.iter().rev().find_map(|line| line.voters.as_ref());
         said.or_else(|| self.snapshot.as_ref().map(|taken| &taken.voters))
     }
 }
 
-/// A change of a disk, in short.
+/// A summary of a change to a disk.
 #[derive(Clone, Debug)]
 pub(crate) enum Noted {
     Append(Vec<Line>),
@@ -154,25 +154,25 @@ impl Noted {
     }
 }
 
-/// Names a disk among all of a run.
+/// Identifies a disk within a run.
 pub(crate) type DiskNumber = usize;
 
-/// One node's disk: what it was handed, and what of that it has said is durable.
+/// One node's disk: the submitted changes, and those acknowledged as durable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shelf {
-    /// Whose it is, once somebody has noted that on it.
+    /// The owner, once its identity has been written.
     pub(crate) member: Option<MemberId>,
     pub(crate) present: Log,
     pub(crate) durable: Log,
-    /// What is not durable yet, in order.
+    /// The changes that are not yet durable, in order.
     pub(crate) waiting: VecDeque<Noted>,
-    /// For each term, the last entry of it that became durable before any vote for a later term.
+    /// For each term, the index of its last entry that became durable before any vote for a later term.
     pub(crate) held_in_term: BTreeMap<u64, u64>,
-    /// Which opening of its node found it last.
+    /// The opening that last opened this disk.
     pub(crate) opening: u64,
-    /// How many changes it was handed.
+    /// The number of submitted changes.
     pub(crate) handed: u64,
-    /// Its node began with a snapshot, or took one up since: then its store does not know all that was before.
+    /// The node started from a snapshot or has loaded one since, so its store lacks some earlier information.
     pub(crate) restored: bool,
 }
 
@@ -187,17 +187,17 @@ impl Shelf {
     }
 }
 
-/// All disks of a run, also those that nobody has any more.
+/// All disks of a run, including those no longer in use.
 #[derive(Default)]
 pub(crate) struct Logs {
-    /// By their numbers.
+    /// Indexed by disk number.
     pub(crate) shelves: Vec<Shelf>,
-    /// What is committed anywhere, from the first entry on.
+    /// All entries committed on any node, in order.
     pub(crate) committed: Vec<Line>,
 }
 
 impl Logs {
-    /// What is committed at an index, if anything is known to be.
+    /// Returns the entry at `index` if it is known to be committed.
     pub(crate) fn committed_at(&self, index: u64) -> Option<&Line> {
         self.committed.get(usize::try_from(index).ok()?)
     }
@@ -207,7 +207,7 @@ impl Logs {
         self.most(voters, |shelf| shelf.durable.holds(id))
     }
 
-    /// Whether it was so while the entry's own term lasted for each of them.
+    /// Like `is_on_most`, but counts only disks that stored the entry while they were in its term.
     pub(crate) fn was_on_most_in_its_term(&self, id: EntryId, voters: &Voters) -> bool {
         self.most(voters, |shelf| shelf.held_in_term.get(&id.term).is_some_and(|last| *last >= id.index))
     }

@@ -1,4 +1,5 @@
-//! A user's container as the simulation runs it: the same functions, with a mark on everything by which it is known again.
+//! Wraps the user's container for simulation. The wrapper behaves the same, but tags every call, action and state so
+//! that the checkers can identify them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,11 +14,11 @@ use serde_json::Value;
 
 use crate::program::{BROKEN, Program};
 
-/// A history, in short: how many actions led to a state, and which.
+/// A fingerprint of the history that led to a state: the number of actions and their hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trail {
     pub length: u64,
-    /// A hash of all of them, in order, and of all that their reducers were told.
+    /// A hash of all actions in order, including the context passed to their reducers.
     pub hash: u64,
 }
 
@@ -54,21 +55,21 @@ pub(crate) fn fnv(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }
 
-/// A state with the way that led to it.
+/// A state with its trail.
 #[derive(Clone, Debug)]
 pub(crate) struct Marked<S> {
     pub state: S,
     pub trail: Trail,
 }
 
-/// A call, an action or a rejection with the name of the call, among all of a run.
+/// A call, action or rejection with the tag that identifies the call within a run.
 #[derive(Clone)]
 pub(crate) struct Tagged<T> {
     pub tag: u64,
-    /// What the method saw, where it has run.
+    /// The trail of the state that the method saw, once it has run.
     pub seen: Trail,
     pub value: T,
-    /// Bytes that only make it long.
+    /// The number of filler bytes in the encoding.
     pub padding: u32,
 }
 
@@ -84,10 +85,10 @@ impl<T: fmt::Display> fmt::Display for Tagged<T> {
     }
 }
 
-/// In the numbers of calls that leaders make by themselves. No caller's are as large.
+/// Set in the tags of calls that leaders make for `wake`. No caller's tag is this large.
 const WOKEN: u64 = 1 << 63;
 
-/// Whether a leader made this call because the state asked for it: once for each time.
+/// Returns whether a leader made this call for `wake`. There is one tag per wake time.
 pub(crate) fn is_woken(tag: u64) -> bool {
     tag & WOKEN != 0
 }
@@ -168,21 +169,21 @@ fn marked(trail: Trail, digest: Digest) -> Digest {
     Digest::of_bytes(&bytes)
 }
 
-/// The container that the nodes of a simulation have.
+/// The container wrapper that simulated nodes run.
 pub(crate) struct Observed<C: Container> {
     pub(crate) inner: Arc<C>,
-    /// Added to the version: a node of another release.
+    /// Added to the version, to simulate a different release.
     pub(crate) version_ahead: u32,
-    /// Bytes that make snapshots long.
+    /// The number of filler bytes in snapshots.
     pub(crate) ballast: usize,
-    /// A leader takes what it made for committed, instead of reducing it again.
+    /// Whether a leader adopts the state it computed once that is committed, instead of reducing again.
     pub(crate) copies_at_once: bool,
-    /// What leaders decided.
+    /// The calls that leaders have decided.
     pub(crate) decided: Arc<Calls<C>>,
     pub(crate) program: Program,
 }
 
-/// The calls that any leader has decided, by which their methods are run again.
+/// The calls that any leader has decided, kept so that their methods can be run again.
 pub(crate) struct Calls<C: Container>(Mutex<ByNumber<C>>);
 
 type ByNumber<C> = BTreeMap<(SessionId, CallNumber), Tagged<<C as Container>::Method>>;
@@ -198,7 +199,7 @@ impl<C: Container> Calls<C> {
         self.lock().get(&(session.clone(), number)).cloned()
     }
 
-    /// By which names each call went.
+    /// Returns the sessions and call numbers under which each call was decided.
     #[cfg(test)]
     pub(crate) fn by_tag(&self) -> BTreeMap<u64, Vec<(SessionId, CallNumber)>> {
         let mut by_tag: BTreeMap<u64, Vec<_>> = BTreeMap::new();
@@ -214,7 +215,7 @@ impl<C: Container> Calls<C> {
 }
 
 impl<C: Container> Observed<C> {
-    /// As it is, but for the marks.
+    /// Wraps a container, adding nothing but the tags.
     pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
         Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program }
     }
@@ -238,7 +239,7 @@ impl<C: Container> Observed<C> {
             self.program.runs().into(),
         ];
         let mut bytes = Vec::new();
-        // What could not be written would have failed its call.
+        // An encoding error would already have failed the call.
         let _ = reduction.action.encode(&mut bytes);
         trail.after(told.iter().fold(0, |hash, told| mix(hash ^ told)), &bytes)
     }
@@ -300,7 +301,7 @@ impl<C: Container> Container for Observed<C> {
 
     fn migrate(&self, _: u32, state: &mut Self::State) {
         state.trail = state.trail.after(self.program.runs().into(), b"upgrade");
-        // Half-way, so that what is left of it would be seen.
+        // Panic after changing the state, so that a leaked partial change would be detected.
         assert_ne!(self.program, Program::Script(BROKEN), "migrate, on purpose");
     }
 
@@ -308,7 +309,7 @@ impl<C: Container> Container for Observed<C> {
         true
     }
 
-    // One thread runs all nodes: a simulation has no other to let it run on.
+    // One thread runs all nodes, so there is no other thread for slow work.
     fn may_take_long(&self) -> bool {
         false
     }
@@ -319,7 +320,7 @@ impl<C: Container> Container for Observed<C> {
 
     fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
         let Wake { at, method: value } = self.inner.wake(&state.state)?;
-        // Even, as the odd ones are those of a rival.
+        // Keep the tag even: odd tags mark calls that reuse another call's id.
         let tag = WOKEN | (at.as_nanos() as u64) << 1;
         Some(Wake { at, method: Tagged { tag, seen: Trail::default(), value, padding: 0 } })
     }

@@ -22,13 +22,14 @@ use crate::slot::{Death, Life, Medium, NextDeath, SlotDisk, Strikes, is_excused}
 use crate::world::World;
 
 impl<C: Container> World<C> {
-    /// Opens the node of a slot, however often that is interrupted. `false` when it cannot be, and may be so.
+    /// Opens the node in a slot, retrying after crashes. Returns `false` if the node fails to open, which is a
+    /// violation unless it has an excuse.
     pub(crate) async fn open(self: &Arc<Self>, node: usize) -> bool {
         loop {
             self.count_losses(node);
             let (life, builder, opening) = self.prepare(node);
             let opened = life.process.spawn(builder.open()).await;
-            // Whoever is open lives.
+            // Cancel any crash that was scheduled for startup.
             self.spare(node, &life);
             match opened {
                 Ok(Ok(opened)) if life.process.is_dead() => {
@@ -44,7 +45,7 @@ impl<C: Container> World<C> {
                     (slot.node, slot.opening, slot.busy, slot.index) = (Some(opened), opening, false, index);
                     return true;
                 }
-                // Its end is still under way.
+                // The previous process is still shutting down.
                 Ok(Err(OpenError::Disk(DiskError::InUse { .. }) | OpenError::Channel(_))) => {}
                 Ok(Err(_)) | Err(_) if life.process.is_dead() => {
                     self.say(Lane::Node(node), format_args!("dies as it opens"));
@@ -71,7 +72,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// What was to befall a node by itself does not any more.
+    /// Cancels a node's scheduled crash and disk faults.
     pub(crate) fn spare(&self, node: usize, life: &Life) {
         life.process.spare();
         if let Medium::Files(files, _) = &self.known().slots[node].disk.medium {
@@ -100,7 +101,7 @@ impl<C: Container> World<C> {
             }
         }));
         if let Medium::Files(files, _) = &disk.medium {
-            // The process holds the files: held by them in turn, both would stay for ever.
+            // The process owns the files, so a strong reference would form a cycle.
             let (process, death) = (Arc::downgrade(&process), death.clone());
             files.at_crash(move || {
                 death.by_disk.store(true, Ordering::Relaxed);
@@ -134,12 +135,12 @@ impl<C: Container> World<C> {
         version_ahead: u32,
     ) -> NodeBuilder<Observed<C>> {
         let settings = &self.schedule.settings;
-        // It was made before, for the history.
+        // This already succeeded once, for the history.
         let inner = self.subject.make().expect("the container could be made once");
-        // One of another release is no part of this.
+        // A node of a different version takes no part in upgrades.
         let program = if version_ahead == 0 { self.known().slots[node].program } else { Program::Fixed };
         let plain = Observed::plain(inner, self.decided.clone(), program);
-        // Nodes of both kinds have to come to the same.
+        // Both settings must give the same results.
         let copies_at_once = opening % 2 == 1;
         let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, ..plain };
         let inner: Arc<dyn Disk> = match &disk.medium {
@@ -174,7 +175,7 @@ impl<C: Container> World<C> {
             let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);
             builder = builder.retention(Retention { session, chosen_id, ..Retention::default() });
         }
-        // By size alone, fewer than three would not wait for each other.
+        // With only a cluster size, fewer than three nodes would not wait for each other.
         match settings.named || settings.nodes < 3 {
             true => builder.founders((0..settings.nodes).map(name)),
             false => builder.cluster_size(settings.nodes),

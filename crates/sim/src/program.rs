@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-/// Names an edition among those of a run. A cluster begins with 0.
+/// Identifies an edition within a run. A cluster starts with edition 0.
 pub(crate) type EditionNumber = u8;
 
 /// The script whose `migrate` fails.
 pub(crate) const BROKEN: EditionNumber = EditionNumber::MAX;
 
-/// Marks the digest by which the last release knows the first script.
+/// Distinguishes the previous release's digest of the first script.
 const RELEASED_CODE: u128 = 1 << 64;
 
 /// Versions are even: a fault starts nodes with an odd one, which no cluster may run.
@@ -16,20 +16,21 @@ const VERSION_STEP: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
-    /// It is its own code, and is never replaced.
+    /// A program without editions, which is never replaced.
     Fixed,
     /// The first script, on a release of conflux without editions.
     Released,
     /// A script. The node runs the script that the history carries.
     Script(EditionNumber),
-    /// A Rust program with the versions from `first` to `last`. With two, it behaves as [`After`](conflux::After).
+    /// A Rust program with the versions from `first` to `last`. With two versions, it behaves like
+    /// [`After`](conflux::After).
     Rust { first: EditionNumber, last: EditionNumber, runs: EditionNumber },
 }
 
 impl Program {
     /// The program of the founders, in a run with upgrades.
     pub(crate) fn of_seed(seed: u64) -> Program {
-        // Coprime to the four kinds of settings.
+        // 9 is coprime to the 4 kinds of settings, so all combinations occur.
         match seed % 9 {
             0 | 3 | 6 => Program::Script(0),
             1 | 4 => Program::rust(0, 0),
@@ -42,7 +43,7 @@ impl Program {
         Program::Rust { first, last, runs: last }
     }
 
-    /// A program that follows every history which this one begins.
+    /// Returns a program that can replay every history that starts with this one.
     pub(crate) fn of_checker(self) -> Program {
         match self {
             Program::Released => Program::Script(0),
@@ -58,7 +59,7 @@ impl Program {
         }
     }
 
-    /// Whether a node with it goes on behind an upgrade to an edition.
+    /// Returns whether a node with this program can continue after an upgrade to `edition`.
     pub(crate) fn follows_to(self, edition: EditionNumber) -> bool {
         match self {
             Program::Fixed | Program::Released => false,
@@ -67,7 +68,7 @@ impl Program {
         }
     }
 
-    /// Its version, where the container has version `base`.
+    /// Returns the program's version, given the container's version `base`.
     pub(crate) fn version(self, base: u32) -> u32 {
         match self {
             Program::Rust { runs, .. } => base + VERSION_STEP * u32::from(runs),
@@ -75,7 +76,7 @@ impl Program {
         }
     }
 
-    /// How its digest differs from the container's.
+    /// Returns the value that is XORed into the container's code digest.
     pub(crate) fn code(self) -> u128 {
         match self {
             Program::Released => RELEASED_CODE,

@@ -1,4 +1,4 @@
-//! What callers and listeners saw.
+//! Records of what callers and subscribers observed.
 
 use std::fmt;
 
@@ -6,22 +6,22 @@ use conflux::{Container, Done, PerformError, Performed, RequestId};
 
 use crate::observed::{Observed, Tagged, Trail};
 
-/// One perform.
+/// One attempt to perform a call.
 pub(crate) struct Try {
-    /// The call, among all of the run; tries of one call share it.
+    /// Identifies the call within the run. All attempts of a call share it.
     pub(crate) tag: u64,
     pub(crate) node: usize,
-    /// The how-many-th opening of any node.
+    /// Which opening (start) of the node was used, numbered across all nodes.
     pub(crate) opening: u64,
     pub(crate) chosen: Option<String>,
-    /// When it was started, and when it was answered, in microseconds.
+    /// When the attempt was started and answered, in microseconds.
     pub(crate) began: u64,
     pub(crate) answered: Option<u64>,
-    /// All that was ever told of it: its answer, and what it was asked about again.
+    /// Everything reported about the attempt: its answer and the results of later queries.
     pub(crate) claims: Vec<Claim>,
 }
 
-/// What became of a call, or is said to have.
+/// The actual or reported outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fate {
     Action,
@@ -30,20 +30,20 @@ pub(crate) enum Fate {
     Failed,
 }
 
-/// What a caller is told of a call.
+/// An answer that a caller received about a call.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Claim {
-    /// It was decided so, and has this place or was judged at it.
+    /// The call was decided. `index` is that of its action, or of the state it was decided on.
     Decided { fate: Fate, index: u64, tag: Option<u64> },
-    /// It never takes effect.
+    /// The call will never take effect.
     NeverProposed { reason: String },
-    /// Nobody knows yet.
+    /// The outcome is not known yet.
     Unknown { id: RequestId },
     /// Committed, and not visible on its node yet.
     NotVisible { id: RequestId, index: u64 },
-    /// Its id was used for another call.
+    /// The request id was used for a different call.
     Conflict,
-    /// The node was closed; with an id, the call may have left it.
+    /// The node was closed. If there is an id, the call may already have been sent.
     Closed { id: Option<RequestId> },
 }
 
@@ -66,7 +66,7 @@ impl Claim {
         }
     }
 
-    /// The place at which the call was judged, or that it took.
+    /// Returns the index of the call's action, or of the state it was decided on.
     pub(crate) fn index(&self) -> Option<u64> {
         match self {
             Claim::Decided { index, .. } | Claim::NotVisible { index, .. } => Some(*index),
@@ -88,7 +88,7 @@ impl Claim {
         }
     }
 
-    /// What the call can be asked for again by, if its fate is open.
+    /// Returns the id with which to query the outcome, if the outcome is still open.
     pub(crate) fn question(&self) -> Option<RequestId> {
         match self {
             Claim::Unknown { id } | Claim::NotVisible { id, .. } | Claim::Closed { id: Some(id) } => Some(id.clone()),
@@ -111,17 +111,17 @@ impl fmt::Display for Claim {
 /// One subscriber, across the nodes it listened to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listener {
-    /// The last place it heard of.
+    /// The last index that the subscriber received.
     pub(crate) last: Option<u64>,
 }
 
-/// What a subscriber hears.
+/// An event that a subscriber observes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
-    /// It subscribed: to what comes after this place.
+    /// The subscription started after this index.
     Began { after: u64 },
     /// An action, and the state that it led to.
     Change { previous: u64, index: u64, tag: u64, state: Trail },
-    /// A state, where actions are missing.
+    /// A state that replaces missed actions.
     Reset { index: u64, state: Trail },
 }

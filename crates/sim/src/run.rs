@@ -1,4 +1,4 @@
-//! One schedule, from its beginning to the verdict.
+//! Runs one schedule and checks the result.
 
 use std::cell::RefCell;
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
@@ -32,50 +32,50 @@ use crate::words;
 use crate::world::World;
 use crate::wrong::{Promise, Wrong};
 
-/// How long the slowest subscriber takes to hear of an action, once nothing fails any more.
+/// The time that the slowest subscriber needs to receive an action once the faults have ended.
 const HEARD_WITHIN: Duration = Duration::from_secs(6);
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// A hash of all that happened: the same schedule has the same.
+    /// A hash of all events. The same schedule gives the same hash.
     pub hash: u64,
-    /// How often each thing happened.
+    /// Event counts.
     pub tally: Tally,
-    /// What was broken, if anything was.
+    /// The violation, if a promise was broken.
     pub wrong: Option<Wrong>,
-    /// The last that happened.
+    /// The last lines of the trace.
     pub tail: Vec<String>,
     /// How many actions were committed.
     pub actions: u64,
     /// The calls that failed.
     pub failures: Failures,
-    /// All that happened, for a viewer, where it was asked for.
+    /// The full trace in the Trace Event Format, if requested.
     pub view: Option<String>,
     /// How much simulated time passed.
     pub simulated: Duration,
 }
 
-/// How a run is looked at.
+/// Tracing options for a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Looked {
-    /// Messages between nodes are told of, too.
+    /// Whether to trace messages between nodes too.
     pub messages: bool,
-    /// Everything that is told of is kept: see [`Run::view`]. A long run takes gigabytes.
+    /// Whether to keep the full trace: see [`Run::view`]. A long run needs gigabytes.
     pub view: bool,
-    /// Everything is printed as it happens.
+    /// Whether to print events as they happen.
     pub print: bool,
 }
 
 thread_local! {
-    /// Panics of tasks on this thread, which tokio would swallow; `None` where nothing is simulated.
+    /// Panics of tasks on this thread, which tokio would swallow. `None` outside a simulation.
     static PANICS: RefCell<Option<Panics>> = const { RefCell::new(None) };
 }
 
 #[derive(Default)]
 struct Panics {
     all: Vec<String>,
-    /// Rung at the first.
+    /// Notified on the first panic.
     alarm: Option<Arc<Notify>>,
 }
 
@@ -109,12 +109,12 @@ fn catch_panics() {
     });
 }
 
-/// Runs a schedule on a runtime of its own whose clock stands still while anything can be done.
+/// Runs a schedule on its own runtime, whose clock only advances when all tasks are idle.
 pub(crate) fn run<C: Container>(schedule: &Schedule, subject: &Subject<C>, looked: Looked) -> Result<Run, String> {
     run_and_look(schedule, subject, looked, |_| ()).map(|(run, ())| run)
 }
 
-/// The same; `look` is shown the world at its end.
+/// Like `run`, and calls `look` with the final world.
 pub(crate) fn run_and_look<C: Container, R>(
     schedule: &Schedule,
     subject: &Subject<C>,
@@ -137,7 +137,7 @@ pub(crate) fn run_and_look<C: Container, R>(
             }
         });
         let whole = schedule.settings.length + Duration::from_secs(600);
-        // A run that goes on for ever is one that hangs.
+        // Treat a run that does not end as a hang.
         match timeout(whole, live(&world, looked)).await {
             Ok(Ok(())) => {}
             Ok(Err(wrong)) => world.note(wrong),
@@ -169,7 +169,7 @@ pub(crate) fn run_and_look<C: Container, R>(
     };
     let report = panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(whole_run)));
     drop(runtime);
-    // As the runtime ends, tasks are dropped, and may panic once more.
+    // Dropping the runtime drops its tasks, which may panic too.
     let panics = PANICS.take().unwrap_or_default();
     let (mut run, seen) = report.unwrap_or_else(|_| {
         let said = panics.all.last().map_or("", String::as_str);
@@ -178,7 +178,7 @@ pub(crate) fn run_and_look<C: Container, R>(
     if let Err(wrong) = no_panic(&panics.all) {
         run.wrong.get_or_insert(wrong);
     }
-    // Nothing of conflux was tried by calls that cannot be made up.
+    // A failure to generate calls says nothing about conflux, so it is an error, not a violation.
     if let Some(Wrong { promise: Promise::Samples, what }) = &run.wrong {
         return Err(format!("seed {}: no call could be made up: {what}", schedule.seed));
     }
@@ -201,7 +201,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
         {
             world.trace.message((number(from), number(to)), frame, &what, fate);
         }
-        // As it was sent: its sender may be another member by the time that it arrives.
+        // Check on sending: the sender may have a different incarnation by the time the message arrives.
         if fate.is_sending()
             && let Some(vote) = conflux::observe::cast_vote(frame)
         {
@@ -236,7 +236,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     }
 }
 
-/// All faults end, all nodes come back: the cluster must serve, and be one.
+/// Ends all faults and checks that all nodes come back, serve calls and agree.
 async fn recover<C: Container>(
     world: &Arc<World<C>>,
     callers: JoinHandle<()>,
@@ -262,7 +262,7 @@ async fn recover<C: Container>(
         }
         sleep(Duration::from_millis(50)).await;
     }
-    // Whoever found nobody asks now.
+    // Callers that found no open node send their requests now.
     let _ = callers.await;
     world.known().weather.clear();
     for node in world.open_nodes() {
@@ -283,7 +283,7 @@ async fn recover<C: Container>(
         }
         sleep(Duration::from_millis(50)).await;
     }
-    // What is asked again has its answer by then, and whoever is slow has heard it all. Only `wake` may still add to the history.
+    // Let outcome queries finish and slow subscribers catch up. Only `wake` can still extend the history.
     let mut answered = world.known().history.index();
     sleep(HEARD_WITHIN).await;
     let woken = world.known().history.index();
@@ -356,7 +356,7 @@ fn how_they_are<C: Container>(world: &World<C>) -> String {
     how.collect::<Vec<_>>().join("; ")
 }
 
-/// In the end all nodes show the state that the history comes to, and say that they are well.
+/// Checks that all nodes end up healthy and show the committed state.
 async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
     for at in world.open_nodes() {
         let Some((node, _)) = world.node(at) else { continue };
@@ -369,7 +369,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
         let mut shown = Stand { index: state.index().0, trail: state.trail, digest: node.digest_at(state.index()) };
         let mut committed = world.known().stand();
         if (before.index..committed.index).contains(&shown.index) {
-            // `wake` took the history on during the read. Of earlier states, only the trails are kept.
+            // `wake` extended the history during the read. Only the trails of earlier states are kept.
             let trail = world.known().history.trails[shown.index as usize];
             (committed, shown.digest) = (Stand { index: shown.index, trail, digest: None }, None);
         }
@@ -387,7 +387,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Performs at a node until it is answered. The tags of its calls are numbered from `nth`.
+/// Performs calls on a node until one is decided. Their tags are numbered from `nth`.
 async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by: Instant) -> Result<(), Wrong> {
     loop {
         let served = match world.node(at) {
@@ -401,7 +401,7 @@ async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by:
             let what = format!("{} has its seat, and does not serve", name(at));
             return Err(stuck(&what, WITHIN, &how_they_are(world)));
         }
-        // It may be full.
+        // The node may be overloaded.
         sleep(Duration::from_millis(20)).await;
         nth += 1;
     }
@@ -413,7 +413,7 @@ async fn serves<C: Container>(
     nth: u64,
     node: &conflux::Node<crate::observed::Observed<C>>,
 ) -> bool {
-    // The same call whatever was left out before: else what is made shorter ends with another one each time.
+    // The call must not depend on the preceding schedule, or each shrinking step would end with a different call.
     let number = 10_000 * at as u64 + nth;
     let tag = TAGS_AT_THE_END + 2 * number;
     let Some(method) = callers::method(world, tag, 0, &mut world.random(9_000_000 + number)) else { return true };

@@ -1,5 +1,5 @@
-//! All that will be done in a run, drawn from its seed before it begins: so a part of it can be left out, and the rest is
-//! what it was.
+//! The schedule of a run: all its faults and requests ("asks"). It is drawn from the seed before the run begins, so
+//! parts can be removed without changing the rest.
 
 use std::fmt;
 use std::ops::Range;
@@ -13,47 +13,48 @@ use crate::drawing::{chance, pick, within};
 use crate::fault::{Fault, FaultKind};
 use crate::words::counted;
 
-/// Sessions live so long in runs with short ones; deadlines are a quarter of it at most.
+/// The session lifetime in runs with short sessions. Deadlines are at most a quarter of it.
 pub(crate) const SHORT_SESSION: Duration = Duration::from_secs(8);
-/// How long a chosen id is remembered in those runs. Nobody tries again for longer than [`RETRY_MAX`] and a deadline.
+/// How long a caller-chosen id is remembered in runs with short sessions. Retries last at most [`RETRY_MAX`] plus one
+/// deadline.
 pub(crate) const SHORT_CHOSEN_ID: Duration = Duration::from_secs(14);
-/// No id is tried again later than this after its first try.
+/// The maximum time from an id's first attempt to a retry, unless the caller states the time of the first attempt.
 pub(crate) const RETRY_MAX: Duration = Duration::from_secs(6);
-/// A call of more bytes is a huge one.
+/// A call with more padding bytes than this counts as huge.
 pub(crate) const HUGE: u32 = 1 << 15;
-/// So many performs a minute there are at least.
+/// The minimum number of performs per minute.
 const PERFORMS_MIN: usize = 1_000;
-/// More actions than a run has: a subscriber that is reset all the same met a snapshot.
+/// More actions than any run has. With this history size, only a snapshot can reset a subscriber.
 pub(crate) const HISTORY_LONG: usize = 65_536;
 
-/// What the cluster of a run is like.
+/// The cluster settings of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// How many nodes found it, and vote.
+    /// The number of founding nodes, all of which vote.
     pub nodes: usize,
-    /// The founders are named.
+    /// Whether the founders are configured by name instead of by cluster size.
     pub named: bool,
-    /// How long callers call and things go wrong.
+    /// How long calls and faults continue.
     pub length: Duration,
-    /// Logs and snapshots are in memory: they outlive a node, and not its wipe.
+    /// Whether logs and snapshots are kept in memory. They survive a restart, but not a wipe.
     pub in_memory: bool,
     /// How long a disk takes for a write and its sync.
     pub disk_latency: Duration,
-    /// When logs are cut: batches, and bytes.
+    /// The log compaction thresholds: batches and bytes.
     pub compaction: (usize, usize),
     /// How many actions are held for subscribers.
     pub history: usize,
-    /// Sessions expire.
+    /// Whether sessions are short enough to expire during the run.
     pub short_sessions: bool,
-    /// How often states are compared: every so many actions.
+    /// The number of actions between comparisons of the nodes' states.
     pub digest_every: u64,
-    /// How many calls a node has under way at most.
+    /// The maximum number of calls in flight per node.
     pub in_flight_max: usize,
-    /// Bytes that make snapshots long.
+    /// The number of filler bytes in snapshots.
     pub ballast: usize,
-    /// The election timeout in milliseconds.
+    /// The minimum and maximum election timeout in milliseconds.
     pub election_ms: (u64, u64),
-    /// The heartbeat in milliseconds.
+    /// The heartbeat interval in milliseconds.
     pub heartbeat_ms: u64,
 }
 
@@ -68,7 +69,7 @@ impl Settings {
         if self.short_sessions { SHORT_SESSION / 4 } else { Duration::from_secs(4) }
     }
 
-    /// That of reads, and of whoever says nothing.
+    /// The default deadline, which also applies to reads.
     pub(crate) fn deadline(&self) -> Duration {
         self.patience_max() / 2
     }
@@ -98,7 +99,7 @@ impl fmt::Display for Settings {
     }
 }
 
-/// What somebody does at a node.
+/// The operation that a caller runs on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deed {
     /// Performs, and waits for the answer.
@@ -107,9 +108,9 @@ pub enum Deed {
     Propose,
     /// Performs, and drops the future once it was polled.
     Drop,
-    /// Reads by a linearizable read.
+    /// Runs a linearizable read.
     Read,
-    /// Looks at the provisional state.
+    /// Reads the provisional state.
     Look,
 }
 
@@ -119,55 +120,55 @@ impl Deed {
     }
 }
 
-/// Somebody wants something.
+/// A caller's request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ask {
-    /// At which node; where that is down, at the next one that is up.
+    /// The target node. If it is down, the next node that is up is used.
     pub node: usize,
-    /// What.
+    /// The operation.
     pub deed: Deed,
-    /// For how long.
+    /// The timeout.
     pub patience: Duration,
-    /// Under a request id of its own.
+    /// Whether the caller chooses the request id.
     pub chosen: bool,
-    /// Bytes that make it long.
+    /// The number of filler bytes in the call.
     pub padding: u32,
-    /// For what else is drawn as it happens.
+    /// The seed for random choices made while the request runs.
     pub seed: u64,
 }
 
-/// What is done when.
+/// A scheduled fault or request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Timed<T> {
-    /// Its number among all that were drawn.
+    /// The position in the full schedule's list of faults or requests.
     pub number: usize,
-    /// How long after the beginning.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// What.
+    /// The fault or request.
     pub what: T,
 }
 
-/// All that will be done.
+/// The settings, faults and requests of one run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schedule {
-    /// What it was drawn from, and what else is drawn from as the run goes on.
+    /// The seed of the schedule and of all random choices during the run.
     pub seed: u64,
-    /// What the cluster is like.
+    /// The cluster settings.
     pub settings: Settings,
-    /// What goes wrong, in order.
+    /// The faults, in chronological order.
     pub faults: Vec<Timed<Fault>>,
-    /// What is asked for, in order.
+    /// The requests, in chronological order.
     pub asks: Vec<Timed<Ask>>,
 }
 
-/// What a schedule is drawn for.
+/// The parameters for drawing a schedule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wanted {
-    /// How many nodes; drawn where it is `None`.
+    /// The number of nodes, or `None` to draw it from the seed.
     pub nodes: Option<usize>,
-    /// How long.
+    /// How long calls and faults continue.
     pub length: Duration,
-    /// What may go wrong.
+    /// The kinds of faults that may occur.
     pub faults: Vec<FaultKind>,
 }
 
@@ -178,7 +179,7 @@ impl Default for Wanted {
 }
 
 impl Schedule {
-    /// Draws one.
+    /// Draws the schedule for a seed.
     #[must_use]
     pub fn draw(seed: u64, wanted: &Wanted) -> Schedule {
         let mut random = Random::new(seed ^ 0x5c4e_d01e);
@@ -189,10 +190,10 @@ impl Schedule {
         Schedule { seed, settings, faults, asks }
     }
 
-    /// Whether all that a part names is in it.
+    /// Checks that this schedule contains everything that `kept` selects.
     ///
     /// # Errors
-    /// What is not.
+    /// Returns a description of the selection that is out of range.
     pub fn has(&self, kept: &Kept) -> Result<(), String> {
         if let Some(nodes) = kept.nodes.filter(|nodes| *nodes > self.settings.nodes) {
             return Err(format!("nodes={nodes}, and it has {}", self.settings.nodes));
@@ -211,7 +212,7 @@ impl Schedule {
         Ok(())
     }
 
-    /// The part of it that is kept.
+    /// Returns the part of the schedule that `kept` selects.
     #[must_use]
     pub fn keep(&self, kept: &Kept) -> Schedule {
         let mut schedule = self.clone();
@@ -231,14 +232,14 @@ impl Schedule {
 const PADDING_MAX: u64 = 3000;
 
 fn draw_settings(seed: u64, wanted: &Wanted, random: &mut Random) -> Settings {
-    // What must not be left to chance alone: some runs are made for sessions that expire, some for snapshots.
+    // Too important to leave to randomness: some seeds always test session expiry, and others snapshots.
     let short_sessions = seed % 4 == 1;
     let snapshots = seed % 4 == 2;
     let (election_ms, heartbeat_ms) = pick(random, &[((300, 500), 50), ((300, 500), 50), ((150, 280), 20)]);
     let nodes = pick(random, &[3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1]);
     Settings {
         nodes: wanted.nodes.unwrap_or(nodes),
-        // By size alone, fewer than twice as many nodes may start before the cluster has formed.
+        // With only a cluster size, fewer than twice that many nodes may start before the cluster has formed.
         named: wanted.nodes.unwrap_or(nodes) < 3 || chance(random, 40),
         length: wanted.length,
         in_memory: chance(random, 20),
@@ -262,7 +263,7 @@ fn draw_faults(settings: &Settings, kinds: &[FaultKind], random: &mut Random) ->
     if kinds.iter().all(|kind| *kind == FaultKind::Join) {
         return faults;
     }
-    // A run has some of the kinds, each more often: all of them at once would leave no peace for any.
+    // Use a subset of the kinds, each more often. With all kinds at once, they would disturb each other.
     let kinds: Vec<FaultKind> = kinds.iter().copied().filter(|kind| *kind != FaultKind::Join).collect();
     let some: Vec<FaultKind> = kinds.iter().copied().filter(|_| chance(random, 40)).collect();
     let some = if some.is_empty() { vec![pick(random, &kinds)] } else { some };
@@ -277,7 +278,7 @@ fn draw_faults(settings: &Settings, kinds: &[FaultKind], random: &mut Random) ->
     faults
 }
 
-/// With nodes that join, in some runs: there is one at a time, and it stays for longer than other faults last.
+/// Adds joins to some runs. Only one node joins at a time, and it stays longer than other faults last.
 fn with_joins(
     mut faults: Vec<Timed<Fault>>,
     settings: &Settings,
@@ -332,20 +333,20 @@ fn draw_asks(settings: &Settings, random: &mut Random) -> Vec<Timed<Ask>> {
             };
             asks.push(Timed { number: asks.len(), at: Duration::from_millis(at), what: ask });
         }
-        // Now and then nobody calls for so long that sessions expire.
+        // Occasionally pause all calls long enough for sessions to expire.
         at += if settings.short_sessions && random.below(1000) < 2 { 9_000 } else { within(random, &pause_ms) };
     }
     fill(&mut asks, settings, random);
     asks
 }
 
-/// Puts performs between what there is, where it is little.
+/// Adds performs until the schedule has the minimum number.
 fn fill(asks: &mut Vec<Timed<Ask>>, settings: &Settings, random: &mut Random) {
     let performs = |asks: &[Timed<Ask>]| asks.iter().filter(|ask| ask.what.deed.performs()).count();
     let wanted = PERFORMS_MIN * settings.length.as_millis() as usize / 60_000;
     let there = asks.len();
     for _ in performs(asks)..wanted {
-        // At a moment at which somebody asks for something anyway: whoever is silent on purpose stays so.
+        // Reuse the time of an existing request, to preserve deliberate pauses.
         let like = asks[random.below(there as u64) as usize].clone();
         let node = random.below(settings.nodes as u64) as usize;
         let what = Ask { node, deed: Deed::Perform, padding: 0, seed: random.next_u64(), ..like.what };
@@ -355,12 +356,12 @@ fn fill(asks: &mut Vec<Timed<Ask>>, settings: &Settings, random: &mut Random) {
     asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
 }
 
-/// Numbers, in ranges where they follow each other. Written `0-3,7`.
+/// A set of numbers, stored as ranges and written like `0-3,7`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Numbers(Vec<Range<usize>>);
 
 impl Numbers {
-    /// Those of a list that is in order.
+    /// Collects numbers that are in ascending order.
     #[must_use]
     pub fn of(numbers: impl IntoIterator<Item = usize>) -> Numbers {
         let mut ranges: Vec<Range<usize>> = Vec::new();
@@ -403,7 +404,7 @@ impl FromStr for Numbers {
             },
             None => number(text).map(|one| one..one.saturating_add(1)),
         };
-        // Of nothing there is nothing: that is how it is written.
+        // The empty set is written as the empty string.
         if text.is_empty() {
             return Ok(Numbers::default());
         }
@@ -411,14 +412,14 @@ impl FromStr for Numbers {
     }
 }
 
-/// Which part of a schedule is kept; all where nothing is said. Written `nodes=3;faults=0-3,7;asks=12`.
+/// Selects part of a schedule. A field that is `None` keeps everything. Written like `nodes=3;faults=0-3,7;asks=12`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// So many nodes.
+    /// The number of nodes to keep.
     pub nodes: Option<usize>,
-    /// These faults.
+    /// The numbers of the faults to keep.
     pub faults: Option<Numbers>,
-    /// These asks.
+    /// The numbers of the requests to keep.
     pub asks: Option<Numbers>,
 }
 
@@ -453,7 +454,7 @@ impl FromStr for Kept {
     }
 }
 
-/// Calls from this one on are no ask's: they are made once the faults have ended.
+/// The first tag of the calls made after the faults have ended, which are not part of the schedule.
 pub(crate) const TAGS_AT_THE_END: u64 = 10_000_000;
 
 #[cfg(test)]

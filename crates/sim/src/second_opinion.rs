@@ -1,5 +1,5 @@
-//! What others say of the same runs: the judge of traces that goes by the model's rules, and shares no line with the core;
-//! and a checker of linearizability that is not ours, which searches for an order instead of trusting the places.
+//! Checks simulated runs with two independent tools: the model's trace validator, which shares no code with the core,
+//! and a third-party linearizability checker, which searches for an order instead of trusting the indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::subject::Subject;
 use crate::tests::ledger::{Ledger, Method, seeds_of_the_environment};
 use crate::world::World;
 
-/// A run whose end is looked at.
+/// Runs a seed and calls `look` with the final world.
 fn after<R>(seed: u64, look: impl FnOnce(&World<Ledger>) -> R) -> R {
     let mut subject = Subject::new(|| Ok(Arc::new(Ledger { wakes: true, upgrades: true })));
     subject.draw = Some(Arc::new(Method::draw));
@@ -31,7 +31,7 @@ fn after<R>(seed: u64, look: impl FnOnce(&World<Ledger>) -> R) -> R {
 
 type Sessions = BTreeMap<SessionKey, String>;
 
-/// A batch as the model has it. Sessions of one that nobody applies have no names.
+/// Converts a batch for the model. Sessions in a batch that is never applied get placeholder names.
 fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batch {
     let name = |key: &SessionKey| sessions.get(key).cloned().unwrap_or_else(|| format!("key {}", key.0));
     let nanos = |time: &Duration| time.as_nanos() as u64;
@@ -72,7 +72,7 @@ fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batc
     }
 }
 
-/// All that leaders proposed, all that was committed with what the store made of it, and all that callers were told.
+/// Returns the model's events: all proposals, all commits with the store's verdicts, and all answers to callers.
 fn events(world: &World<Ledger>) -> Vec<Event> {
     let known = world.known();
     let container = Observed::plain(
@@ -100,7 +100,7 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
                 }
             }
         };
-        // A batch may open a session, and end one.
+        // A batch may open and end sessions.
         note(&store);
         let applied = store.apply(&batch, |_, _, _| {}).expect("it was applied before");
         note(&store);
@@ -124,7 +124,7 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
         let in_short = named.get(&id).cloned().unwrap_or_else(|| in_short(&batch, &Sessions::new()));
         let (node, term) = (format!("{name}/{incarnation}"), line.id.term);
         if made.insert(in_short.prev.clone()) {
-            // No disk has it: the engine refused it.
+            // The parent batch is on no disk, so the engine refused it.
             events.push(Event::Proposed { node: node.clone(), term, batch: stand_in(&in_short) });
             events.push(Event::Refused { batch: in_short.prev.clone() });
         }
@@ -136,7 +136,7 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
     let by_tag = world.decided.by_tag();
     let mut tries: BTreeMap<u64, usize> = BTreeMap::new();
     known.tries.iter().for_each(|one| *tries.entry(one.tag).or_default() += 1);
-    // Of a call that was tried anew under its own id, it is not known which try has which name.
+    // If a call was retried, it is unknown which attempt had which session and call number.
     for one in known.tries.iter().filter(|one| tries[&one.tag] == 1) {
         let Some([(session, number)]) = by_tag.get(&one.tag).map(Vec::as_slice) else { continue };
         let answers = one.claims.iter().filter_map(answer);
@@ -150,7 +150,7 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
     events
 }
 
-/// For a batch of which only a child is known: any that leads to where that one was judged.
+/// Builds a substitute for a batch known only as the parent of `child`. It ends at the child's base index.
 fn stand_in(child: &model::Batch) -> model::Batch {
     let action = |number| model::Record::Call {
         session: "unknown".into(),
@@ -179,7 +179,7 @@ fn answer(claim: &Claim) -> Option<Answer> {
     })
 }
 
-/// Judges as the model has it.
+/// Validates events against the model.
 fn judge(events: &[Event]) -> Result<Seen, Refusal> {
     validate(&BatchId::ROOT.to_string(), events)
 }
@@ -197,7 +197,7 @@ fn the_model_allows_what_happens() {
     assert!(skipped > 0 && told > 1000 && voids > 0, "{skipped} skipped, {told} told, {voids} voids");
 }
 
-/// What the test of this name in `tests/seeds.rs` runs is judged here, for as long as these runs are.
+/// Validates the seeds of the test with the same name in `tests/seeds.rs`, with this module's run length.
 #[test]
 fn of_the_environment() {
     for seed in seeds_of_the_environment().into_iter().flatten() {
@@ -206,7 +206,7 @@ fn of_the_environment() {
     }
 }
 
-/// A run that is doctored is not allowed: a batch in another's place, and an answer that is another.
+/// The model refuses a tampered run: one with a wrong answer, and one with a wrong verdict on a batch.
 #[test]
 fn the_model_does_not_allow_everything() {
     let good = after(SEEDS.start, events);
@@ -229,15 +229,15 @@ fn the_model_does_not_allow_everything() {
     assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(applied));
 }
 
-/// A history as some of its callers see it: places grow, and between two that are seen there may be others'.
+/// The history as a subset of callers sees it: indexes increase, with gaps for the actions of other callers.
 #[derive(Clone, Copy, Debug)]
 struct Places(u64);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Seeing {
-    /// An action takes a place of its own.
+    /// The call's action has this index.
     Takes(u64),
-    /// It is judged where the history is.
+    /// The call was decided on the state at this index.
     At(u64),
 }
 
@@ -261,7 +261,7 @@ impl SequentialSpec for Places {
     }
 }
 
-/// A perform: when it began, when it was answered, and what was seen of the places.
+/// A perform's start time, answer time and observed index.
 type Interval = (u64, u64, Seeing);
 
 fn intervals(world: &World<Ledger>) -> Vec<Interval> {
@@ -277,12 +277,11 @@ fn intervals(world: &World<Ledger>) -> Vec<Interval> {
     seen.collect()
 }
 
-/// Whether there is an order.
 fn is_linearizable(intervals: &[Interval]) -> bool {
     let mut tester = LinearizabilityTester::new(Places(0));
     let ends = |(call, (began, answered, _)): (usize, &Interval)| [(*began, 0, call), (*answered, 1, call)];
     let mut ends: Vec<(u64, u8, usize)> = intervals.iter().enumerate().flat_map(ends).collect();
-    // What begins in the instant in which another is answered may have begun before.
+    // A call that starts at the same instant as another is answered may have started first.
     ends.sort_unstable();
     for (_, end, call) in ends {
         let seeing = intervals[call].2;
@@ -295,7 +294,7 @@ fn is_linearizable(intervals: &[Interval]) -> bool {
     tester.is_consistent()
 }
 
-/// As many as the search can look at; of each three windows it looks at one.
+/// The number of calls that the search can handle at once. One window in three is checked.
 const WINDOW: usize = 24;
 
 #[test]

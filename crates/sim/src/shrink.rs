@@ -1,12 +1,11 @@
-//! The shortest schedule that still breaks a promise: fewer nodes, fewer faults, fewer asks (delta debugging: Zeller and
-//! Hildebrandt, 2002).
+//! Shrinks a failing schedule to fewer nodes, faults and requests (delta debugging: Zeller and Hildebrandt, 2002).
 
 use crate::schedule::{Kept, Numbers, Schedule};
 
-/// How many runs are tried at most.
+/// The maximum number of runs while shrinking.
 const TRIES_MAX: usize = 300;
 
-/// Leaves out what is not needed, as long as `breaks` says that the rest breaks the same promise.
+/// Removes parts of the schedule as long as `breaks` reports that the rest breaks the same promise.
 pub(crate) fn shrink(
     whole: &Schedule,
     breaks: impl Fn(&Schedule) -> bool,
@@ -30,7 +29,7 @@ pub(crate) fn shrink(
             break;
         }
     }
-    // Without some of the asks, some faults are of no use any more.
+    // Removing requests can make more faults unnecessary, so do two passes.
     for _ in 0..2 {
         let faults: Vec<usize> = whole.keep(&kept).faults.iter().map(|fault| fault.number).collect();
         let faults =
@@ -43,7 +42,7 @@ pub(crate) fn shrink(
     kept
 }
 
-/// A part of `all` of which `enough` holds, and of nothing that has a piece less.
+/// Returns a subset of `all` that satisfies `enough` and from which no single element can be removed.
 fn least(all: Vec<usize>, mut enough: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
     if all.is_empty() || enough(&[]) {
         return Vec::new();

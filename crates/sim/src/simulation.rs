@@ -1,4 +1,4 @@
-//! Many runs of one container, and what they come to.
+//! Runs a container under many seeds and reports the result.
 
 use std::fmt;
 use std::io::Write;
@@ -20,7 +20,7 @@ use crate::tally::Tally;
 use crate::words::counted;
 use crate::wrong::Wrong;
 
-/// What names one seed to run, or a part of what it does: `17`, or `17;nodes=3;faults=0-3,7;asks=12`.
+/// The environment variable that selects one seed or part of its schedule: `17`, or `17;nodes=3;faults=0-3,7;asks=12`.
 pub const AGAIN: &str = "CONFLUX_SIM";
 
 /// Simulates a container. See the crate's documentation.
@@ -29,35 +29,35 @@ pub struct Simulation<C: Container> {
     subject: Subject<C>,
     seeds: Range<u64>,
     wanted: Wanted,
-    /// The faults are those that somebody named.
+    /// Whether the user selected the faults explicitly.
     chosen: bool,
     threads: usize,
-    /// All that happens in a run that breaks a promise is kept for a viewer.
+    /// Whether to keep the full trace of a failing run for a viewer.
     view: bool,
     progress: Option<Told>,
 }
 
-/// Who is told how far a simulation is.
+/// A progress callback.
 type Told = Arc<dyn Fn(&Progress) + Send + Sync>;
 
-/// How far a simulation is.
+/// A progress report from a simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// So many seeds hold, of so many.
+    /// Another seed has passed.
     Seeds {
-        /// How many hold.
+        /// The number of seeds that have passed.
         held: u64,
-        /// Of how many.
+        /// The total number of seeds.
         of: u64,
     },
-    /// A promise is broken. Its schedule is made shorter from here on, which may take a while.
+    /// A promise was broken. Shrinking its schedule starts now and may take a while.
     Broken {
-        /// By this seed.
+        /// The failing seed.
         seed: u64,
-        /// What was promised, and what came.
+        /// The violation.
         wrong: Wrong,
     },
-    /// So much is left of a schedule that is made shorter.
+    /// Shrinking has found a smaller failing schedule.
     Shrinking {
         /// The seed.
         seed: u64,
@@ -65,9 +65,9 @@ pub enum Progress {
         tries: usize,
         /// How many nodes are left.
         nodes: usize,
-        /// How many faults.
+        /// How many faults are left.
         faults: usize,
-        /// How many asks.
+        /// How many requests are left.
         asks: usize,
     },
 }
@@ -87,39 +87,39 @@ impl fmt::Display for Progress {
     }
 }
 
-/// All seeds hold.
+/// Statistics of the seeds that passed.
 #[derive(Clone, Debug, Default)]
 pub struct Passed {
-    /// How many.
+    /// The number of seeds.
     pub seeds: u64,
-    /// How often each thing happened.
+    /// Event counts.
     pub tally: Tally,
-    /// How many performs the seed had that had the fewest.
+    /// The lowest number of performs in any seed.
     pub performs_min: u64,
     /// How many actions were committed.
     pub actions: u64,
     /// The calls that failed.
     pub failures: Failures,
-    /// How much time passed in them, all together.
+    /// The total simulated time.
     pub simulated: Duration,
-    /// What might have gone wrong and never did: nothing is known about it.
+    /// The kinds of faults that were enabled but never happened, and so were not tested.
     pub missing: Vec<FaultKind>,
 }
 
-/// A promise was broken.
+/// A broken promise, with the shrunk schedule that reproduces it.
 #[derive(Clone, Debug)]
 pub struct Broken {
-    /// By this seed.
+    /// The failing seed.
     pub seed: u64,
-    /// What was promised, and what came.
+    /// The violation in the shrunk schedule.
     pub wrong: Wrong,
-    /// What came of its whole schedule: the same in other words, perhaps.
+    /// The violation in the full schedule, which may be worded differently.
     pub found: Wrong,
-    /// The part of its schedule that is enough for it.
+    /// Selects the part of the full schedule that reproduces the violation.
     pub kept: Kept,
-    /// That part.
+    /// The shrunk schedule.
     pub schedule: Schedule,
-    /// The run of that part, with everything that happened in it.
+    /// The run of the shrunk schedule, with its trace.
     pub run: Run,
 }
 
@@ -128,11 +128,11 @@ pub struct Broken {
 pub enum Failed {
     /// A promise was broken.
     Broken(Box<Broken>),
-    /// Faults that were asked for by name never happened.
+    /// Explicitly selected faults never happened.
     NeverHappened(Passed),
-    /// Calls failed, and none ever made an action, or there was none: nothing is known of a container by that.
+    /// No action was committed, and either calls failed or there were none. The container was not tested.
     NothingDone(Passed),
-    /// There is nothing to simulate.
+    /// The simulation could not run, for the given reason.
     Unusable(String),
 }
 
@@ -150,75 +150,77 @@ impl<C: Container> Simulation<C> {
         }
     }
 
-    /// Which seeds are run; 0 to 99 unless told.
+    /// Sets the seeds to run. The default is `0..100`.
     pub fn seeds(mut self, seeds: Range<u64>) -> Self {
         self.seeds = seeds;
         self
     }
 
-    /// How many nodes there are, 1 to 9; unless told, a number for each seed, mostly 3.
+    /// Sets the number of nodes, from 1 to 9. By default it is drawn for each seed, and is usually 3.
     ///
     /// # Panics
-    /// When there are none, or too many.
+    /// Panics if `nodes` is outside that range.
     pub fn nodes(mut self, nodes: usize) -> Self {
         assert!((1..=NODES_MAX).contains(&nodes), "a simulation has 1 to {NODES_MAX} nodes, and {nodes} came");
         self.wanted.nodes = Some(nodes);
         self
     }
 
-    /// How long callers call and things go wrong, in simulated time; a minute unless told.
+    /// Sets how long calls and faults continue, in simulated time. The default is one minute.
     pub fn length(mut self, length: Duration) -> Self {
         self.wanted.length = length;
         self
     }
 
-    /// What is to go wrong, each of it at least once in all seeds; unless told, anything may.
+    /// Selects the kinds of faults. Each must then happen at least once across all seeds. By default any fault may
+    /// happen.
     pub fn faults(mut self, faults: impl IntoIterator<Item = FaultKind>) -> Self {
         self.wanted.faults = faults.into_iter().collect();
         self.chosen = true;
         self
     }
 
-    /// What callers ask for, drawn from what is given; unless told, the container's own
-    /// [samples](Container::sample).
+    /// Sets the function that generates calls. The default is the container's own [samples](Container::sample).
     pub fn calls(mut self, draw: impl Fn(&mut Random) -> C::Method + Send + Sync + 'static) -> Self {
         self.subject.draw = Some(Arc::new(draw));
         self
     }
 
-    /// By which failures of calls a run ends, as by a broken promise. Unless told, by none: a call may fail.
+    /// Selects the call failures that end a run like a broken promise. By default, calls are allowed to fail.
     pub fn fatal_failures(mut self, fatal: impl Fn(&Failure) -> bool + Send + Sync + 'static) -> Self {
         self.subject.fatal = Some(Arc::new(fatal));
         self
     }
 
-    /// Has clusters upgrade while everything else happens.
+    /// Enables upgrades during the runs.
     #[cfg(test)]
     pub(crate) fn with_upgrades(mut self) -> Self {
         self.subject.has_upgrades = true;
         self
     }
 
-    /// How many seeds run at the same time; one a core unless told.
+    /// Sets how many seeds run in parallel. The default is one per core.
     pub fn threads(mut self, threads: usize) -> Self {
         self.threads = threads.max(1);
         self
     }
 
-    /// Keeps all that happens in the [run](Broken::run) of a broken promise [for a viewer](Run::view).
+    /// Sets whether the [run](Broken::run) of a broken promise keeps its full trace [for a viewer](Run::view).
     pub fn with_view(mut self, view: bool) -> Self {
         self.view = view;
         self
     }
 
-    /// Ends it early, from another thread: what runs stops where it is, with [all that happened](Run::view), no other seed
-    /// begins, and what was being made shorter stays as it is by then.
+    /// Sets a flag with which another thread can stop the simulation.
+    ///
+    /// Runs in progress then end with their [trace so far](Run::view), no new seed starts, and shrinking keeps its
+    /// current result.
     pub fn stop_by(mut self, stopped: Arc<AtomicBool>) -> Self {
         self.subject.stopped = stopped;
         self
     }
 
-    /// Who is told how far it is.
+    /// Sets the progress callback.
     pub fn progress(mut self, told: impl Fn(&Progress) + Send + Sync + 'static) -> Self {
         self.progress = Some(Arc::new(told));
         self
@@ -230,12 +232,12 @@ impl<C: Container> Simulation<C> {
         }
     }
 
-    /// Runs all seeds; or the one that the environment variable [`CONFLUX_SIM`](AGAIN) names, as a failure says it, and
-    /// prints all that happens in it. Says on standard error how far it is, unless [another](Self::progress) is told.
+    /// Runs all seeds. If the environment variable [`CONFLUX_SIM`](AGAIN) is set as in a failure report, runs only that
+    /// seed and prints its full trace. Reports progress on standard error unless a [callback](Self::progress) is set.
     ///
     /// # Panics
-    /// When a promise is broken: with the seed, the promise, the shortest schedule, what happened, and the command that
-    /// repeats it. When a fault never happened.
+    /// Panics if a promise is broken, with the seed, the promise, the shortest schedule, the last events and a command
+    /// to reproduce it. Also panics on any other `Failed`, such as a selected fault that never happened.
     pub fn run(mut self) -> Passed {
         self.progress.get_or_insert_with(|| Arc::new(by_the_way));
         let came = match std::env::var(AGAIN) {
@@ -248,10 +250,10 @@ impl<C: Container> Simulation<C> {
         }
     }
 
-    /// The same, for those who want to tell it themselves.
+    /// Runs all seeds like `run`, but returns a failure instead of panicking. Ignores `CONFLUX_SIM`.
     ///
     /// # Errors
-    /// What was broken, or what never happened.
+    /// Returns why the simulation did not pass, such as a broken promise or a fault that never happened.
     pub fn try_run(&self) -> Result<Passed, Failed> {
         let next = AtomicU64::new(self.seeds.start);
         let stop = AtomicBool::new(false);
@@ -260,7 +262,7 @@ impl<C: Container> Simulation<C> {
         let failed: Mutex<Option<(u64, Result<Wrong, String>)>> = Mutex::new(None);
         let work = || {
             while !stop.load(Ordering::Relaxed) && !self.subject.is_stopped() {
-                // The last of all numbers must not be followed by the first.
+                // The counter must not wrap around.
                 let after = |seed: u64| (seed < self.seeds.end).then(|| seed + 1);
                 let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after) else { return };
                 let came = run(&Schedule::draw(seed, &self.wanted), &self.subject, Looked::default());
@@ -277,7 +279,7 @@ impl<C: Container> Simulation<C> {
                 };
                 stop.store(true, Ordering::Relaxed);
                 let mut failed = failed.lock().unwrap_or_else(PoisonError::into_inner);
-                // Of several, the first one: so that it does not depend on which was faster.
+                // Report the lowest failing seed, so that the result does not depend on thread timing.
                 if failed.as_ref().is_none_or(|(first, _)| seed < *first) {
                     *failed = Some((seed, wrong));
                 }
@@ -307,17 +309,17 @@ impl<C: Container> Simulation<C> {
         }
     }
 
-    /// Runs one seed, or a part of what it does.
+    /// Runs one seed, or part of its schedule.
     ///
     /// # Errors
-    /// When there is nothing to simulate, or the part is none of the seed's.
+    /// Fails if the simulation cannot run, or if `kept` is not a part of the seed's schedule.
     pub fn run_one(&self, seed: u64, kept: &Kept, looked: Looked) -> Result<Run, String> {
         let whole = Schedule::draw(seed, &self.wanted);
         whole.has(kept).map_err(|why| format!("seed {seed} has no such part: {why}"))?;
         run(&whole.keep(kept), &self.subject, looked)
     }
 
-    /// Runs what a failure named, with all that happens.
+    /// Reproduces the run named in a failure report and prints its full trace.
     fn again(&self, again: &str) -> Result<Passed, Failed> {
         let (seed, kept) = again.split_once(';').unwrap_or((again, ""));
         let unusable = |why: String| Failed::Unusable(format!("{AGAIN} is SEED or SEED;PART, not {again:?}: {why}"));
@@ -351,7 +353,7 @@ impl<C: Container> Simulation<C> {
         });
         let schedule = whole.keep(&kept);
         let looked = Looked { messages: true, view: self.view, print: false };
-        // To its end, even if nobody waits for anything else.
+        // Complete this run even if the simulation was stopped.
         let mut subject = self.subject.clone();
         subject.stopped = Arc::default();
         let run = run(&schedule, &subject, looked).expect("it ran before");
@@ -361,7 +363,8 @@ impl<C: Container> Simulation<C> {
     }
 }
 
-/// Tells of a failure at once, and of each tenth of the seeds. Past the capture of tests, which shows nothing before the end.
+/// Reports a failure immediately, and progress after each tenth of the seeds. Bypasses the test harness's output
+/// capture, which shows nothing until the test ends.
 fn by_the_way(progress: &Progress) {
     let is_told = match progress {
         Progress::Seeds { held, of } => held.is_multiple_of(of.div_ceil(10)),
@@ -369,13 +372,12 @@ fn by_the_way(progress: &Progress) {
         Progress::Shrinking { .. } => false,
     };
     if is_told {
-        // Whoever cannot be told goes without.
+        // Progress output is best effort.
         let _ = writeln!(std::io::stderr(), "{progress}");
     }
 }
 
-/// With room for what a container of a user's does, wherever it is called from: what broke on one thread must not overflow
-/// another one as it is repeated.
+/// Uses a fixed, large stack for the user's container, so that reproducing a failure on another thread cannot overflow.
 fn thread_of_its_own() -> std::thread::Builder {
     std::thread::Builder::new().stack_size(8 << 20)
 }
@@ -389,7 +391,7 @@ fn on_its_own_thread<R: Send>(work: impl FnOnce() -> R + Send) -> R {
 }
 
 impl Passed {
-    /// One seed more holds.
+    /// Adds the run of a seed that passed.
     pub fn add(&mut self, run: &Run) {
         self.seeds += 1;
         let performs = run.tally.get("perform");
@@ -400,13 +402,14 @@ impl Passed {
         self.simulated += run.simulated;
     }
 
-    /// Whether nothing is known of the container by them: no call made an action, and calls failed, or there was none.
+    /// Returns whether the container went untested: no action was committed, and either calls failed or there were
+    /// none.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.actions == 0 && (self.failures.calls > 0 || self.tally.get("perform") == 0)
     }
 
-    /// What they came to, in words: without the tally, and without how many they are.
+    /// Returns a text summary, without the event counts and the number of seeds.
     #[must_use]
     pub fn summary(&self) -> String {
         let Passed { tally, actions, failures, simulated, missing, .. } = self;
@@ -432,7 +435,7 @@ impl Passed {
     }
 }
 
-/// So many names of faults are told where they were not asked for.
+/// The maximum number of missing faults that a summary lists by name.
 const MISSING_MAX: usize = 6;
 
 impl fmt::Display for Passed {
@@ -484,7 +487,7 @@ impl fmt::Display for Failed {
                 let Broken { seed, kept, .. } = &**broken;
                 let (kept, thread) = (kept.to_string(), std::thread::current());
                 let part = if kept.is_empty() { String::new() } else { format!(";{kept}") };
-                // Tests have threads of their names.
+                // The test harness names each thread after its test.
                 let test = match thread.name().filter(|name| *name != "main") {
                     Some(test) => format!("cargo test {test} -- --exact --nocapture"),
                     None => "cargo run".into(),

@@ -1,4 +1,4 @@
-//! The places of nodes, which come and go: what is in each, and how it is to fare.
+//! Slots: the simulation's state for each node, which persists across restarts.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,33 +13,33 @@ use crate::logs::DiskNumber;
 use crate::observed::Observed;
 use crate::program::Program;
 
-/// The place of one node, which comes and goes.
+/// The state of one node across restarts.
 pub(crate) struct Slot<C: Container> {
     pub(crate) node: Option<Node<Observed<C>>>,
     pub(crate) life: Option<Life>,
     pub(crate) opening: u64,
     pub(crate) disk: SlotDisk,
-    /// How it is to die as it opens next, if it is.
+    /// The crash scheduled for the node's next startup, if any.
     pub(crate) next_death: Option<NextDeath>,
-    /// A fault has it in hand.
+    /// Whether a fault has reserved the node.
     pub(crate) busy: bool,
-    /// It is paused, or was a moment ago.
+    /// Whether the node is paused or has only just resumed.
     pub(crate) stands_still: bool,
-    /// It may stop by itself, or not open, for these.
+    /// The reasons for which the node may stop or fail to open.
     pub(crate) excuses: BTreeSet<Excuse>,
-    /// What its wall clock is ahead by.
+    /// How far the node's wall clock is ahead.
     pub(crate) clock_ms: Arc<AtomicI64>,
-    /// The version of its container is another one.
+    /// Added to the version of the node's container.
     pub(crate) version_ahead: u32,
-    /// The program of its next start.
+    /// The program for the node's next start.
     pub(crate) program: Program,
-    /// Somebody took its seat, or tried to: it has to be given it again.
+    /// A fault demoted or removed the node, or tried to, so it must be added as a voter again.
     pub(crate) unseated: bool,
-    /// The last place that it was seen at.
+    /// The last index observed on the node.
     pub(crate) index: u64,
 }
 
-/// Why a node may stop by itself, or not open.
+/// An expected reason for a node to stop or fail to open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Excuse {
     /// Its disk fails.
@@ -55,10 +55,10 @@ pub(crate) enum Excuse {
 }
 
 impl Excuse {
-    /// Whether this is the reason that it gives: no other fault may hide behind it.
+    /// Returns whether the error message `why` matches this excuse, so that the excuse cannot hide other failures.
     pub(crate) fn explains(self, why: &str) -> bool {
         match self {
-            // The file is named, or what was read from it.
+            // The message names the file, or the data read from it.
             Excuse::Disk => why.contains(DIRECTORY),
             Excuse::Damage => why.contains(DIRECTORY) || why.contains("cannot be used"),
             Excuse::Removed => why.contains("was removed from its cluster"),
@@ -80,16 +80,16 @@ pub(crate) struct Life {
     pub(crate) program: Program,
 }
 
-/// When a node is to die that is about to be opened.
+/// A crash scheduled for a node's startup.
 #[derive(Clone, Copy)]
 pub(crate) struct NextDeath {
     pub(crate) at: Strikes,
-    /// The one after so many.
+    /// The number of polls or disk operations that complete before the crash.
     pub(crate) nth: u64,
     pub(crate) keep: Keep,
 }
 
-/// At what.
+/// The kind of event at which a crash happens.
 #[derive(Clone, Copy)]
 pub(crate) enum Strikes {
     /// A poll of one of its tasks.
@@ -98,14 +98,14 @@ pub(crate) enum Strikes {
     AtDisk,
 }
 
-/// How it is to die.
+/// How a crash affects the node's disk.
 pub(crate) struct Death {
     pub(crate) keep: Mutex<Keep>,
     /// The disk has crashed already.
     pub(crate) by_disk: AtomicBool,
 }
 
-/// What a node writes on.
+/// A node's disk.
 #[derive(Clone)]
 pub(crate) struct SlotDisk {
     pub(crate) number: DiskNumber,
@@ -118,10 +118,10 @@ pub(crate) enum Medium {
     Files(SimulatedFiles, FileDisk),
 }
 
-/// Where a disk of files has them.
+/// The data directory of simulated file disks.
 pub(crate) const DIRECTORY: &str = "/data";
 
-/// A file of a disk, and its content.
+/// Returns the path and content of each file on a disk, sorted by name.
 pub(crate) fn files_of(files: &SimulatedFiles) -> Vec<(std::path::PathBuf, Vec<u8>)> {
     let directory = Path::new(DIRECTORY);
     let mut names = conflux::disk::Files::list(files, directory).unwrap_or_default();

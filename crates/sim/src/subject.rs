@@ -1,4 +1,4 @@
-//! What is simulated: a container, and what is asked of it.
+//! The subject of a simulation: a container and the calls made to it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,16 +14,16 @@ type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
 type Fatal = Arc<dyn Fn(&Failure) -> bool + Send + Sync>;
 type Draw<C> = Arc<dyn Fn(&mut Random) -> <C as Container>::Method + Send + Sync>;
 
-/// A container, made as often as there are nodes, and calls of it.
+/// A container factory and a call generator.
 pub(crate) struct Subject<C: Container> {
     make: Make<C>,
-    /// Where they are not the container's own samples.
+    /// Generates calls. If `None`, the container's own samples are used.
     pub(crate) draw: Option<Draw<C>>,
-    /// Failures of calls by which a run ends.
+    /// Selects the call failures that end a run.
     pub(crate) fatal: Option<Fatal>,
-    /// In two runs of three, an operator upgrades the cluster now and then.
+    /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
     pub(crate) has_upgrades: bool,
-    /// Nobody waits for it any more.
+    /// Set to stop the simulation early.
     pub(crate) stopped: Arc<AtomicBool>,
 }
 
@@ -62,7 +62,7 @@ impl<C: Container> Subject<C> {
         (self.make)()
     }
 
-    /// A call, drawn; `None` when there is nothing to call this time.
+    /// Generates a call. Returns `None` if there is nothing to call this time.
     pub(crate) fn call(&self, container: &C, random: &mut Random) -> Result<Option<C::Method>, Wrong> {
         let broken = |error: String| Wrong::new(Promise::Samples, error);
         match &self.draw {

@@ -1,11 +1,11 @@
-//! How often each thing happened: a simulation that never does what it is for proves nothing.
+//! Event counts, which show whether a simulation exercised the cases it is meant to test.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::fault::FaultKind;
 
-/// Counts by name.
+/// Event counts by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally(BTreeMap<&'static str, u64>);
 
@@ -22,18 +22,18 @@ impl Tally {
         other.iter().for_each(|(what, times)| self.add_times(what, times));
     }
 
-    /// How often something happened.
+    /// Returns how often the named event happened.
     #[must_use]
     pub fn get(&self, what: &str) -> u64 {
         self.0.get(what).copied().unwrap_or_default()
     }
 
-    /// Everything that happened, by name.
+    /// Iterates over the events and their counts, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.0.iter().map(|(what, times)| (*what, *times))
     }
 
-    /// Those of some faults that never happened.
+    /// Returns the faults in `wanted` that never happened.
     #[must_use]
     pub fn missing(&self, wanted: &[FaultKind]) -> Vec<FaultKind> {
         wanted.iter().copied().filter(|kind| self.get(kind.name()) == 0).collect()

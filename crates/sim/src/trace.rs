@@ -1,4 +1,4 @@
-//! What happened, in order: hashed, with the last of it kept, and all of it where somebody wants to look at it.
+//! The trace of a run. Events are hashed in order. The last ones are always kept, and all of them on request.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ use crate::lane::Lane;
 use crate::observed::fnv;
 use crate::view::{Arrow, View};
 
-/// How many of the last lines are kept for a failure, of messages and of all else.
+/// The number of lines kept for a failure report, separately for messages and for other events.
 const TAIL: usize = 40;
 
 pub(crate) struct Trace {
@@ -26,20 +26,20 @@ struct Told {
     hash: u64,
     /// How many lines so far.
     said: u64,
-    /// The last lines, numbered: of all but messages, and of messages, of which there are many more.
+    /// The last lines with their numbers: first other events, then the far more frequent messages.
     tails: [VecDeque<(u64, String)>; 2],
-    /// Everything, for a viewer.
+    /// The full trace for a viewer, if requested.
     view: Option<View>,
     print: bool,
 }
 
 thread_local! {
-    /// The trace of what this thread runs.
+    /// The trace of this thread's current run.
     static RUNNING: RefCell<Weak<Trace>> = const { RefCell::new(Weak::new()) };
 }
 
-/// Puts what a node or its container logs into the trace of the run that this thread is in the middle of, where all of that
-/// is printed or kept. It has no part in the hash: who listens decides nothing.
+/// Adds log output from a node or container to the trace of this thread's current run, if that trace is printed or
+/// kept. The text is not hashed, so logging cannot change a run's hash.
 pub fn log(text: &str) {
     let running = RUNNING.with_borrow(Weak::upgrade);
     if let Some(trace) = running {
@@ -48,12 +48,12 @@ pub fn log(text: &str) {
 }
 
 impl Trace {
-    /// What is [logged](log) on this thread from now on goes here.
+    /// Directs this thread's [log output](log) to this trace.
     pub(crate) fn listen(self: &Arc<Self>) {
         RUNNING.set(Arc::downgrade(self));
     }
 
-    /// `view`: everything is kept, for [`view`](Self::view).
+    /// If `view` is set, all events are kept for [`view`](Self::view).
     pub(crate) fn new(view: bool, print: bool) -> Self {
         let told = Told { hash: fnv(&[]), said: 0, tails: Default::default(), view: view.then(View::default), print };
         Trace { begun: Instant::now(), told: Mutex::new(told) }
@@ -68,7 +68,7 @@ impl Trace {
         self.put(lane, &what.to_string(), true);
     }
 
-    /// The same of a perform, which begins; in a view, an arrow goes from here to its answer.
+    /// Traces the start of a perform. A viewer shows an arrow from here to its answer.
     pub(crate) fn say_begun(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
         self.say(Lane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
@@ -76,7 +76,7 @@ impl Trace {
         }
     }
 
-    /// The same of a perform that is answered.
+    /// Traces the answer to a perform.
     pub(crate) fn say_answered(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
         self.say(Lane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
@@ -84,7 +84,7 @@ impl Trace {
         }
     }
 
-    /// Says what becomes of a message. A view has it in the lanes of its sender and of whom it reaches.
+    /// Traces what happens to a message. A viewer shows it in the lanes of its sender and receiver.
     pub(crate) fn message(&self, (from, to): (usize, usize), frame: &Bytes, what: &str, fate: Fate) {
         let (sender, receiver) = (Lane::Node(from), Lane::Node(to));
         let becomes = match fate {
@@ -118,7 +118,7 @@ impl Trace {
             told.hash = (told.hash ^ fnv(line.as_bytes())).wrapping_mul(0x0000_0100_0000_01b3);
         }
         if told.print {
-            // Whoever reads may have enough of it.
+            // The reader may have closed the pipe.
             let _ = writeln!(std::io::stdout().lock(), "{line}");
         }
         if lane != Lane::Network
@@ -138,7 +138,7 @@ impl Trace {
         tail.push_back((number, line));
     }
 
-    /// Something lasts from now on, for a viewer. It is known again by `key`.
+    /// Starts a span for a viewer, identified by `key`.
     pub(crate) fn begin_span(&self, key: u64, name: &'static str, what: fmt::Arguments<'_>) {
         let now = self.now();
         if let Some(view) = &mut self.lock().view {
@@ -146,7 +146,7 @@ impl Trace {
         }
     }
 
-    /// It is over, if it began.
+    /// Ends the span with this key, if there is one.
     pub(crate) fn end_span(&self, key: u64) {
         let now = self.now();
         if let Some(view) = &mut self.lock().view {
@@ -165,7 +165,7 @@ impl Trace {
         lines.into_iter().map(|(_, line)| line.clone()).collect()
     }
 
-    /// Everything, for a viewer, under a title; where it was to be kept.
+    /// Takes the full trace and formats it for a viewer. Returns `None` if it was not kept.
     pub(crate) fn view(&self, title: &str) -> Option<String> {
         let view = self.lock().view.take()?;
         Some(view.text(title))

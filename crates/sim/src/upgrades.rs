@@ -1,4 +1,4 @@
-//! The operator: upgrades by command, and deploys node by node, while everything else happens.
+//! The simulated operator, who upgrades by command and by rolling deploys while calls and faults continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +13,19 @@ use crate::names::name;
 use crate::program::{BROKEN, EditionNumber, Program};
 use crate::world::World;
 
-/// What the numbers of these are drawn by, beside those of others.
+/// Identifies this module's random number streams.
 const DRAWN_AS: u64 = 4_000_000;
 
 /// How long the operator waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// How often the operator looks whether something has happened.
+/// The operator's polling interval.
 const LOOK: Duration = Duration::from_millis(50);
 
 struct Operator<C: Container> {
     world: Arc<World<C>>,
     random: Random,
-    /// All nodes had a script in their data at one time.
+    /// Whether all nodes have at some point had a script stored in their data.
     is_script_saved: bool,
 }
 
@@ -35,7 +35,7 @@ pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
         return;
     }
     let mut operator = Operator { random: world.random(DRAWN_AS), world: world.clone(), is_script_saved: false };
-    // Nodes with different programs found no cluster.
+    // Nodes with different programs cannot found a cluster.
     while world.known().logs.committed.is_empty() {
         sleep(LOOK).await;
     }
@@ -89,7 +89,8 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Overtakes a deploy by a command, completes it, and reboots all nodes. The history checks that the files never run.
+    /// Supersedes a partial deploy with a command, completes the deploy, and reboots all nodes. The history checks that
+    /// the deployed files never run.
     async fn overtake(&mut self, number: EditionNumber) {
         let world = self.world.clone();
         let files = Program::Script(number);
@@ -107,7 +108,7 @@ impl<C: Container> Operator<C> {
 
     async fn next_release(&mut self, number: EditionNumber) {
         if chance(&mut self.random, 30) {
-            // Too early: some nodes still run the last release.
+            // Upgrade too early, while some nodes still run the previous release.
             self.roll(Program::Script(0), 2).await;
             self.ask_for(number).await;
             self.roll(Program::Script(0), usize::MAX).await;
@@ -128,7 +129,7 @@ impl<C: Container> Operator<C> {
         }
         let (before, next) = (Program::rust(first, last), Program::rust(last, last + 1));
         if !self.deploy(next).await {
-            // The restarted nodes may have been all voters: an upgrade may be on its way.
+            // The restarted nodes may have included all voters, so an upgrade may be in progress.
             self.settle().await;
             if self.runs() != Some(next.runs()) {
                 return;
@@ -144,7 +145,7 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Waits until all that is in a log now is committed or lost, or an upgrade has left the deployed program behind.
+    /// Waits until all current log entries are committed or lost, or an upgrade has made the deployed program outdated.
     async fn settle(&self) {
         let held = {
             let known = self.world.known();
@@ -159,7 +160,7 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Starts the nodes with a program. `false` where the operator stops half-way, and goes back.
+    /// Restarts the nodes with a program. Returns `false` if the operator stops partway and rolls back.
     async fn deploy(&mut self, program: Program) -> bool {
         if chance(&mut self.random, 75) {
             self.roll(program, usize::MAX).await;
@@ -174,7 +175,7 @@ impl<C: Container> Operator<C> {
         false
     }
 
-    /// Restarts up to so many nodes with a program, one after the other.
+    /// Restarts up to `nodes_max` nodes with a program, one at a time.
     async fn roll(&mut self, program: Program, nodes_max: usize) {
         let world = self.world.clone();
         world.say(Lane::World, format_args!("{program:?} is deployed"));
@@ -182,7 +183,7 @@ impl<C: Container> Operator<C> {
         let slots = world.known().slots.len();
         let first = self.random.below(slots as u64) as usize;
         for node in (0..slots).map(|nth| (first + nth) % slots).take(nodes_max) {
-            // An older disk that is put in for a while keeps the program that it was opened with.
+            // While an old disk is temporarily back in use, its node keeps the program it was opened with.
             while world.known().has_disk_aside {
                 sleep(LOOK).await;
             }
@@ -204,10 +205,11 @@ impl<C: Container> Operator<C> {
         self.world.known().history.editions.last()
     }
 
-    /// Waits until the cluster has upgraded to what was deployed. Now and then the operator does not wait for nodes that are down.
+    /// Waits until the cluster has upgraded to the deployed program. Sometimes requests the upgrade instead of waiting
+    /// for nodes that are down.
     async fn await_upgrade(&mut self, before: Option<EditionNumber>, edition: EditionNumber) {
         let mut asks_at = chance(&mut self.random, 25).then(|| Instant::now() + Duration::from_secs(1));
-        // An earlier command that comes late ends the deploy.
+        // An earlier command that takes effect late also ends the deploy.
         while self.runs() == before {
             if asks_at.take_if(|at| *at <= Instant::now()).is_some() {
                 self.ask(NewEdition::started_with()).await;
@@ -219,7 +221,7 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Whether all nodes have a snapshot from behind the last upgrade. A disk that is set aside comes back without one.
+    /// Returns whether all nodes have a snapshot that includes the last upgrade. A disk that is set aside has none.
     fn have_all_saved(&self) -> bool {
         let known = self.world.known();
         !known.has_disk_aside
@@ -229,7 +231,7 @@ impl<C: Container> Operator<C> {
             })
     }
 
-    /// Asks for a script, and holds the answer against the history.
+    /// Requests an upgrade to a script and checks the answer against the history.
     async fn ask_for(&mut self, number: EditionNumber) {
         let answer = self.ask(NewEdition::new([number].into())).await;
         let checked = match answer {
@@ -240,7 +242,7 @@ impl<C: Container> Operator<C> {
         self.world.check(checked);
     }
 
-    /// Asks any node for an upgrade. The answer, if there is one, is its index or a refusal.
+    /// Requests an upgrade on a random node. Returns its index or the reason for refusal, or `None` without an answer.
     async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, String>> {
         let (world, open) = (&self.world, self.world.open_nodes());
         let at = (!open.is_empty()).then(|| pick(&mut self.random, &open))?;
@@ -252,7 +254,7 @@ impl<C: Container> Operator<C> {
             false => edition,
         };
         world.say(Lane::World, format_args!("{} asks for {edition:?}", node.id()));
-        // In the node's process: outside of one, the code would be loaded on a real thread.
+        // Run inside the node's process. Outside of one, the code would be loaded on a real thread.
         let asked = world.process(at).spawn(async move { timeout(PATIENCE, node.upgrade(edition)).await.ok() });
         match asked.await.ok().flatten() {
             Some(Ok(edition)) => {

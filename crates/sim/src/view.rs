@@ -1,7 +1,7 @@
-//! Everything that happened, for a viewer: in the Trace Event Format that Chrome's had, which Perfetto reads.
+//! Writes a run's full trace in Chrome's Trace Event Format, which Perfetto reads.
 //!
-//! Each node has a lane, with a slice for all that happens there, and arrows go from what is sent to where it arrives, and from
-//! a perform to its answer. What lasts, as a fault does, has a lane by its name.
+//! Each node has a lane with one slice per event. Arrows connect the sending of a message to its arrival, and a perform
+//! to its answer. Spans, such as faults, get one lane per name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +9,18 @@ use serde_json::json;
 
 use crate::lane::Lane;
 
-/// How wide a slice is at most, in microseconds.
+/// The maximum width of a slice, in microseconds.
 const WIDTH_MAX: u64 = 1_000;
 
-/// A viewer knows processes and their threads: a run is one process, and each lane a thread.
+/// Viewers show processes and threads: a run is one process, and each lane a thread.
 const PROCESS: usize = 1;
 
-/// What an arrow is for, from its beginning to its end.
+/// The key that matches the start of an arrow to its end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Arrow {
     /// A perform, by its number.
     Perform(usize),
-    /// A message on a link, by where its bytes are: they stay there for as long as it is under way.
+    /// A message, by sender, receiver and the address of its bytes, which is stable while it is in flight.
     Message(usize, usize, usize),
 }
 
@@ -28,7 +28,7 @@ pub(crate) enum Arrow {
 pub(crate) struct View {
     slices: Vec<Slice>,
     spans: Vec<Span>,
-    /// The slices where arrows begin that have no end yet.
+    /// The start slices of arrows that have not ended yet.
     begun: BTreeMap<Arrow, usize>,
 }
 
@@ -37,32 +37,32 @@ struct Slice {
     /// When it happened, in simulated microseconds.
     instant: u64,
     name: String,
-    /// The arrow at it, which has the number of the slice that it begins at.
+    /// The attached arrow, identified by the number of its start slice.
     arrow: Option<usize>,
 }
 
 struct Span {
-    /// By which it is known again.
+    /// Identifies the span for `end_span`.
     key: u64,
     name: &'static str,
     text: String,
     begin: u64,
-    /// None where it lasts to the end.
+    /// `None` if the span lasts until the end of the run.
     end: Option<u64>,
 }
 
 impl View {
-    /// Something happens in a lane.
+    /// Adds an event to a lane.
     pub(crate) fn put(&mut self, lane: Lane, now: u64, name: String) {
         self.slices.push(Slice { lane, instant: now, name, arrow: None });
     }
 
-    /// An arrow begins at what happened last.
+    /// Starts an arrow at the latest event.
     pub(crate) fn begin(&mut self, arrow: Arrow) {
         self.begun.insert(arrow, self.slices.len() - 1);
     }
 
-    /// It ends there, if it is one that began.
+    /// Ends an arrow at the latest event, if the arrow was started.
     pub(crate) fn end(&mut self, arrow: &Arrow) {
         let Some(beginning) = self.begun.remove(arrow) else { return };
         self.slices[beginning].arrow = Some(beginning);
@@ -71,24 +71,22 @@ impl View {
         }
     }
 
-    /// Something lasts from now on.
     pub(crate) fn begin_span(&mut self, key: u64, name: &'static str, now: u64, text: String) {
         self.spans.push(Span { key, name, text, begin: now, end: None });
     }
 
-    /// It is over.
     pub(crate) fn end_span(&mut self, key: u64, now: u64) {
         if let Some(span) = self.spans.iter_mut().find(|span| span.key == key) {
             span.end = Some(now);
         }
     }
 
-    /// All of it, with an event a line: so it can be read, and compared, without a viewer, too.
+    /// Formats the trace with one event per line, so that it can also be read and diffed without a viewer.
     pub(crate) fn text(self, title: &str) -> String {
         let last = self.slices.last().map_or(0, |slice| slice.instant);
         let places = places(&self.slices);
         let lanes: BTreeSet<Lane> = self.slices.iter().map(|slice| slice.lane).collect();
-        // A lane with the number of the process would be called its main thread.
+        // A viewer would label a lane with the process's id as the main thread.
         let lanes: BTreeMap<Lane, usize> = lanes.into_iter().zip(PROCESS + 1..).collect();
         let named = |kind: &str, lane: usize, name: &str| {
             let event = json!({ "name": kind, "ph": "M", "pid": PROCESS, "tid": lane, "args": { "name": name } });
@@ -124,8 +122,8 @@ impl View {
     }
 }
 
-/// Where each slice begins, and how wide it is. Much happens at one simulated instant, and nothing takes any time: to be seen,
-/// and in its order, it is laid out in the room before the next instant.
+/// Returns the start and width of each slice. Events take no simulated time and many share an instant, so they are
+/// spread in order over the time until the next instant.
 fn places(slices: &[Slice]) -> Vec<(u64, u64)> {
     let mut places = Vec::with_capacity(slices.len());
     let mut free = 0;

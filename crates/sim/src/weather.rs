@@ -1,4 +1,4 @@
-//! What is between nodes at present: all that was put there and not lifted yet, each by itself.
+//! The active network faults. Each is added and removed independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,21 +8,21 @@ use conflux::channel::Faults;
 
 use crate::names::{NODES_MAX, name};
 
-/// One thing between nodes.
+/// A network fault.
 #[derive(Clone, Debug)]
 pub(crate) enum Between {
-    /// Only those in one group hear each other. Of several partitions, the last one holds.
+    /// Only nodes in the same group can communicate. If several partitions are active, the latest applies.
     Parted(Vec<Vec<&'static str>>),
-    /// The second does not hear the first.
+    /// Messages from the first node to the second are dropped.
     Cut(&'static str, &'static str),
-    /// What the first sends to the second takes so much longer.
+    /// Messages from the first node to the second are delayed by this much.
     Slow(&'static str, &'static str, Duration),
-    /// Something befalls messages by chance. Of several, the worst holds.
+    /// Random faults on all messages. If several are active, the worst of each rate applies.
     Rain(Faults),
 }
 
 impl Between {
-    /// The links that it is on, each from one to another; of what befalls all of them, none.
+    /// Returns the affected links as (sender, receiver) pairs, or none for a fault that affects all links.
     pub(crate) fn links(&self) -> Vec<(&'static str, &'static str)> {
         match self {
             Between::Cut(from, to) | Between::Slow(from, to, _) => vec![(*from, *to)],
@@ -39,8 +39,8 @@ impl Between {
     }
 }
 
-/// How far nodes are from each other, one way, in runs of that seed: as in one building, on one continent, or on two. It stays
-/// when all faults end.
+/// Returns the one-way latency between nodes for a seed, as within a building, a continent or across two. It remains
+/// after the faults end.
 #[must_use]
 pub(crate) fn distance(seed: u64) -> Duration {
     Duration::from_millis(match seed % 16 {
@@ -50,7 +50,7 @@ pub(crate) fn distance(seed: u64) -> Duration {
     })
 }
 
-/// All of it. What is on the channel is set anew with each change.
+/// All active network faults. Each change reconfigures the channel.
 #[derive(Debug)]
 pub(crate) struct Weather {
     channel: MemoryChannel,
@@ -60,14 +60,14 @@ pub(crate) struct Weather {
 }
 
 impl Weather {
-    /// Nodes are so far from each other, whatever else is between them.
+    /// `distance` is the base latency between nodes.
     pub(crate) fn new(distance: Duration, channel: MemoryChannel) -> Weather {
         let weather = Weather { channel, distance, put: 0, present: BTreeMap::new() };
         weather.set();
         weather
     }
 
-    /// Puts something between nodes, to be lifted by its number.
+    /// Adds a fault and returns its number for `lift`.
     pub(crate) fn put(&mut self, between: Between) -> u64 {
         self.put += 1;
         self.present.insert(self.put, between);
@@ -75,7 +75,7 @@ impl Weather {
         self.put
     }
 
-    /// Lifts one thing, if it is still there.
+    /// Removes a fault if it is still active.
     pub(crate) fn lift(&mut self, number: u64) {
         self.present.remove(&number);
         self.set();

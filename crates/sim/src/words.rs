@@ -1,16 +1,16 @@
-//! Calls, actions and states in words: as JSON, and not too long.
+//! Formats calls, actions and states for messages, as truncated JSON.
 
 use conflux::Payload;
 use conflux::difference::paths_that_differ;
 use serde_json::Value;
 
-/// How much of a call or an action is told.
+/// The maximum number of characters shown of a call or an action.
 const CALL_CHARS: usize = 80;
 
-/// How much of a state.
+/// The maximum number of characters shown of a state.
 const STATE_CHARS: usize = 400;
 
-/// A call as a line has it: the method, and its arguments.
+/// Formats a call as it would be typed: the method, then its arguments.
 pub(crate) fn call(method: &impl Payload) -> String {
     let said = match method.to_json() {
         Err(error) => format!("a call that cannot be written: {error}"),
@@ -38,7 +38,7 @@ pub(crate) fn state(state: &impl Payload) -> String {
     json(state, STATE_CHARS)
 }
 
-/// Where one value differs from another first.
+/// Describes the first difference between two values.
 pub(crate) fn difference(one: &impl Payload, other: &impl Payload) -> Option<String> {
     let (one, other) = (one.to_json().ok()?, other.to_json().ok()?);
     paths_that_differ(&one, &other).first().map(|difference| {
@@ -59,7 +59,7 @@ fn cut(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// So many of something, in words.
+/// Formats a count with a singular or plural noun.
 pub(crate) fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,4 +1,4 @@
-//! The cluster under simulation, and all that is known of it.
+//! The simulated cluster and everything observed about it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicI64;
@@ -41,7 +41,7 @@ pub(crate) struct World<C: Container> {
     pub(crate) channel: MemoryChannel,
     pub(crate) trace: Arc<Trace>,
     pub(crate) decided: Arc<Calls<C>>,
-    /// Rung when a promise is broken.
+    /// Notified when a promise is broken.
     pub(crate) alarm: Arc<Notify>,
     known: Mutex<Known<C>>,
 }
@@ -53,32 +53,32 @@ pub(crate) struct Known<C: Container> {
     membership: SafeMembership,
     pub(crate) history: History<C>,
     pub(crate) tries: Vec<Try>,
-    /// The try of each call that has one only.
+    /// The attempt number of each call, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
-    /// What had been told when each call was first asked for: the highest index.
+    /// For each call, the highest index reported before its first attempt.
     told_before: BTreeMap<u64, u64>,
-    /// The entries that leaders proposed, with who did.
+    /// The entries that leaders proposed, each with its proposer.
     #[cfg(test)]
     pub(crate) proposed: Vec<(MemberId, Line)>,
     pub(crate) listeners: Vec<Listener>,
     pub(crate) tally: Tally,
     pub(crate) wrong: Option<Wrong>,
-    /// The highest index that any caller was told.
+    /// The highest index reported to any caller.
     pub(crate) told: u64,
-    /// Callers and faults go on.
+    /// Whether calls and faults are still being generated.
     pub(crate) going: bool,
-    /// Performs whose answers are still waited for.
+    /// The number of performs that are waiting for an answer.
     pub(crate) waiting: u64,
-    /// Somebody changes who the members are, or what they remember.
+    /// Whether a fault that changes the membership or destroys a disk is in progress.
     pub(crate) members_change: bool,
     /// A disk was taken out, and will be put in again.
     pub(crate) has_disk_aside: bool,
     pub(crate) weather: Weather,
-    /// The next call is so many bytes longer.
+    /// The padding for the next call, in bytes.
     pub(crate) huge: Option<u32>,
-    /// Somebody has the place of those that come and go.
+    /// Whether the guest slot, for a node that joins and leaves, is in use.
     pub(crate) guest: bool,
-    /// The program that the operator put on machines last.
+    /// The program that the operator deployed last.
     pub(crate) deployed: Program,
     pub(super) openings: u64,
     leaders: BTreeMap<usize, u64>,
@@ -135,10 +135,10 @@ impl<C: Container> World<C> {
         };
         let world =
             World { subject, channel, trace, decided, alarm: Arc::default(), known: Mutex::new(known), schedule };
-        // One more, for a node that comes and goes: see [`FaultKind::Join`](crate::FaultKind::Join).
+        // One extra slot for a node that joins and leaves: see [`FaultKind::Join`](crate::FaultKind::Join).
         for node in 0..=world.schedule.settings.nodes {
             let disk = world.new_disk();
-            // Wall clocks differ: nothing but the stamps for people may depend on them.
+            // Wall clocks differ between nodes: only informational timestamps may depend on them.
             let ahead = world.random(1000 + node as u64).below(7_200_000);
             world.known().slots.push(Slot {
                 node: None,
@@ -157,13 +157,13 @@ impl<C: Container> World<C> {
             });
         }
         let world = Arc::new(world);
-        // First of all let go of what is known: whoever notes what is wrong takes it.
+        // Release the lock first, because `check` takes it.
         let begun = world.known().history.begin();
         world.check(begun);
         Ok(world)
     }
 
-    /// Never held across an await, nor while a node is called that might call back.
+    /// Locks the state. Never hold the guard across an await or a call into a node that might call back.
     pub(crate) fn known(&self) -> MutexGuard<'_, Known<C>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -176,7 +176,7 @@ impl<C: Container> World<C> {
         self.trace.say(lane, what);
     }
 
-    /// Takes note of a broken promise. Only the first one counts: what comes after it may be no more than its echo.
+    /// Records a violation. Only the first is kept, because later ones may just be its consequences.
     pub(crate) fn note(&self, wrong: Wrong) {
         {
             let mut known = self.known();
@@ -199,7 +199,7 @@ impl<C: Container> World<C> {
         self.known().going
     }
 
-    /// Chance for one use.
+    /// Returns a separate random number stream for the purpose `what`.
     pub(crate) fn random(&self, what: u64) -> Random {
         let mut random = Random::new(self.schedule.seed);
         Random::new(random.next_u64() ^ what.wrapping_mul(0xd6e8_feb8_6659_fd93))
@@ -235,7 +235,7 @@ impl<C: Container> World<C> {
         Process::clone(&known.slots[node].life.as_ref().expect("a node that is open lives").process)
     }
 
-    /// Those that are open.
+    /// Returns the numbers of the open nodes.
     pub(crate) fn open_nodes(&self) -> Vec<usize> {
         let known = self.known();
         (0..known.slots.len()).filter(|node| known.slots[*node].node.is_some()).collect()
@@ -247,7 +247,7 @@ impl<C: Container> World<C> {
         nodes.iter().position(leads)
     }
 
-    /// Counts what crashes took from a disk since it was looked at last.
+    /// Counts the writes that crashes have lost or torn on a node's disk since the last call.
     pub(crate) fn count_losses(&self, node: usize) {
         let mut known = self.known();
         if let Medium::Files(files, _) = &known.slots[node].disk.medium {
@@ -257,7 +257,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Takes note of a perform that is about to start.
+    /// Records a perform that is about to start and returns its attempt number.
     pub(crate) fn began(&self, method: &Tagged<C::Method>, node: usize, opening: u64, chosen: Option<String>) -> usize {
         let tag = method.tag;
         let mut known = self.known();
@@ -285,7 +285,7 @@ impl<C: Container> World<C> {
         number
     }
 
-    /// Takes note of what a caller was told of a try; `tag` is the call it is about.
+    /// Records and checks the answer to an attempt of the call `tag`.
     pub(crate) fn told(&self, number: usize, tag: u64, claim: Claim) {
         let mut guard = self.known();
         let known = &mut *guard;
@@ -303,7 +303,7 @@ impl<C: Container> World<C> {
         drop(guard);
         self.trace.say_answered(node, number, format_args!("perform {number}: {claim}"));
         self.check(checked);
-        // A node that performed sees its own effect at once, unless it was told that it does not yet.
+        // A node sees the effect of its own perform immediately, unless the answer was `NotVisible`.
         if let (Some(node), Some(told)) = (shows, claim.index())
             && !matches!(claim, Claim::NotVisible { .. })
         {
@@ -312,7 +312,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Takes note of the session that an opening's calls are in: another one than before means that that one expired.
+    /// Records the session of an opening's calls. A new session means that the previous one expired.
     pub(crate) fn has_session(&self, opening: u64, id: &RequestId) {
         let RequestId::Call(session, _) = id else { return };
         let mut known = self.known();
@@ -325,7 +325,7 @@ impl<C: Container> World<C> {
         self.known().waiting -= 1;
     }
 
-    /// Takes note of what a listener heard.
+    /// Records and checks an event that a subscriber received.
     pub(crate) fn heard(&self, listener: usize, what: &Heard) {
         let mut guard = self.known();
         let known = &mut *guard;
@@ -351,7 +351,7 @@ impl<C: Container> World<C> {
         self.check(checked);
     }
 
-    /// The task that looks at the nodes from outside.
+    /// The task that periodically checks the status and state of each node.
     pub(crate) async fn watch(self: Arc<Self>) {
         while !self.subject.is_stopped() {
             for node in self.open_nodes() {
@@ -402,7 +402,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Where the state of a node differs from that of another one at the same place, or from what is committed.
+    /// Describes how a node's state differs from another node's at the same index, or from the committed state.
     fn difference(&self, node: usize, opened: &Node<Observed<C>>) -> Option<String> {
         let own = opened.state();
         let others = self.open_nodes().into_iter().filter(|other| *other != node);
@@ -425,7 +425,7 @@ impl<C: Container> World<C> {
 }
 
 impl<C: Container> Known<C> {
-    /// Where the history is.
+    /// Returns the position of the committed history.
     pub(crate) fn stand(&self) -> Stand {
         let store = self.history.store();
         Stand { index: self.history.index(), trail: store.state().trail, digest: store.digest().ok() }
@@ -436,7 +436,7 @@ impl<C: Container> Known<C> {
         self.history.editions.last().is_some_and(|edition| !program.follows_to(edition))
     }
 
-    /// Whether a node stops, or does not open, because its program is outdated, and says so.
+    /// Returns whether a node's program is outdated and its error message `why` says so.
     pub(crate) fn is_left_behind(&self, node: usize, why: &str) -> bool {
         let slot = &self.slots[node];
         let is_outdated = slot.life.as_ref().is_some_and(|life| self.is_outdated(life.program));
@@ -452,19 +452,19 @@ impl<C: Container> Known<C> {
         };
     }
 
-    /// A node tells a vote.
+    /// Checks a vote that a node sends.
     pub(crate) fn cast(&self, from: &str, vote: &conflux::observe::Vote) -> Checked {
         let slot = &self.slots[number(from)];
         self.raft.cast(from, self.logs.shelves[slot.disk.number].member.as_ref(), vote)
     }
 
-    /// Which try a call is, of which opening, where it has only one.
+    /// Returns a call's opening and attempt number, if it has only one attempt.
     fn order(tried: &BTreeMap<u64, Option<usize>>, tries: &[Try], tag: u64) -> Option<(u64, usize)> {
         let number = tried.get(&tag).copied().flatten()?;
         Some((tries[number].opening, number))
     }
 
-    /// The vote of a disk is durable.
+    /// Checks a disk's vote once it is durable.
     pub(crate) fn voted(&mut self, disk: DiskNumber) -> Checked {
         let shelf = &self.logs.shelves[disk];
         match (&shelf.member, &shelf.durable.vote) {
@@ -473,7 +473,7 @@ impl<C: Container> Known<C> {
         }
     }
 
-    /// A disk is handed a change.
+    /// Checks and records a change submitted to a disk.
     pub(crate) fn handed(&mut self, disk: DiskNumber, node: usize, noted: &Noted) -> Checked {
         let shelf = &mut self.logs.shelves[disk];
         if let Noted::Identity(Some(incarnation)) = noted {
@@ -500,7 +500,7 @@ impl<C: Container> Known<C> {
         if let Noted::Committed(id) = noted {
             let from = self.logs.committed.len() as u64;
             let log = &self.logs.shelves[disk].present;
-            // Behind a hole it is another's to tell, who has no hole there.
+            // Stop at a gap. A node that has those entries will report them.
             let lines: Vec<_> = (from..=id.index).map_while(|index| log.at(index).cloned()).collect();
             for line in lines {
                 let (tried, tries) = (&self.tried, &self.tries);

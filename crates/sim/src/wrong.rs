@@ -1,8 +1,8 @@
-//! A promise that was broken.
+//! The promises that the simulation checks, and their violations.
 
 use std::fmt;
 
-/// What is promised, and was not kept.
+/// A property that the simulation checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "each is named by its text")]
@@ -68,12 +68,12 @@ impl fmt::Display for Promise {
     }
 }
 
-/// How one was broken.
+/// A violation of a promise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wrong {
-    /// What was promised.
+    /// The broken promise.
     pub promise: Promise,
-    /// What came instead.
+    /// A description of what happened.
     pub what: String,
 }
 
@@ -82,14 +82,14 @@ impl Wrong {
         Wrong { promise, what: what.into() }
     }
 
-    /// Whether it is the same failure as another one, as far as can be told: what is made shorter must not become another.
-    /// A promise of ours is broken in one way mostly; a container has several invariants, and a node many reasons to stop.
+    /// Returns whether two violations appear to be the same, so that shrinking does not switch to a different one. Most
+    /// promises break in only one way, but a container has several invariants and a node has many reasons to stop.
     pub(crate) fn is_like(&self, other: &Wrong) -> bool {
         let by_words = matches!(self.promise, Promise::Liveness | Promise::Invariant);
         self.promise == other.promise && (!by_words || self.reads_like(other))
     }
 
-    /// Whether it is told in the same words: names of nodes and numbers differ.
+    /// Returns whether two messages have the same wording, ignoring node names and numbers.
     pub(crate) fn reads_like(&self, other: &Wrong) -> bool {
         self.words().eq(other.words())
     }
@@ -100,7 +100,7 @@ impl Wrong {
     }
 }
 
-/// So many words of a failure say what it is. Behind them it is told how all nodes are.
+/// The number of leading words that identify a violation. The rest of a message describes the nodes.
 const WORDS: usize = 8;
 
 impl fmt::Display for Wrong {
@@ -111,7 +111,7 @@ impl fmt::Display for Wrong {
 
 pub(crate) type Checked = Result<(), Wrong>;
 
-/// What was broken, unless it holds.
+/// Returns `Ok(())` if the condition holds, or else a violation of the promise with the formatted message.
 macro_rules! hold {
     ($promise:ident, $holds:expr, $($what:tt)+) => {
         if $holds {

@@ -1,4 +1,4 @@
-//! What befalls the members: their seats, their memories, and who comes and goes.
+//! Membership faults: nodes are demoted, lose their disks, join and are removed. A "seat" is the right to vote.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::program::Program;
 use crate::slot::{Excuse, SlotDisk};
 use crate::world::World;
 
-/// Does something to the members, unless somebody else does. Where it takes a memory away, a majority keeps theirs.
+/// Runs a membership fault unless another is in progress. A fault that destroys a disk only runs if a majority keep
+/// theirs.
 pub(super) async fn change_members<C: Container>(
     world: &Arc<World<C>>,
     fault: &Fault,
@@ -34,7 +35,7 @@ pub(super) async fn change_members<C: Container>(
     announce(world, fault);
     let happened = change.await;
     if !takes_memory {
-        // What was asked for and not heard of may still come to be: nobody must lose a memory before.
+        // An unanswered request may still take effect. No disk may be lost before then.
         sleep(LATE_CHANGE).await;
     }
     reseat(world, fault.node).await;
@@ -42,7 +43,7 @@ pub(super) async fn change_members<C: Container>(
     happened
 }
 
-/// By then a change of members that was asked for has come to be, or never does.
+/// After this time, a requested membership change has either taken effect or never will.
 const LATE_CHANGE: Duration = Duration::from_secs(6);
 
 pub(super) async fn seat<C: Container>(world: Arc<World<C>>, fault: Fault) -> bool {
@@ -75,7 +76,7 @@ pub(super) async fn interrupt<C: Container>(world: Arc<World<C>>, fault: Fault) 
     false
 }
 
-/// Whether a change of members is in a node's log, and not committed.
+/// Returns whether a node's log contains an uncommitted membership change.
 fn is_changing<C: Container>(world: &World<C>, node: usize) -> bool {
     let known = world.known();
     let log = &known.logs.shelves[known.slots[node].disk.number].present;
@@ -96,7 +97,7 @@ pub(super) async fn replace<C: Container>(world: Arc<World<C>>, fault: Fault) ->
     let removed = node.remove_member(name(fault.node)).await;
     drop(node);
     if let Err(error) = &removed {
-        // It may come to be removed all the same.
+        // The removal may still take effect.
         world.say(Lane::World, format_args!("{} is not removed, as far as is known: {error}", name(fault.node)));
         sleep(LATE_CHANGE).await;
     }
@@ -105,9 +106,9 @@ pub(super) async fn replace<C: Container>(world: Arc<World<C>>, fault: Fault) ->
     removed.is_ok()
 }
 
-/// A node that never was comes, votes with the others, and is let go again.
+/// Adds a new node as a voter, then removes it again.
 pub(super) async fn join<C: Container>(world: Arc<World<C>>, fault: Fault) -> bool {
-    // Before there is a cluster, it would be one of those who found it.
+    // Before the cluster exists, the node would become a founder.
     if world.known().logs.committed.is_empty() {
         return false;
     }
@@ -142,7 +143,7 @@ pub(super) async fn join<C: Container>(world: Arc<World<C>>, fault: Fault) -> bo
     seated
 }
 
-/// Gives a node a disk with nothing on it.
+/// Restarts a node on an empty disk.
 pub(super) async fn fresh<C: Container>(world: &Arc<World<C>>, node: usize, keep: Keep) {
     let life = seize_when_free(world, node).await;
     kill(world, node, &life, keep);
@@ -151,7 +152,7 @@ pub(super) async fn fresh<C: Container>(world: &Arc<World<C>>, node: usize, keep
     world.open(node).await;
 }
 
-/// Gives a node that is down another disk. Whatever was wrong was so with the one before.
+/// Replaces the disk of a stopped node. Clears its excuses, which applied to the old disk.
 pub(super) fn put_in<C: Container>(world: &World<C>, node: usize, disk: SlotDisk) {
     world.count_losses(node);
     let mut known = world.known();
@@ -166,7 +167,7 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
         return true;
     }
     reseat(&world, fault.node).await;
-    // Whoever has its seat now, the disk of the one before is put in once more, for a while.
+    // The new incarnation now has the seat. Put the old incarnation's disk back for a while.
     let life = seize_when_free(&world, fault.node).await;
     excuse(&world, fault.node, Excuse::Removed);
     if matches!(world.founded_by(), Program::Rust { .. } | Program::Released) {
@@ -177,7 +178,7 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
     world.known().has_disk_aside = true;
     let opened = world.open(fault.node).await;
     sleep(fault.lasts).await;
-    // What did not open is in hand still.
+    // If the node did not open, it is still seized.
     if opened {
         let life = seize_when_free(&world, fault.node).await;
         kill(&world, fault.node, &life, Keep::Everything);
@@ -185,26 +186,26 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
     put_in(&world, fault.node, new);
     world.known().has_disk_aside = false;
     world.open(fault.node).await;
-    // The leader heard the old disk's member a moment ago, and may still give it the seat.
+    // The leader has just heard from the old incarnation and may still give it the seat.
     sleep(LATE_CHANGE).await;
     true
 }
 
-/// Has a node get its seat again, and waits until nobody counts on the member that it was.
+/// Makes a node a voter again, and waits until the cluster no longer counts on its former incarnation.
 pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
     loop {
         if let Some((opened, _)) = world.node(node) {
             let status = opened.status();
             let has_it = || all_vote(world, node) && is_meant(world, node);
             if has_it() {
-                // What it was part of in that term, when it was told of a commit in it, is committed.
+                // A successful read within the same term proves that the node's membership is committed.
                 let read = opened.linearizable_index().await;
                 if read.is_ok() && has_it() && opened.status().term == status.term {
                     world.known().slots[node].unseated = false;
                     return world.say(Lane::Node(node), format_args!("has its seat"));
                 }
             } else if (status.role == Role::Learner || !is_meant(world, node)) && world.known().slots[node].unseated {
-                // Whoever only lost its memory gets its seat by itself.
+                // A node that only lost its disk regains its seat automatically.
                 let _ = opened.add_member(name(node)).await;
             }
         }
@@ -212,7 +213,8 @@ pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
     }
 }
 
-/// Whether a node's log says that all nodes vote, this one as what it is now, and that no change is under way.
+/// Returns whether, according to a node's log, all nodes vote (this one in its current incarnation) and no membership
+/// change is in progress.
 fn all_vote<C: Container>(world: &World<C>, node: usize) -> bool {
     let known = world.known();
     let shelf = &known.logs.shelves[known.slots[node].disk.number];
@@ -221,7 +223,7 @@ fn all_vote<C: Container>(world: &World<C>, node: usize) -> bool {
     names.len() == world.schedule.settings.nodes && shelf.member.as_ref().is_some_and(|member| group.contains(member))
 }
 
-/// Whether a node is meant to vote, by what is committed: else it loses its vote as soon as a leader sees to it.
+/// Returns whether the committed roster gives a node a seat. If not, a leader will demote it.
 fn is_meant<C: Container>(world: &World<C>, node: usize) -> bool {
     let known = world.known();
     known.history.store().roster().seats().is_none_or(|seats| seats.iter().any(|seat| **seat == *name(node)))

@@ -1,4 +1,4 @@
-//! Takes hold of a node, so that nobody else does anything to it meanwhile, and ends it.
+//! Reserves ("seizes") a node for one fault, so that no other fault interferes, and kills it.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -17,12 +17,12 @@ pub(crate) fn announce<C: Container>(world: &World<C>, fault: &Fault) {
     world.trace.begin_span(fault.seed, fault.kind.name(), format_args!("{fault}"));
 }
 
-/// The place of whoever joins, and goes again.
+/// Returns the slot of the guest: the extra node that joins and leaves.
 pub(crate) fn guest<C: Container>(world: &World<C>) -> usize {
     world.schedule.settings.nodes
 }
 
-/// Takes a node in hand, if nobody else has: nobody else kills it, or opens it.
+/// Reserves an open node, unless it is already reserved. Other tasks then neither kill nor open it.
 pub(crate) fn seize<C: Container>(world: &World<C>, node: usize) -> Option<Life> {
     let mut known = world.known();
     let slot = known.slots.get_mut(node)?;
@@ -33,7 +33,7 @@ pub(crate) fn seize<C: Container>(world: &World<C>, node: usize) -> Option<Life>
     slot.life.clone()
 }
 
-/// The same, once whoever has it in hand has let go of it.
+/// Like `seize`, but waits until the node is available.
 pub(crate) async fn seize_when_free<C: Container>(world: &World<C>, node: usize) -> Life {
     loop {
         if let Some(life) = seize(world, node) {
@@ -43,22 +43,22 @@ pub(crate) async fn seize_when_free<C: Container>(world: &World<C>, node: usize)
     }
 }
 
-/// Lets a node stop by itself, or not open, for a reason.
+/// Allows a node to stop, or fail to open, for the given reason.
 pub(crate) fn excuse<C: Container>(world: &World<C>, node: usize, why: Excuse) {
     world.known().slots[node].excuses.insert(why);
 }
 
-/// Ends a node where it stands.
+/// Kills a node immediately.
 pub(crate) fn kill<C: Container>(world: &World<C>, node: usize, life: &Life, keep: Keep) {
     world.say(Lane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
     *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
     life.process.kill();
-    // Whoever drops the last clone of it closes it, which must not be done while the world is locked.
+    // Dropping the last clone closes the node, which must not happen while the world is locked.
     let dead = world.known().slots[node].node.take();
     drop(dead);
 }
 
-/// Waits until a process has died by itself. `false` when it does not, in time.
+/// Waits for a process to crash. Returns `false` on timeout.
 pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life: &Life) -> bool {
     let until = Instant::now() + Duration::from_secs(2);
     while !life.process.is_dead() {
@@ -73,7 +73,7 @@ pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life:
     true
 }
 
-/// Takes the place of those that come and go, unless somebody has it.
+/// Reserves the guest slot. Returns `false` if it is in use.
 pub(crate) fn take_guest<C: Container>(world: &World<C>) -> bool {
     let mut known = world.known();
     let free = !std::mem::replace(&mut known.guest, true);

@@ -1,18 +1,18 @@
-//! Upgrades: an operator is told the truth, a cluster upgrades by itself only after a whole deploy, and the last release can read
-//! all snapshots until the first upgrade.
+//! Checks upgrades: operators get truthful answers, a cluster upgrades automatically only after a complete deploy, and
+//! the previous release can read all snapshots until the first upgrade.
 
 use std::collections::BTreeSet;
 
 use crate::program::EditionNumber;
 use crate::wrong::{Checked, hold};
 
-/// What operators did, and what came of it.
+/// The operator's actions and their results.
 #[derive(Default)]
 pub(crate) struct Editions {
-    /// The committed upgrades: their indexes, and their editions.
+    /// The index and edition of each committed upgrade.
     upgrades: Vec<(u64, EditionNumber)>,
     refused: BTreeSet<EditionNumber>,
-    /// Which node was ever started with which edition.
+    /// The editions that each node has been started with.
     started: BTreeSet<(EditionNumber, String)>,
 }
 
@@ -30,7 +30,7 @@ impl Editions {
         self.started.insert((edition, name.to_owned()));
     }
 
-    /// An upgrade that no operator asked for is about to be noted as committed.
+    /// Checks an automatic upgrade, just before it is recorded as committed.
     pub(crate) fn by_itself<'a>(&self, edition: EditionNumber, mut voters: impl Iterator<Item = &'a str>) -> Checked {
         hold!(Upgrades, edition != 0 && !self.ran(edition), "the cluster went back to edition {edition} by itself")?;
         let missing = voters.find(|voter| !self.started.contains(&(edition, (*voter).to_owned())));
@@ -38,7 +38,7 @@ impl Editions {
         hold!(Upgrades, missing.is_none(), "the cluster upgraded to edition {edition}, which voter {name} never had")
     }
 
-    /// The cluster has upgraded by itself. `is_settled`: a command had overtaken those files before.
+    /// Checks that an automatic upgrade did not deploy files that a command had superseded (`is_settled`).
     pub(crate) fn unsettled(edition: EditionNumber, is_settled: bool) -> Checked {
         hold!(Upgrades, !is_settled, "restarts deployed edition {edition}, which a command had overtaken")
     }
@@ -54,13 +54,14 @@ impl Editions {
         hold!(Upgrades, is_so, "an operator was told that edition {edition} runs since {index}, and it does not")
     }
 
-    /// The only request for an edition was refused.
+    /// Records that the only request for an edition was refused, and checks that the edition never ran.
     pub(crate) fn told_refused(&mut self, edition: EditionNumber, why: &str) -> Checked {
         self.refused.insert(edition);
         hold!(Upgrades, !self.ran(edition), "edition {edition} took effect, and an operator was told: {why}")
     }
 
-    /// A node of a cluster that the last release founded writes a snapshot in a layout which that release cannot read.
+    /// Called when a node writes a snapshot that the previous release, which founded the cluster, cannot read. This is
+    /// only allowed after an upgrade.
     pub(crate) fn new_layout(&self, name: &str) -> Checked {
         hold!(Upgrades, self.last().is_some(), "{name} closes the way back to the last release before any upgrade")
     }

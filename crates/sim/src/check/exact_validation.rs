@@ -1,27 +1,27 @@
-//! Promise 2: each action was judged on exactly the state that it is applied to. Its method saw that state, and run on it
-//! once more, comes to the same.
+//! Promise 2: each action was decided on exactly the state that it is applied to. Its method saw that state, and
+//! running the method on it again gives the same result.
 
 use conflux::{BatchId, CallNumber, Container, Decision, Index, Payload, SessionId, Verdict};
 
 use crate::observed::{Observed, Tagged, Trail};
 use crate::wrong::{Checked, hold};
 
-/// One call of a batch, and what the batch says of it.
+/// One call of a batch, with its recorded verdict.
 pub(crate) struct Judged<'a, C: Container> {
     pub(crate) session: SessionId,
     pub(crate) number: CallNumber,
     pub(crate) verdict: &'a Verdict<Observed<C>>,
 }
 
-/// What a call comes to.
+/// The decision from running a call again.
 pub(crate) type Again<C> = Decision<Tagged<<C as Container>::Action>, Tagged<<C as Container>::Rejection>>;
 
-/// An action's method saw one state, and the action is applied to another.
+/// Checks that an action is applied to the state that its method saw.
 pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
     hold!(ExactValidation, seen == there, "the action at {index} was judged on {seen}, and is applied to {there}")
 }
 
-/// The calls of a batch were run again on the state before it.
+/// Checks that running a batch's calls again on the preceding state reproduced the recorded verdicts.
 pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'_, C>], again: &[Again<C>]) -> Checked {
     let (was, now) = (judged.len(), again.len());
     hold!(
@@ -43,13 +43,13 @@ pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'
     Ok(())
 }
 
-/// A verdict to compare by, and for people.
+/// Returns a verdict as bytes for comparison and as text for messages.
 fn verdict_in_words<C: Container>(verdict: &Verdict<Observed<C>>) -> (Vec<u8>, String) {
     match verdict {
         Verdict::Action(action) => (written(0, &**action), format!("{action:?}")),
         Verdict::Rejected(rejection) => (written(1, &**rejection), format!("the rejection {rejection:?}")),
         Verdict::Nothing => (vec![2], "nothing to do".into()),
-        // Where a script was at a limit, it may say so in other words.
+        // Ignore the message: a script that hits a limit may word it differently each time.
         Verdict::Failed(failure) => (vec![3], format!("the failure {failure}")),
         Verdict::Repeated | Verdict::Conflict => (vec![4], "a repetition".into()),
     }
@@ -66,7 +66,7 @@ fn decision_in_words<C: Container>(decision: &Again<C>) -> (Vec<u8>, String) {
 
 fn written(kind: u8, value: &impl Payload) -> Vec<u8> {
     let mut bytes = vec![kind];
-    // What could not be written would have failed its call.
+    // An encoding error would already have failed the call.
     let _ = value.encode(&mut bytes);
     bytes
 }

@@ -1,5 +1,5 @@
-//! Promise 4: a call takes effect once at most, one call of a request id does, and calls of one opening take effect, or are
-//! judged, in the order in which they were started.
+//! Promise 4: a call takes effect at most once, and so does a request id. Calls from one opening of a node take effect,
+//! or are decided, in the order in which they were started.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use crate::wrong::{Checked, Promise, Wrong, hold};
 
 #[derive(Default)]
 pub(crate) struct ExactlyOnce {
-    /// The place of each call that took effect.
+    /// The index of each call that took effect.
     places: BTreeMap<u64, u64>,
-    /// The last try of each opening that took effect, and its place.
+    /// For each opening, the last attempt that took effect and its index.
     last: BTreeMap<u64, (usize, u64)>,
 }
 
 impl ExactlyOnce {
-    /// A call takes effect. `order` is its opening and the number of its try, where no other try of it can be meant.
+    /// Records that a call took effect. `order` holds its opening and attempt number if the attempt is unambiguous.
     pub(crate) fn took_effect(&mut self, tag: u64, index: u64, order: Option<(u64, usize)>) -> Checked {
         let first = *self.places.entry(tag).or_insert(index);
         hold!(ExactlyOnce, first == index, "call {tag} took effect at {first} and at {index}")?;
-        // A call that was made under the id of another by mistake differs from it in the last bit only.
+        // Two calls that share an id by mistake have tags that differ only in the lowest bit.
         let other = tag ^ 1;
         if let Some(place) = self.place(other) {
             let what = format!("call {tag} took effect at {index}, and {other}, which has the same id, at {place}");
@@ -42,7 +42,7 @@ impl ExactlyOnce {
     }
 }
 
-/// Calls of which every try was told that it took no effect, and that did.
+/// Finds calls that took effect although every attempt was reported to have had none.
 pub(crate) fn denied_and_done(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     let mut by_call: BTreeMap<u64, Vec<&Try>> = BTreeMap::new();
     for one in tries {
@@ -55,7 +55,7 @@ pub(crate) fn denied_and_done(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
             let what = format!("every perform of call {tag} was told that it took no effect, and it did at {index}");
             wrong.push(Wrong::new(Promise::ExactlyOnce, what));
         }
-        // A try under an id of its own speaks for itself only: another may have taken effect after it was given up.
+        // With a caller-chosen id, an answer covers only its own attempt: a retry may have taken effect later.
         for claim in tries.iter().filter(|one| one.chosen.is_none()).flat_map(|one| &one.claims) {
             if denies(claim) {
                 let what = format!("call {tag} was told '{claim}', and took effect at {index}");
@@ -66,16 +66,16 @@ pub(crate) fn denied_and_done(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     wrong
 }
 
-/// Calls of one opening that were judged on an earlier state than those before them: each is on what all before it came to.
+/// Finds calls that were decided on an earlier state than a preceding call from the same opening.
 pub(crate) fn out_of_order(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
-    // The last try of each opening whose place is known, and that.
+    // For each opening, the last attempt with a known index, and that index.
     let mut last: BTreeMap<u64, (usize, u64)> = BTreeMap::new();
     let mut wrong = Vec::new();
     let mut of_id: BTreeMap<&str, usize> = BTreeMap::new();
     for id in tries.iter().filter_map(|one| one.chosen.as_deref()) {
         *of_id.entry(id).or_default() += 1;
     }
-    // Of an id that was tried again, any try may be the one that counts.
+    // If an id was retried, any of its attempts may be the one that counted.
     let alone = |one: &Try| one.chosen.as_deref().is_none_or(|id| of_id[id] == 1);
     for (number, one) in tries.iter().enumerate().filter(|(_, one)| alone(one)) {
         let told = one.claims.iter().find_map(Claim::index);
@@ -92,7 +92,7 @@ pub(crate) fn out_of_order(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     wrong
 }
 
-/// A try is told that its id was used for another call: somebody else must have used it before, for the other one.
+/// Checks that a conflict is only reported if an earlier attempt used the same id for a different call.
 pub(crate) fn has_a_rival(number: usize, claim: &Claim, tries: &[Try]) -> Checked {
     let Try { tag, chosen, .. } = &tries[number];
     let rival = |one: &Try| one.tag == *tag ^ 1 && one.chosen == *chosen;
@@ -103,7 +103,7 @@ pub(crate) fn has_a_rival(number: usize, claim: &Claim, tries: &[Try]) -> Checke
     )
 }
 
-/// A claim that this try did not take effect.
+/// Returns whether the claim says that this attempt had no effect.
 fn denies(claim: &Claim) -> bool {
     match claim {
         Claim::Decided { fate, .. } => *fate != Fate::Action,

@@ -1,15 +1,15 @@
-//! Promises 3, 4 and 5 at the moment of an answer: whatever is told of a call is what the committed history says of it by
-//! then. A success is at its place, and a rejection, a failure or "nothing to do" was judged where it says it was.
+//! Promises 3, 4 and 5, checked on each answer: the answer matches the history committed so far. A success is at the
+//! reported index. A rejection, failure or "nothing to do" was decided at the reported index.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::record::{Claim, Fate};
 use crate::wrong::{Checked, Promise, Wrong, hold};
 
-/// What became of the calls, as far as the history goes.
+/// The committed outcomes of calls with their indexes, by tag.
 pub(crate) type Fates = BTreeMap<u64, BTreeSet<(Fate, u64)>>;
 
-/// `tag` is the call that the answer is about.
+/// Checks an answer about the call `tag` against the committed outcomes.
 pub(crate) fn answered(tag: u64, claim: &Claim, fates: &Fates) -> Checked {
     let known = fates.get(&tag);
     let (promise, holds) = match claim {
@@ -33,18 +33,18 @@ pub(crate) fn answered(tag: u64, claim: &Claim, fates: &Fates) -> Checked {
     Err(Wrong::new(promise, format!("call {tag} was told '{claim}', and {what}")))
 }
 
-/// It is said that nothing is known of a call; `decided` is what the history had said of it before that was asked.
+/// Checks an "undecided" answer. `decided` is whether the history had an outcome before the query.
 pub(crate) fn undecided(tag: u64, decided: bool) -> Checked {
     hold!(HonestRejections, !decided, "call {tag} was decided, and whoever asked after that was told that it is open")
 }
 
-/// Something became of a call; `over` when whoever asked was told before that it is forgotten, and may have performed it again.
+/// Checks a new outcome. `over` means the call was already reported as forgotten, so its caller may have repeated it.
 pub(crate) fn stays_over(tag: u64, over: bool) -> Checked {
     hold!(ExactlyOnce, !over, "call {tag} was decided after whoever asked for it was told that it is forgotten")
 }
 
-/// It is said that a call was decided, or its session is over, and that no more is known of it. That must be so; of an id
-/// that a user chose nobody knows it.
+/// Checks a "forgotten" answer, which asserts that the call was decided or that its session has ended. A node can never
+/// know this for a caller-chosen id.
 pub(crate) fn forgotten(tag: u64, may_be: bool) -> Checked {
     hold!(
         HonestRejections,

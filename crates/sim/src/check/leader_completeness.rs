@@ -1,5 +1,5 @@
 //! Leader completeness: an entry that is committed in a given term is in the logs of the leaders of all higher terms
-//! (Raft, figure 3). Looked at when a member notes that it leads.
+//! (Raft, figure 3). Checked when a member records that it is the leader.
 
 use super::step::Step;
 use crate::logs::Noted;

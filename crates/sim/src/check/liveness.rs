@@ -1,5 +1,5 @@
-//! After the faults: every node comes back, has its seat, and serves, each within a bound. So no promise is kept by standing
-//! still.
+//! Liveness: after the faults end, every node restarts, regains its vote and serves calls, each within a time limit.
+//! Otherwise a cluster could keep every promise by doing nothing.
 
 use std::time::Duration;
 
@@ -7,21 +7,21 @@ use conflux::Role;
 
 use crate::wrong::{Checked, Promise, Wrong, hold};
 
-/// Within this much simulated time, what was broken is whole again: a node's seat, and then its service.
+/// The simulated time allowed for a node to regain its vote, and again for it to serve calls.
 pub(crate) const WITHIN: Duration = Duration::from_secs(20);
 
-/// What was killed comes back within what its killer meant, and this.
+/// The time allowed for killed nodes to come back, in addition to their scheduled downtime.
 pub(crate) const BACK_WITHIN: Duration = Duration::from_secs(40);
 
-/// Something that had to come by itself did not, within a bound; `how` is how the nodes are.
+/// The violation for a recovery step that timed out. `how` describes the state of the nodes.
 pub(crate) fn stuck(what: &str, within: Duration, how: &str) -> Wrong {
     Wrong::new(Promise::Liveness, format!("{what}, within {within:?} after the faults: {how}"))
 }
 
-/// What a node says that stopped because its state is another than it ought to be.
+/// Part of the error message of a node that stopped because its state diverged.
 const DIVERGED: &str = "not deterministic";
 
-/// A node stopped by itself, or does not open, without a reason.
+/// The violation for a node that stopped, or failed to open, unexpectedly.
 pub(crate) fn stopped(name: &str, why: &str) -> Wrong {
     if why.contains(DIVERGED) {
         return Wrong::new(Promise::OneHistory, format!("{name} stopped by itself: {why}"));
@@ -29,7 +29,7 @@ pub(crate) fn stopped(name: &str, why: &str) -> Wrong {
     Wrong::new(Promise::Liveness, format!("{name} stopped by itself, or does not open: {why}"))
 }
 
-/// In the end each node has a part in the cluster.
+/// Checks that a node ends the run as leader or follower.
 pub(crate) fn has_its_part(name: &str, role: Role) -> Checked {
     hold!(Liveness, matches!(role, Role::Leader | Role::Follower), "in the end {name} is a {role}")
 }

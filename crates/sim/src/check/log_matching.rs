@@ -34,7 +34,7 @@ impl LogMatching {
             hold!(LogMatching, after_term, "{member} appends {} behind {before:?}", line.id)?;
             let (digest, follows) = self.entries.entry(line.id).or_insert((line.digest, before));
             hold!(LogMatching, *digest == line.digest, "there are two entries {}: {member} has another", line.id)?;
-            // Behind a snapshot it may not be known.
+            // The preceding entry may be unknown after a snapshot.
             if let (Some(one), Some(other)) = (*follows, before) {
                 hold!(LogMatching, one == other, "{} follows {one}, and at {member} {other}", line.id)?;
             }

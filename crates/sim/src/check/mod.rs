@@ -1,5 +1,5 @@
-//! The checkers, one a file. Those of Raft's properties look at each change of a disk before it is made; those of the
-//! promises at what callers, readers and listeners are told, against the history that came to be.
+//! The checkers, one per file. Checkers of Raft's properties inspect each disk change before it is made. Checkers of
+//! the promises compare what callers, readers and subscribers observe with the committed history.
 
 mod editions;
 mod election_safety;
@@ -47,7 +47,7 @@ use conflux::observe::{MemberId, Vote};
 use crate::check::step::Step;
 use crate::wrong::Checked;
 
-/// The checkers of Raft's properties, with what they remember.
+/// The checkers of Raft's properties, with their state.
 #[derive(Default)]
 pub(crate) struct RaftChecks {
     election_safety: election_safety::ElectionSafety,
@@ -66,12 +66,12 @@ impl RaftChecks {
         order_of_indexes::step(step)
     }
 
-    /// A vote is durable.
+    /// Records and checks a vote that has become durable.
     pub(crate) fn voted(&mut self, member: &MemberId, vote: &Vote) -> Checked {
         self.one_vote.durable(member, vote)
     }
 
-    /// A message tells a vote of the node of this name, which is this member, if it is one yet.
+    /// Checks a vote that node `name` sends in a message. `member` is its identity, if it has one yet.
     pub(crate) fn cast(&self, name: &str, member: Option<&MemberId>, vote: &Vote) -> Checked {
         self.one_vote.cast(name, member, vote)
     }

@@ -1,6 +1,6 @@
-//! A member votes for one candidate a term, and never goes back to an earlier term (Raft, 5.2 and 5.4.1). Which of its
-//! disks it is on does not matter: a member that votes with amnesia is found here. A vote counts once it is durable, and
-//! not before may anybody hear of it (Raft, figure 2: persistent state).
+//! A member votes for one candidate per term and never returns to an earlier term (Raft, 5.2 and 5.4.1). Votes are
+//! tracked per member, not per disk, which catches a member that votes after losing its data. A vote counts once it is
+//! durable, and must not be sent before then (Raft, figure 2: persistent state).
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) struct OneVote {
 }
 
 impl OneVote {
-    /// What a disk is handed.
+    /// Checks that a vote written to disk does not lower the term.
     pub(super) fn step(&self, step: &Step<'_>) -> Checked {
         let Noted::Vote(vote) = step.noted else { return Ok(()) };
         let (member, term) = (&step.member.0, vote.term);
@@ -25,9 +25,9 @@ impl OneVote {
         hold!(OneVote, term >= before, "{member} is in term {before}, and goes back to {term}")
     }
 
-    /// A vote is durable.
+    /// Records a durable vote and checks that it is the member's only one in that term.
     pub(super) fn durable(&mut self, member: &MemberId, vote: &Vote) -> Checked {
-        // Whom a member takes for the leader is no vote: it hears of it when the others have voted.
+        // Recording the leader is not a vote: the member learns of it after the election.
         if vote.leads {
             return Ok(());
         }
@@ -37,8 +37,7 @@ impl OneVote {
         hold!(OneVote, *voted == vote.candidate, "{member} votes for {one} and for {other} in term {term}")
     }
 
-    /// The node of this name sends a message that stands for a vote, as the one who casts it or as the one whom it is asked
-    /// for. It must have been durable by then.
+    /// Checks that a vote is durable before node `name` sends it, either as a voter or as a candidate requesting votes.
     pub(super) fn cast(&self, name: &str, member: Option<&MemberId>, vote: &Vote) -> Checked {
         let votes = member.and_then(|member| self.votes.get(member));
         let durable = votes.and_then(|votes| votes.get(&vote.term));

@@ -1,5 +1,5 @@
-//! Purged <= snapshot <= applied <= committed <= last, and none of them goes back. What is applied is what a node shows: see
-//! [`shown`](super::shown). A snapshot is of what was applied, and so of what is committed.
+//! Purged <= snapshot <= applied <= committed <= last, and none of them decreases. The applied index is the one that a
+//! node shows: see [`shown`](super::shown). A snapshot contains only applied, and therefore committed, entries.
 
 use conflux::disk::EntryId;
 use conflux::observe::MemberId;
@@ -27,7 +27,7 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
             hold!(OrderOfIndexes, Some(*id) >= before, "{member} knew {before:?} to be committed, and now {id}")?;
         }
         Noted::Truncate(from) => {
-            // A snapshot that was kept may be all that a log that it does not fit is replaced by (Raft, section 7).
+            // A stored snapshot may replace the whole of a log that conflicts with it (Raft, section 7).
             let covered = snapshot.is_some() && snapshot >= log.committed;
             let committed = log.committed.map_or(0, |id| id.index + 1);
             hold!(
@@ -42,7 +42,7 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     Ok(())
 }
 
-/// A snapshot is kept in place of the one before; `committed` is the last entry that is committed anywhere.
+/// Checks a snapshot that replaces the previous one. `committed` is the last entry committed on any node.
 pub(crate) fn kept(member: &MemberId, log: &Log, taken: &Taken, committed: Option<EntryId>) -> Checked {
     let before = log.snapshot.as_ref().and_then(|before| before.last);
     let (member, last) = (&member.0, taken.last);

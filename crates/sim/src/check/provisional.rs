@@ -4,7 +4,7 @@
 use crate::observed::Trail;
 use crate::wrong::{Checked, hold};
 
-/// What a node shows, and what its log comes to.
+/// Checks that the provisional state that a node shows is the one computed from its log.
 pub(crate) fn provisional(name: &str, shown: (u64, Trail), expected: (u64, Trail)) -> Checked {
     let ((index, state), (end, known)) = (shown, expected);
     hold!(

@@ -1,6 +1,6 @@
-//! What is committed is durable on the disks of a majority at that moment, and so are those whom a change of members asks,
-//! old and new ones (Raft, 5.3 and 6; Ongaro's thesis, 10.2.1). A leader counts the copies of its own entries only: those of
-//! earlier terms are committed with them (Raft, 5.4.2).
+//! An entry is durable on a majority of disks at the moment it is committed. During a membership change this holds for
+//! both the old and the new voters (Raft, 5.3 and 6; Ongaro's thesis, 10.2.1). A leader only counts replicas of entries
+//! from its own term, which commit earlier entries indirectly (Raft, 5.4.2).
 
 use super::step::Step;
 use crate::logs::{Line, Noted};
@@ -9,19 +9,19 @@ use crate::wrong::{Checked, hold};
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };
     let (logs, member) = (step.logs, step.member);
-    // Whoever notes it later has heard of it.
+    // Only the first node to record a commit is checked. The others learned of it.
     if logs.committed_at(id.index).is_some() {
         return Ok(());
     }
-    // Which members a leader counted depends on how far its log was, which may be further than this one's; never on less
-    // than what it commits by.
+    // The voters that the leader counted depend on its log, which may be longer than this one. They are never older
+    // than the configuration in effect at the committed entry.
     let said = |line: &&Line| line.id.index <= id.index && line.voters.is_some();
     let committed = logs.committed.iter().rev().find(said);
     let least = step.log.lines.iter().rev().find(said).or(committed).map_or(0, |line| line.id.index);
     let lines = logs.shelves.iter().flat_map(|shelf| &shelf.present.lines).chain(committed);
     let mut asked = lines.filter(|line| line.id.index >= least).filter_map(|line| line.voters.as_ref());
     let led = step.log.vote.as_ref().filter(|vote| vote.leads && vote.candidate == *member).map(|vote| vote.term);
-    // A leader that is deposed right after a commit notes it with its next append, which may be of a later leadership.
+    // A leader deposed right after a commit records it with its next append, possibly as leader of a later term.
     let own =
         led.is_none_or(|term| term == id.term) || asked.clone().any(|voters| logs.was_on_most_in_its_term(*id, voters));
     hold!(QuorumDurability, own, "{} leads term {led:?}, and takes {id} for committed by its copies", member.0)?;

@@ -1,10 +1,11 @@
-//! Promise 6: what is shown is committed, and never goes back; a node that performed sees its effect; a linearizable read is
-//! as new as anything that anyone had been told before it began. Promise 1: it is the same everywhere.
+//! Promise 6: a visible state is committed and never goes back, a node sees the effects of its own performs, and a
+//! linearizable read is at least as new as anything reported before it began. Promise 1: the state at an index is the
+//! same on all nodes.
 
 use crate::observed::Trail;
 use crate::wrong::{Checked, Promise, Wrong, hold};
 
-/// A state that a node showed.
+/// Checks that the state a node shows is the committed state at that index.
 pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> Checked {
     let Some(known) = trails.get(index as usize) else {
         let committed = trails.len() - 1;
@@ -14,12 +15,12 @@ pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> C
     hold!(OneHistory, *known == state, "{name} shows {state} at {index}, where {known} is")
 }
 
-/// What a node showed, and shows now.
+/// Checks that a node's index has not decreased.
 pub(crate) fn went_on(name: &str, before: u64, now: u64) -> Checked {
     hold!(Reads, before <= now, "{name} showed {before}, and then {now}")
 }
 
-/// A linearizable read.
+/// Checks that a linearizable read is at least at `told`, the highest index reported before it began.
 pub(crate) fn linearizable(name: &str, index: u64, told: u64) -> Checked {
     hold!(Reads, index >= told, "{name} read {index} by a linearizable read, when {told} had been told before it began")
 }

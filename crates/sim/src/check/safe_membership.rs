@@ -1,5 +1,4 @@
-//! Promise 10: an incarnation is one memory. A member that has lost its disk is another one: no two disks are ever those of
-//! one member.
+//! Promise 10: an incarnation belongs to exactly one disk. A node that has lost its disk returns as a different member.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +24,7 @@ impl SafeMembership {
     }
 }
 
-/// A node of another version came to the cluster's door: nothing is given to it.
+/// Checks that a node of a different version received no batches when it tried to join.
 pub(crate) fn not_let_in(name: &str, has_any: bool) -> Checked {
     hold!(SafeMembership, !has_any, "{name}, of another version, was let in, and holds batches of this one's")
 }

@@ -1,5 +1,5 @@
-//! State machine safety: no two servers apply different entries at one index (Raft, figure 3). A node notes how far its log
-//! is committed before it applies it: up to there it must be that of all others.
+//! State machine safety: no two servers apply different entries at one index (Raft, figure 3). A node records its
+//! commit index before it applies entries. Up to that index, its log must match all others.
 
 use super::step::Step;
 use crate::logs::Noted;
@@ -8,7 +8,7 @@ use crate::wrong::{Checked, hold};
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };
     let member = &step.member.0;
-    // Earlier entries were looked at before, and log matching holds them in place.
+    // Earlier entries were already checked, and log matching keeps them from changing.
     let from = step.log.committed.map_or(0, |before| before.index.min(id.index)).max(step.log.first());
     for line in (from..=id.index).filter_map(|index| step.log.at(index)) {
         let Some(committed) = step.logs.committed_at(line.id.index) else { continue };

@@ -7,9 +7,9 @@ use crate::logs::{Log, Logs, Noted};
 /// A change that is about to be made to a disk.
 pub(crate) struct Step<'a> {
     pub(crate) logs: &'a Logs,
-    /// Whose disk it is.
+    /// The member that owns the disk.
     pub(crate) member: &'a MemberId,
-    /// The disk before.
+    /// The disk's contents before the change.
     pub(crate) log: &'a Log,
     pub(crate) noted: &'a Noted,
 }

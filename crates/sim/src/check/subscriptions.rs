@@ -1,4 +1,4 @@
-//! Promise 7: every committed action in order, or an explicit reset with the state and the index.
+//! Promise 7: a subscriber receives every committed action in order, or an explicit reset with the state and the index.
 
 use std::ops::RangeInclusive;
 
@@ -6,7 +6,8 @@ use crate::observed::Trail;
 use crate::record::{Heard, Listener};
 use crate::wrong::{Checked, hold};
 
-/// `actions` are the calls whose actions there are, from the first on; `trails` the states, from the initial one on.
+/// Checks one event. `actions` holds the tags of all committed actions, and `trails` all states including the initial
+/// one.
 pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], trails: &[Trail]) -> Checked {
     let last = listener.last;
     let (index, state) = match *heard {
@@ -43,7 +44,7 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
     Ok(())
 }
 
-/// In the end nobody waits for what there is. `ends` is where the history was while they had time to hear it.
+/// Checks that all subscribers have caught up. `ends` is the range of committed indexes while they were catching up.
 pub(crate) fn heard_all(listeners: &[Listener], ends: RangeInclusive<u64>) -> Checked {
     let index = ends.end();
     for (number, Listener { last }) in listeners.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Each checker is able to fail: records that are doctored, so that one thing in them cannot be.
+//! Shows that each checker can fail, by feeding it records with one deliberate violation.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::observed::{Observed, Tagged, Trail};
 use crate::record::{Claim, Fate, Heard, Listener, Try};
 use crate::wrong::Promise;
 
-/// A record is found to break this promise.
+/// Asserts that `checked` is a violation of `promise`.
 #[track_caller]
 fn assert_breaks(promise: Promise, checked: Checked) {
     assert_eq!(checked.map_err(|wrong| wrong.promise), Err(promise));
@@ -40,7 +40,7 @@ fn group(names: &str) -> BTreeSet<MemberId> {
     names.split(' ').map(member).collect()
 }
 
-/// Says who votes.
+/// A membership entry.
 fn members(term: u64, index: u64, voters: Voters) -> Line {
     Line { voters: Some(voters), ..line(term, index) }
 }
@@ -58,7 +58,7 @@ fn logs<const N: usize>(logs: [(&str, Vec<Line>); N], committed: Vec<Line>) -> L
     Logs { shelves: shelves.collect(), committed }
 }
 
-/// What comes of changes that members make, one after the other.
+/// Applies the members' changes in order and returns the first broken promise.
 fn check(logs: &mut Logs, changes: &[(&str, Noted)]) -> Result<(), Promise> {
     let mut checks = RaftChecks::default();
     for (name, noted) in changes {
@@ -89,7 +89,7 @@ fn two_leaders_of_one_term() {
 #[test]
 fn a_second_vote_in_one_term_and_a_term_that_goes_back() {
     let mut all = logs([("a", three())], Vec::new());
-    // A leader that was elected by others is heard of.
+    // Learning of a leader that others elected is not a second vote.
     assert_eq!(check(&mut all, &[("a", vote(3, "b", false)), ("a", vote(3, "c", true))]), Ok(()));
     let twice = [("a", vote(4, "b", false)), ("a", vote(4, "c", false))];
     assert_eq!(check(&mut all, &twice), Err(Promise::OneVote));
@@ -108,7 +108,7 @@ fn a_vote_that_is_told_before_it_is_durable() {
     assert_eq!(told(&checks, 3, "b"), Ok(()));
     assert_eq!(told(&checks, 3, "c"), Err(Promise::OneVote));
     assert_eq!(told(&checks, 4, "b"), Err(Promise::OneVote));
-    // Who is in a later term, or knows who leads, has not voted by that; and what it voted for it may tell late.
+    // Entering a later term or learning its leader is not a vote. An earlier vote may still be sent late.
     assert_eq!(checks.voted(&member("a"), &vote(5, "c", true)), Ok(()));
     assert_eq!((told(&checks, 3, "b"), told(&checks, 4, "b")), (Ok(()), Err(Promise::OneVote)));
     assert_eq!(told(&checks, 5, "c"), Err(Promise::OneVote));
@@ -121,7 +121,7 @@ fn an_older_snapshot_over_a_newer_one() {
     let log = Log { snapshot: Some(taken(5)), ..Log::default() };
     let keeps = |index| kept(&member("a"), &log, &taken(index), Some(id(1, 6))).map_err(|wrong| wrong.promise);
     assert_eq!((keeps(5), keeps(6), keeps(4)), (Ok(()), Ok(()), Err(Promise::OrderOfIndexes)));
-    // Of what is not committed.
+    // A snapshot of uncommitted entries.
     assert_eq!(keeps(7), Err(Promise::OrderOfIndexes));
 }
 
@@ -134,7 +134,7 @@ fn an_entry_that_is_another_elsewhere_or_lies_behind_a_hole() {
     let other = Line { digest: Digest(99), ..line(1, 1) };
     let another = [("a", append(vec![line(1, 1)])), ("b", append(vec![other]))];
     assert_eq!(check(&mut fresh(), &another), Err(Promise::LogMatching));
-    // The same entry behind different ones.
+    // The same entry after different predecessors.
     let behind = [("a", append(vec![line(1, 1), line(2, 2)])), ("b", append(vec![line(2, 1), line(2, 2)]))];
     assert_eq!(check(&mut fresh(), &behind), Err(Promise::LogMatching));
     assert_eq!(check(&mut fresh(), &[("a", append(vec![line(1, 2)]))]), Err(Promise::LogMatching));
@@ -163,12 +163,12 @@ fn a_commit_that_most_disks_do_not_have() {
     let committed = Noted::Committed(id(1, 1));
     let mut all = logs([("a", log()), ("b", log()), ("c", three())], three());
     assert_eq!(check(&mut all, &[("a", committed.clone())]), Ok(()));
-    // Handed over is not durable.
+    // Submitted to the disk, but not durable.
     all.shelves[1].durable = Log { lines: three().into(), ..Log::default() };
     assert_eq!(check(&mut all, &[("a", committed)]), Err(Promise::QuorumDurability));
 }
 
-/// The old voters of a change of members are asked, too: an engine that counts the new ones only is found.
+/// A membership change also needs a majority of the old voters.
 #[test]
 fn a_commit_by_the_new_side_of_a_change_alone() {
     let joint = || members(1, 1, vec![group("a b c"), group("c d e")]);
@@ -268,7 +268,7 @@ fn a_call_that_takes_effect_twice_out_of_order_or_against_its_answer() {
     };
     assert_eq!(denied_and_done(&[told(9, &denied)], &once), []);
     assert!(!denied_and_done(&[told(7, &denied)], &once).is_empty());
-    // Under the id of 7, by mistake.
+    // Call 6 reuses the id of call 7.
     assert_breaks(Promise::ExactlyOnce, once.took_effect(6, 3, None));
     let judged = |index| Claim::Decided { fate: Fate::Rejected, index, tag: None };
     let [one, two] = [told(10, &judged(1)), told(12, &judged(2))];
@@ -330,7 +330,7 @@ fn a_gap_a_double_and_a_way_back() {
     assert_eq!(hear(&[began(), other]), Err(Promise::Subscriptions));
 }
 
-/// A container by its types only: here, what was said of calls is compared.
+/// A container that only supplies types: these tests compare recorded verdicts.
 struct Words;
 
 impl Container for Words {

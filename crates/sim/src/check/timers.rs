@@ -7,12 +7,12 @@ use crate::wrong::{Checked, hold};
 /// The allowance for the delays of messages and disks.
 const SLACK: Duration = Duration::from_secs(1);
 
-/// The cluster had a leader for `served`, and its batches show that `counted` has elapsed.
+/// Checks that elapsed time grew by about as long as the cluster had a leader: `counted` against `served`.
 pub(crate) fn kept_pace(served: Duration, counted: Duration) -> Checked {
     hold!(Timers, counted + SLACK >= served, "the cluster served for {served:?}, and elapsed time grew by {counted:?}")
 }
 
-/// A quiet leader, which reports no problem with `wake`, has not performed a call that is due since `late`.
+/// Checks how overdue a `wake` call is on an idle leader that reports no problem with `wake`.
 pub(crate) fn is_on_time(late: Duration) -> Checked {
     hold!(Timers, late <= SLACK * 2, "a call that `wake` asks for has been due for {late:?}")
 }

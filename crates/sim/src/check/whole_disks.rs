@@ -1,5 +1,5 @@
-//! A disk holds what it said it holds: what a node finds as it opens is all that was durable, and nothing but the beginning
-//! of what was handed over after that. This is promise 3 at its root.
+//! A disk keeps what it acknowledged: on opening, a node finds all durable changes plus a prefix of those submitted
+//! later. Promise 3 rests on this.
 
 use crate::logs::{Log, Shelf};
 use crate::wrong::{Checked, Promise, Wrong};
@@ -7,7 +7,7 @@ use crate::wrong::{Checked, Promise, Wrong};
 pub(crate) fn reopened(name: &str, shelf: &Shelf, found: &Log) -> Checked {
     let same = |log: &Log| {
         let vote_and_log = log.vote == found.vote && log.purged == found.purged && log.lines == found.lines;
-        // A snapshot is kept beside the log: a newer one may have come to be kept.
+        // Snapshots are stored separately from the log, so a newer one may have been saved.
         vote_and_log
             && log.snapshot.as_ref().and_then(|taken| taken.last)
                 <= found.snapshot.as_ref().and_then(|taken| taken.last)

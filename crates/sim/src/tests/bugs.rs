@@ -1,7 +1,7 @@
-//! The harness is able to fail: each planted bug is found, by a seed that is known to find it.
+//! Shows that the simulation can fail: each planted bug is detected with a known seed.
 //!
-//! `BUGS=all cargo nextest run -p conflux-sim --no-capture how_many_seeds` counts how many seeds each takes;
-//! `BUGS=StaleRead,NoChainCheck` only those, and `BUGS_FROM=20` from that seed on.
+//! `BUGS=all cargo nextest run -p conflux-sim --no-capture how_many_seeds` counts the seeds needed to find each bug.
+//! `BUGS=StaleRead,NoChainCheck` selects bugs, and `BUGS_FROM=20` sets the first seed.
 
 #![expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
 
@@ -16,9 +16,9 @@ fn ledger() -> Simulation<Ledger> {
     crate::check(Ledger::default()).calls(Method::draw).length(Duration::from_secs(60))
 }
 
-/// What is found wrong in a seed with a bug in it. A bug may go so far as to break the engine.
+/// Runs a seed with a planted bug and returns the violation, or an error if the bug breaks the engine itself.
 fn found(bug: Option<Bug>, seed: u64) -> Option<Result<Wrong, String>> {
-    // Each in a thread of its own: a bug is planted in one.
+    // Bugs are planted per thread, so each run gets its own.
     let run = std::thread::spawn(move || {
         plant(bug);
         ledger().run_one(seed, &Kept::default(), Looked::default())
@@ -30,7 +30,7 @@ fn found(bug: Option<Bug>, seed: u64) -> Option<Result<Wrong, String>> {
     }
 }
 
-/// The first seed that finds each, and which promise it says is broken.
+/// Each bug, the first seed that finds it, and the promise reported as broken.
 const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::NoChainCheck, 0, Promise::ExactValidation),
     (Bug::SessionsLostInSnapshot, 0, Promise::Liveness),
@@ -65,7 +65,7 @@ fn each_is_found() {
     }
 }
 
-/// Without one, the same seeds hold: what is found is the bug.
+/// The same seeds pass without a planted bug, so the bugs cause the violations.
 #[test]
 fn nothing_is_found_where_nothing_is_planted() {
     let seeds: std::collections::BTreeSet<u64> = FOUND.iter().map(|(_, seed, _)| *seed).collect();

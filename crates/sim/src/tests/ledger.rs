@@ -1,4 +1,4 @@
-//! A container whose methods look at everything, and come to all that a method can come to.
+//! A test container whose methods depend on all their inputs and can produce every kind of outcome.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Method {
     /// Always makes an action.
     Put(u64),
-    /// Makes an action, nothing or a rejection, as the state has it.
+    /// Produces an action, nothing or a rejection, depending on the state.
     Judge(u64),
-    /// As the state has it, makes an action or breaks.
+    /// Produces an action or panics, depending on the state.
     BreakHere(u64),
-    /// As the state has it, makes an action that reduces or one that breaks the reducer.
+    /// Produces a normal action or one that makes the reducer panic, depending on the state.
     BreakReducer(u64),
 }
 
@@ -58,19 +58,19 @@ impl fmt::Display for Refused {
 pub(crate) struct State {
     length: u64,
     hash: u64,
-    /// When something is to be done by itself.
+    /// When the next `wake` call is due.
     due: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Ledger {
-    /// Whether it has things done by itself.
+    /// Whether the container uses `wake`.
     pub(crate) wakes: bool,
-    /// Whether its cluster upgrades. Upgrades take places, too.
+    /// Whether the cluster upgrades. Each upgrade takes an index too.
     pub(crate) upgrades: bool,
 }
 
-/// By which the reducer knows a call that was due.
+/// The salt by which the reducer recognizes a `wake` call.
 fn salt_of(due: Duration) -> u64 {
     due.as_nanos() as u64
 }
@@ -113,14 +113,14 @@ impl Container for Ledger {
             let wait = Duration::from_millis(state.hash % 3_000) + Duration::from_nanos(state.length);
             state.due = (!is_due).then(|| context.elapsed() + wait);
         }
-        // Half-way, so that what is left of it would be seen.
+        // Panic after changing the state, so that a leaked partial change would be detected.
         assert!(!action.breaks, "the reducer, on purpose");
     }
 
     fn wake(&self, state: &State) -> Option<Wake<Method>> {
         let at = state.due.filter(|_| self.wakes)?;
         let salt = salt_of(at);
-        // The reducer breaks by it until others have taken the state on.
+        // `BreakReducer` may keep failing until other calls have changed the state.
         let method = if salt.is_multiple_of(4) { Method::BreakReducer(salt) } else { Method::Put(salt) };
         Some(Wake { at, method })
     }

@@ -1,4 +1,4 @@
-//! A container that never comes to rest.
+//! A test container that always has a `wake` call pending.
 
 use std::time::Duration;
 

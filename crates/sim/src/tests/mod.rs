@@ -1,6 +1,6 @@
-//! The simulation on the library's own container, with and without planted bugs.
+//! Tests of the simulation on a test container, with and without planted bugs.
 //!
-//! Unit tests, and not in `tests/`: a simulated container takes long to compile, and there it would be compiled again.
+//! These are unit tests because a simulated container is slow to compile, and `tests/` would compile it again.
 
 mod bugs;
 pub(crate) mod ledger;

@@ -1,7 +1,8 @@
-//! The library's own container under everything that can go wrong.
+//! Runs the test container under all faults.
 //!
-//! `SIM_SEEDS=1000..2000 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'` runs other seeds;
-//! with `SIM_MINUTES=5` for so long at most, and past those that fail.
+//! To run other seeds:
+//! `SIM_SEEDS=1000..2000 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'`.
+//! Add `SIM_MINUTES=5` to limit the time and continue past failing seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,7 +21,7 @@ fn ledger(seeds: Range<u64>) -> Simulation<Ledger> {
     ledger.fatal_failures(|failure| failure.message.contains("knows the place"))
 }
 
-/// So many performs a seed has at least, whatever befalls its nodes.
+/// The minimum number of performs per seed, regardless of faults.
 const PERFORMS_MIN: u64 = 1_000;
 
 /// Seeds that once broke a promise.
@@ -39,7 +40,7 @@ fn that_failed_once() {
     }
 }
 
-/// So many that every fault happens: else this fails.
+/// Uses enough seeds for every fault to happen, and fails if one does not.
 #[test]
 fn in_which_everything_happens() {
     let passed = ledger(1060..1090).faults(FaultKind::ALL.iter().copied()).run();
@@ -50,7 +51,7 @@ fn in_which_everything_happens() {
     assert!(passed.performs_min >= PERFORMS_MIN, "{} performs in a seed", passed.performs_min);
 }
 
-/// What has to happen beside the faults: a simulation that never does what it is for proves nothing.
+/// The events, besides faults, that the seeds must exercise.
 const WANTED: [&str; 39] = [
     "another version at the door",
     "another version on data of this one",
@@ -98,12 +99,12 @@ fn are_one_trace_each() {
     for seed in [2, 7, 13] {
         let run = || ledger(0..0).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
         let first = run();
-        // Not the first run of this thread, so nothing that it keeps between runs decides anything.
+        // A second run on the same thread must not be affected by thread-local state.
         assert_eq!(first, run(), "seed {seed}");
     }
 }
 
-/// By the rules of the Trace Event Format.
+/// The trace follows the Trace Event Format.
 #[test]
 fn their_view_is_what_viewers_read() {
     let looked = Looked { messages: true, view: true, print: false };
@@ -137,7 +138,7 @@ fn their_view_is_what_viewers_read() {
 
 #[test]
 fn are_one_trace_each_in_another_process() {
-    // The program that runs, even if another was built to its path meanwhile: that one may go another way.
+    // Use the running executable: a rebuild may have replaced the file at its path with one that behaves differently.
     let running = std::path::PathBuf::from("/proc/self/exe");
     let program =
         if running.exists() { running } else { std::env::current_exe().expect("the system says what it runs") };
@@ -155,13 +156,13 @@ fn are_one_trace_each_in_another_process() {
             let looked = Looked { messages: true, ..Looked::default() };
             ledger(0..0).run_one(seed, &Kept::default(), looked).expect("it can be run").hash
         };
-        // Not the first run of this process, so nothing that a process keeps between runs decides anything.
+        // Run another seed first, to show that process-wide state does not affect a run.
         let _ = run(seed + 1);
         assert_eq!(there, Some(format!("{:016x}", run(seed))), "seed {seed}");
     }
 }
 
-/// What comes before the hash in the output of one seed.
+/// The prefix of the hash in the output for one seed.
 const HASH: &str = "hash ";
 
 #[test]
@@ -189,7 +190,7 @@ fn of_the_environment() {
     assert!(passed.performs_min >= PERFORMS_MIN, "{} performs in a seed", passed.performs_min);
 }
 
-/// Runs seeds until they or the time are over, past all that break a promise, which are told as they are found.
+/// Runs seeds until the range or the time is exhausted. Prints each violation and continues.
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "how long it takes here")]
 fn go_on(seeds: Range<u64>, until: std::time::Instant) {
     let begun = std::time::Instant::now();
