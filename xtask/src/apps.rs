@@ -1,13 +1,13 @@
-//! The applications in `apps/`, in a browser.
+//! Browser tests of the applications in `apps/`.
 
 use std::path::Path;
 
 use crate::steps::{Failure, run};
 
-/// Where each application has what looks at its pages.
+/// The browser test directory of each application.
 const BROWSER_TESTS: [&str; 1] = ["apps/pkg-stats/tests/browser"];
 
-/// Types, linter and tests. The programs were built before.
+/// Runs the type checker, linter and tests. The applications must already be built.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     BROWSER_TESTS.iter().try_for_each(|tests| {
         let tests = root.join(tests);

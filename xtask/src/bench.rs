@@ -1,5 +1,5 @@
-//! Conflux beside its peers: `bench/` is a workspace of its own, since nothing else should have to build what peers are made
-//! of.
+//! Benchmarks conflux against similar systems. `bench/` is a separate workspace so that nothing else has to build their
+//! dependencies.
 
 use std::path::Path;
 
@@ -38,11 +38,11 @@ Examples:
   cargo xtask bench transfer --rounds 1 --callers 64
   cargo xtask bench alone --kills 10 --state-max 100000000";
 
-/// A page that is written by a command of `conflux-bench`.
+/// A `conflux-bench` command, which writes one results page.
 struct Part {
     name: &'static str,
     options: &'static [&'static str],
-    /// Packages of Debian's, and a file that shows that each is there.
+    /// The required Debian packages, each with a file that shows it is installed.
     packages: &'static [(&'static str, &'static str)],
     /// Whether it runs the program `conflux`.
     runs_conflux: bool,
@@ -74,7 +74,7 @@ const PARTS: [Part; 3] = [
     },
 ];
 
-/// Builds and measures; `words` are the options.
+/// Builds and runs the benchmarks. `words` are the command-line arguments.
 pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if let ["npm", rest @ ..] = words {
         return npm(root, rest);
@@ -87,7 +87,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         }
         words => (&PARTS[..], words),
     };
-    // Told now, and not when all is built.
+    // Report unknown options before the long build.
     let knows = |option: &str| parts.iter().any(|part| part.options.contains(&option));
     if let Some(wrong) = words.iter().step_by(2).find(|word| !knows(word)) {
         return Err(format!("bench: there is no option {wrong:?} (see `cargo xtask bench --help`)"));
@@ -98,7 +98,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
             || Path::new(shows).file_name().is_some_and(|file| on_path(&file.to_string_lossy()));
         if let Err(why) = package(root, name, there, &format!("`sudo apt-get install {name}`")) {
             println!("     {why}");
-            // Of these its client is built; a server that is missing is told when it is to be run.
+            // The etcd client needs protobuf to build. A missing server is reported when it is needed.
             with_etcd &= !name.contains("protobuf");
         }
     }
@@ -113,7 +113,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     let features = if with_etcd { " --features etcd" } else { "" };
     run(root, &format!("cargo build --release --manifest-path bench/Cargo.toml{features}"), &[])?;
     for part in parts {
-        // Each takes what concerns it.
+        // Pass each part only the options it accepts.
         let words = words.chunks(2).filter(|pair| part.options.contains(&pair[0])).flatten();
         let words = words.copied().collect::<Vec<_>>().join(" ");
         let conflux = if part.runs_conflux { " --conflux target/dist/conflux" } else { "" };
@@ -123,7 +123,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The npm package beside its first version.
+/// Benchmarks the npm package against conflux 1.
 fn npm(root: &Path, words: &[&str]) -> Result<(), Failure> {
     package(root, "redis-server", on_path("redis-server"), "for one of the rows: `sudo apt-get install redis-server`")?;
     npm::pack(root)?;

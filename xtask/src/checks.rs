@@ -1,4 +1,4 @@
-//! What CI checks.
+//! The checks that CI runs.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,7 +7,7 @@ use crate::examples::{self, Compare};
 use crate::steps::{Failure, Steps, run};
 use crate::{apps, documents, imports, instructions, npm, production, selects, tools, words};
 
-/// Everything; the quick form is for while one writes: what the compiler says, and the unit tests.
+/// Runs all checks. With `quick`, runs only the static checks and the unit tests.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
     let mut steps = Steps::new(root, if quick { 6 } else { 22 }, keep_going);
     steps.step("set-up", set_up);
@@ -18,7 +18,7 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
     if quick {
         steps.cargo("unit tests", UNIT_TESTS, &[]);
     } else {
-        // With all targets, so that the tests and the examples below share what is built here.
+        // Build all targets, so that the tests and examples below share the build.
         steps.cargo("build", BUILD, &[]);
         steps.step("tests", tests);
         steps.step("features", features);
@@ -30,11 +30,11 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
         steps.step("the package for Node", npm::check);
         steps.step("pages of applications", apps::check);
         steps.step("the words of 2016", words::check);
-        // But the example with crates that are in no registry.
+        // Exclude the example that depends on unpublished crates.
         let packages = "cargo package --workspace --exclude conflux-example-upgrade --no-verify --allow-dirty --quiet";
         steps.cargo("packages", packages, &[]);
         steps.step("instructions", |root| instructions::check(root, false));
-        // The other kinds of weather look for new faults: `cargo xtask soak` has them.
+        // `cargo xtask soak` runs the other kinds of weather, which search for new bugs.
         steps.cargo("chaos", "cargo xtask chaos --minutes 0.5 --seed 1", &[]);
         steps.cargo("chaos with the last release", "cargo xtask chaos --minutes 0.2 --seed 3 --old", &[]);
         for (what, channel) in [("chaos by Redis", "redis"), ("chaos by a relay", "relay")] {
@@ -46,7 +46,7 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
     steps.finish()
 }
 
-/// Writes the outputs of the examples as what is expected of them.
+/// Saves the current output of the examples as their expected output.
 pub(crate) fn bless(root: &Path) -> bool {
     let mut steps = Steps::new(root, 2, false);
     steps.cargo("build", BUILD, &[]);
@@ -55,11 +55,10 @@ pub(crate) fn bless(root: &Path) -> bool {
     steps.finish()
 }
 
-/// How many seeds of the simulation are run that no commit before had.
+/// The number of fresh simulation seeds to run for each commit.
 const SEEDS: u64 = 60;
 
-/// All tests, and seeds of the simulation that follow from the commit: each run looks where none has looked before, and can
-/// be repeated.
+/// Runs all tests, with simulation seeds derived from the commit. Each commit thus tests new seeds, reproducibly.
 fn tests(root: &Path) -> Result<(), Failure> {
     let head = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root).output();
     let head = head.map_err(|error| format!("git does not say which commit this is: {error}"))?;
@@ -72,10 +71,10 @@ fn tests(root: &Path) -> Result<(), Failure> {
     run(root, &line, &[("SIM_SEEDS", &format!("{from}..{}", from + SEEDS))])
 }
 
-/// Without the simulation and the model, which look at everything at once.
+/// Excludes the simulation and the model, which test the whole system.
 const UNIT_TESTS: &str = "cargo nextest run --workspace --lib -E !(package(conflux-sim)|package(conflux-model))";
 
-/// Sets of features that leave something out. All other steps build with the default ones.
+/// Reduced feature sets. All other steps build with the default features.
 const FEATURES: [&str; 5] = [
     "-p conflux --no-default-features --all-targets",
     "-p conflux --no-default-features --features redis,tcp,websocket",
@@ -90,7 +89,7 @@ fn features(root: &Path) -> Result<(), Failure> {
 
 const BUILD: &str = "cargo build --workspace --all-targets";
 
-/// Installs what is missing. The toolchain itself is given.
+/// Installs missing tools. The Rust toolchain must already be installed.
 fn set_up(root: &Path) -> Result<(), Failure> {
     if is_there(&["nextest", "--version"]) {
         println!("     cargo-nextest is there");

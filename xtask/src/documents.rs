@@ -1,6 +1,6 @@
-//! The documents show what is there: commands of the README run, files are shown as they are, and links lead somewhere.
+//! Checks the documentation: the README's commands run, quoted files are up to date, and links resolve.
 //!
-//! (Examples in Rust are compiled and run as tests of the crate `conflux`.)
+//! Rust examples are compiled and run as tests of the crate `conflux`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,12 +10,12 @@ use std::time::Duration;
 use crate::examples::{built, read};
 use crate::steps::{Failure, feed};
 
-/// What stands before the arguments of the program in a command of the README.
+/// The prefix of the README's commands.
 const PROGRAM: &str = "cargo run --release -- ";
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Which page shows which file. The examples' outputs were compared with these files before.
+/// Pages and the files that they quote. An earlier step compares the examples' output with these files.
 const SHOWN: [(&str, &str); 5] = [
     ("README.md", "examples/words.js"),
     ("README.md", "examples/words.lines"),
@@ -24,7 +24,7 @@ const SHOWN: [(&str, &str); 5] = [
     ("docs/javascript.md", "examples/time/lock.js"),
 ];
 
-/// Where the examples in Rust of all pages are made tests.
+/// The file that includes the pages as doctests.
 const TESTED: &str = "crates/conflux/src/lib.rs";
 
 /// Follows the links of all pages, compares the files that they show, and runs the README's commands.
@@ -45,7 +45,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         println!("     {page} shows {file} as it is");
     }
     let text = &pages.0["README.md"];
-    // What a shell would strip: the prompt, a comment, and where the input comes from.
+    // Strip what a shell would handle: the prompt, a comment and input redirection.
     for line in text.lines() {
         let line = line.trim().trim_start_matches("$ ");
         let Some(rest) = line.strip_prefix(PROGRAM) else { continue };
@@ -56,7 +56,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         };
         println!("     {PROGRAM}{rest}");
         let arguments: Vec<&str> = arguments.split_whitespace().collect();
-        // In the profile that everything else was built in.
+        // Use the existing debug build.
         let ran = feed(root, &built(root, "conflux"), &arguments, &input, PATIENCE)?;
         if ran.status != Some(0) {
             return Err(format!(
@@ -87,7 +87,7 @@ impl Pages {
         Ok(Self(pages))
     }
 
-    /// How many links to files and headings there are, if each has its file and heading.
+    /// Checks that every link to a file or heading resolves, and returns their number.
     fn follow(&self, root: &Path) -> Result<usize, Failure> {
         let mut links = 0;
         for (page, text) in &self.0 {
@@ -108,7 +108,7 @@ impl Pages {
         Ok(links)
     }
 
-    /// How many tests are named as `FILE::TEST`, with a file in `crates/`, if each is there.
+    /// Checks that every test named as `FILE::TEST`, relative to `crates/`, exists, and returns their number.
     fn find_tests(&self, root: &Path) -> Result<usize, Failure> {
         let mut found = 0;
         for (page, text) in &self.0 {
@@ -132,12 +132,12 @@ fn tests_named(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Where the links of a page lead: `[text](target)`.
+/// Returns the targets of a page's links: `[text](target)`.
 fn targets(text: &str) -> impl Iterator<Item = &str> {
     text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target)
 }
 
-/// The headings of a page as links name them.
+/// Returns the anchors of a page's headings.
 fn headings(text: &str) -> impl Iterator<Item = String> {
     text.lines().filter(|line| line.starts_with('#')).map(|line| {
         let line = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
@@ -145,7 +145,7 @@ fn headings(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// A path without `..` in it.
+/// Resolves the `..` components of a path.
 fn plain(path: &Path) -> PathBuf {
     let mut plain = PathBuf::new();
     for part in path.components() {

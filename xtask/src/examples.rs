@@ -1,7 +1,7 @@
-//! Every example is run to its end, and what it prints is compared with a file.
+//! Runs every example and compares its output with a file.
 //!
-//! `examples/NAME.js` is fed with `NAME.lines`, and so is the Rust example in `examples/NAME/` when there is such a
-//! file; without one, a Rust example runs with no arguments. The standard output is compared with `NAME.expected`.
+//! `examples/NAME.js` gets `NAME.lines` as input. So does the Rust example in `examples/NAME/` if that file exists.
+//! Otherwise it runs with no arguments. Standard output is compared with `NAME.expected`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,18 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// What to do with the output.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compare {
-    /// It must be what the file says.
+    /// Compare it with the expected file.
     Check,
-    /// It becomes what the file says.
+    /// Overwrite the expected file.
     Write,
 }
 
-/// The directory that the workspace is built into.
+/// Returns the workspace's target directory.
 pub(crate) fn target(root: &Path) -> PathBuf {
     root.join(std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from))
 }
 
-/// A program in the directory that the workspace is built into, in the profile `dev`.
+/// Returns the path of a program built with the `dev` profile.
 pub(crate) fn built(root: &Path, name: &str) -> PathBuf {
     target(root).join("debug").join(format!("{name}{}", std::env::consts::EXE_SUFFIX))
 }

@@ -1,7 +1,7 @@
-//! Files import downward only: no crate has a circle of them, and the folders of `conflux` form a stack.
+//! Checks that files only import downward: no crate has an import cycle, and the folders of `conflux` form a stack.
 //!
-//! Read from the code itself: `use` declarations, and paths that begin with `crate`, `self`, `super` or a module's own child. A name
-//! that a module only passes on counts as an import from the file that defines it. Tests may import what they like.
+//! Imports are read from the source: `use` declarations, and paths that start with `crate`, `self`, `super` or a child
+//! module. A re-exported name counts as an import from the file that defines it. Tests are exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,13 +12,13 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use crate::examples::read;
 use crate::steps::Failure;
 
-/// Where crates lie.
+/// The folders that contain crates.
 const FOLDERS: [&str; 4] = ["apps", "bench", "crates", "xtask"];
 
 /// The crate whose folders form a stack.
 const STACKED: &str = "crates/conflux/src";
 
-/// That stack: each imports from those behind it.
+/// The layers, from top to bottom. Each may only import from those listed after it.
 const STACK: [&str; 15] = [
     "lib.rs",
     "api",
@@ -37,7 +37,7 @@ const STACK: [&str; 15] = [
     "base",
 ];
 
-/// Which file imports what from which other.
+/// The imported names, by importing and imported file.
 type Imports = BTreeMap<(String, String), BTreeSet<String>>;
 
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
@@ -64,7 +64,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The folders `src` in a folder that is a crate, or has some.
+/// Returns the `src` folder of a crate, or those of all crates in a folder.
 fn sources(folder: &Path) -> Result<Vec<std::path::PathBuf>, Failure> {
     if folder.join("src").is_dir() {
         return Ok(vec![folder.join("src")]);
@@ -81,21 +81,21 @@ fn sources(folder: &Path) -> Result<Vec<std::path::PathBuf>, Failure> {
     Ok(found)
 }
 
-/// A place among the modules of a crate: the names that lead there.
+/// A path from the crate root.
 type Place = Vec<String>;
 
-/// What a file says of modules.
+/// The declarations and imports of one file.
 #[derive(Default)]
 struct Module {
-    /// Below `src`.
+    /// The path relative to `src`.
     file: String,
     children: BTreeSet<String>,
     defined: BTreeSet<String>,
-    /// What is at hand here under a name, from elsewhere in the crate.
+    /// Names imported from elsewhere in the crate, with their paths.
     brought: BTreeMap<String, Place>,
-    /// Modules of which everything is at hand.
+    /// Modules imported with a glob.
     brought_whole: Vec<Place>,
-    /// Names that this file only passes on, unless it mentions them itself.
+    /// Re-exported names. They only count as imports if this file also uses them.
     passed_on: BTreeSet<String>,
     mentioned: BTreeSet<String>,
     used: BTreeSet<Place>,
@@ -134,7 +134,7 @@ impl Modules {
         Ok(())
     }
 
-    /// The file that defines what a path leads to, and the name there.
+    /// Resolves a path to the file that defines the item, and its name there.
     fn definition(&self, path: &[String], seen: &mut BTreeSet<Place>) -> Option<(&str, String)> {
         if !seen.insert(path.to_vec()) {
             return None;
@@ -150,7 +150,7 @@ impl Modules {
                     return Some(found);
                 }
             }
-            // From another crate.
+            // The name comes from another crate.
             if !module.brought_whole.is_empty() || depth == 0 {
                 return None;
             }
@@ -158,7 +158,7 @@ impl Modules {
         Some((&module.file, name.clone()))
     }
 
-    /// Which file imports what from which other.
+    /// Collects the imports between files.
     fn imports(&self) -> Imports {
         let mut imports = Imports::new();
         for module in self.0.values() {
@@ -179,7 +179,7 @@ impl Modules {
 
 impl Module {
     fn of(file: String, tokens: TokenStream, place: &[String]) -> Module {
-        // First which children there are: a path may begin with one that is declared behind it.
+        // Find the child modules first: a path may use one that is declared later.
         let mut first = Module::default();
         first.scan(tokens.clone(), place, true);
         let mut module = Module { file, children: first.children, ..Module::default() };
@@ -187,7 +187,7 @@ impl Module {
         module
     }
 
-    /// Goes through tokens that stand in the module at `place`; `top` where they define what it has.
+    /// Scans tokens in the module at `place`. `top` is set at the top level of the file, where items are defined.
     fn scan(&mut self, tokens: TokenStream, place: &[String], top: bool) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
         let ident = |at: usize| match tokens.get(at) {
@@ -257,7 +257,7 @@ impl Module {
         }
     }
 
-    /// Notes what a `use` brings, from the path before it.
+    /// Records the imports of a `use` tree with the prefix `before`.
     fn bring(&mut self, tokens: &[TokenTree], before: &[String], place: &[String], is_public: bool) {
         let mut path = before.to_vec();
         for (at, token) in tokens.iter().enumerate() {
@@ -289,7 +289,7 @@ impl Module {
         self.bring_one(&path, name, place, is_public);
     }
 
-    /// A path from the top of the crate; `None` for one that leads into another.
+    /// Like `absolute`, but also resolves paths that start with a child module.
     fn own(&self, path: &[String], place: &[String]) -> Option<Place> {
         absolute(path, place).or_else(|| self.children.contains(path.first()?).then(|| [place, path].concat()))
     }
@@ -304,7 +304,7 @@ impl Module {
     }
 }
 
-/// A path from the top of the crate; `None` for one that leads into another.
+/// Resolves a path that starts with `crate`, `self` or `super` from the crate root. Returns `None` for other paths.
 fn absolute(path: &[String], place: &[String]) -> Option<Place> {
     let (mut from, mut path) = (place.to_vec(), path);
     match path.first()?.as_str() {
@@ -322,7 +322,7 @@ fn absolute(path: &[String], place: &[String]) -> Option<Place> {
     Some(from)
 }
 
-/// Whether an attribute says that what follows is there in tests only, or in a file of another crate.
+/// Returns whether an attribute marks a test-only item, or a module whose file is in another crate.
 fn is_left_out(attribute: TokenStream) -> bool {
     let mut tokens = attribute.into_iter();
     let is = |token: &TokenTree, word: &str| matches!(token, TokenTree::Ident(ident) if *ident == word);
@@ -342,7 +342,7 @@ fn is_left_out(attribute: TokenStream) -> bool {
     }
 }
 
-/// Behind the item that begins here.
+/// Returns the position after the item that starts at `from`.
 fn end_of_item(tokens: &[TokenTree], from: usize) -> usize {
     let ends = |token: &TokenTree| match token {
         TokenTree::Punct(mark) => matches!(mark.as_char(), ';' | ','),
@@ -357,7 +357,7 @@ fn arrow(((from, to), names): (&(String, String), &BTreeSet<String>)) -> String 
     format!("  {from} imports from {to}: {}", names.join(", "))
 }
 
-/// The imports within each circle, a line each.
+/// Describes each cycle, with one import per line.
 fn circles(imports: &Imports) -> Vec<String> {
     let reaches = reached(imports.keys().map(|(from, to)| (&**from, &**to)));
     let is_mutual = |from: &str, to: &str| reaches.get(to).is_some_and(|all| all.contains(from));
@@ -371,18 +371,18 @@ fn circles(imports: &Imports) -> Vec<String> {
     circles.into_values().map(|arrows| arrows.join("\n")).collect()
 }
 
-/// The imports from a folder or file of the stack that stands above.
+/// Describes the imports from a higher layer of the stack.
 fn upward(imports: &Imports) -> Vec<String> {
     let place = |file: &str| STACK.iter().position(|entry| *entry == file.split('/').next().unwrap_or_default());
     let is_upward = |from: &str, to: &str| match (place(from), place(to)) {
         (Some(from), Some(to)) => to < from,
-        // What is new has to find its place first.
+        // A new file or folder must be added to `STACK`.
         _ => true,
     };
     imports.iter().filter(|((from, to), _)| is_upward(from, to)).map(arrow).collect()
 }
 
-/// Who reaches whom, in any number of steps.
+/// Computes the transitive closure of the imports.
 fn reached<'a>(arrows: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
     let mut reaches: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (from, to) in arrows {

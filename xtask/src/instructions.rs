@@ -1,5 +1,5 @@
-//! How many instructions the core's hot paths take. Times are noisy on machines that are shared; these are not: a change
-//! that costs some is seen at once, whatever else runs.
+//! Counts the instructions of the core's hot paths. Unlike timings on a shared machine, the counts are stable, so they
+//! reveal regressions regardless of load.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use crate::steps::{Failure, typed};
 use crate::tools::{on_path, package};
 
-/// What is counted, by its name in `crates/core/benches/hot_paths.rs`.
+/// The measured paths, as named in `crates/core/benches/hot_paths.rs`.
 const PATHS: [&str; 8] = [
     "fork.batch of 1",
     "fork.batch of 1024",
@@ -21,14 +21,14 @@ const PATHS: [&str; 8] = [
     "store.apply of 1024",
 ];
 
-/// The counts that a change is held against.
+/// The file with the baseline counts.
 const KNOWN: &str = "crates/core/benches/instructions.txt";
 
-/// By how much a count may be above the known one, in percent: the system's allocator and its copying differ a little from
-/// one release and one processor to the next.
+/// The allowed increase over the baseline, in percent. The system's allocator and memory copying vary slightly between
+/// releases and processors.
 const PERCENT_MAX: u64 = 8;
 
-/// Counts, and fails where more is taken than is known; `bless` makes what is counted what is known.
+/// Counts instructions and fails if a count exceeds its baseline. With `bless`, saves the counts as the new baseline.
 pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
     package(root, "valgrind", on_path("valgrind"), "to count instructions: `sudo apt-get install valgrind`")?;
     let program = build(root)?;
@@ -70,7 +70,7 @@ fn known(text: &str) -> Result<BTreeMap<String, u64>, Failure> {
     text.lines().map(|text| line(text).ok_or_else(|| format!("{KNOWN}: {text:?} is no count and name"))).collect()
 }
 
-/// Builds the bench. Cargo says where.
+/// Builds the benchmark and returns its path, as reported by Cargo.
 fn build(root: &Path) -> Result<PathBuf, Failure> {
     let line = "cargo bench -p conflux-core --bench hot_paths --no-run --message-format json-render-diagnostics";
     println!("     {line}");

@@ -1,4 +1,4 @@
-//! The licences of what is built into a program.
+//! Collects the licenses of a program's dependencies.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::steps::{Failure, typed};
 
-/// Every crate with its licence, and each text of a licence once.
+/// Lists every dependency with its license, followed by each distinct license text.
 pub(crate) fn text(root: &Path, packages: &[&str]) -> Result<String, Failure> {
     let mut tree = typed(root, "cargo tree --edges normal --prefix none --format {p}\t{l}\t{r}");
     let output = packages.iter().fold(&mut tree, |tree, package| tree.args(["-p", package])).output();
@@ -21,7 +21,7 @@ pub(crate) fn text(root: &Path, packages: &[&str]) -> Result<String, Failure> {
         let (Some(name), Some(license), Some(repository)) = (parts.next(), parts.next(), parts.next()) else {
             continue;
         };
-        // Those of this workspace are shown with their directory.
+        // Skip workspace crates, which `cargo tree` shows with their directory.
         if !name.contains('(') || name.ends_with("(proc-macro)") {
             crates.insert(
                 name.trim_end_matches(" (proc-macro)").replace(" v", " "),
@@ -43,7 +43,7 @@ pub(crate) fn text(root: &Path, packages: &[&str]) -> Result<String, Failure> {
     Ok(said)
 }
 
-/// The texts that lie beside a crate's source.
+/// Returns the license files in a crate's source directory.
 fn texts_of(name: &str) -> Vec<String> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| std::env::home_dir().map(|home| home.join(".cargo"))).unwrap_or_default();

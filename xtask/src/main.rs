@@ -1,6 +1,6 @@
-//! Developer commands: `cargo xtask --help`.
+//! Developer commands: see `cargo xtask --help`.
 //!
-//! Little but the standard library, so that it is built in a moment.
+//! This crate has few dependencies, so that it builds quickly.
 
 mod apps;
 mod bench;
@@ -101,7 +101,7 @@ fn main() -> ExitCode {
     if done { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Whether it went well; says why not.
+/// Prints the error, if any, and returns whether the command succeeded.
 fn told(done: Result<(), steps::Failure>) -> bool {
     done.inspect_err(|failure| eprintln!("\n{failure}")).is_ok()
 }

@@ -1,4 +1,4 @@
-//! The package for Node: what it is made of, and whether it works.
+//! Builds and tests the npm package.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -16,10 +16,10 @@ const PACKAGE: &str = "packages/conflux";
 /// How long an example may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The parts that are built for one machine: the file that Node loads, and the program.
+/// The platform-specific files: the Node addon and the program.
 const BUILT: [(&str, &str); 2] = [("libconflux_napi.so", "conflux.node"), ("conflux", "conflux")];
 
-/// The name of what [`pack`] makes.
+/// Returns the name of the file that [`pack`] creates.
 pub(crate) fn file() -> String {
     format!("conflux-{VERSION}.tgz")
 }
@@ -33,7 +33,8 @@ pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Builds it in parts, for a registry, in `target/npm`. People install the one that asks for those of the platforms.
+/// Builds the split packages for a registry in `target/npm`. Users install the common one, which depends on the
+/// platform packages.
 pub(crate) fn pack_parts(root: &Path, others: &[&str]) -> Result<(), Failure> {
     pack(root)?;
     let into = target(root).join("npm");
@@ -44,7 +45,7 @@ pub(crate) fn pack_parts(root: &Path, others: &[&str]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Packs what [`place_built`] has placed, and returns the file.
+/// Packs the files that [`place_built`] copied, and returns the archive.
 fn packed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
     let package = root.join(PACKAGE);
     for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
@@ -54,7 +55,7 @@ fn packed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
     pack_at(&package, into)
 }
 
-/// Lays what was built in a profile where the package looks for it.
+/// Builds the package's JavaScript and copies a profile's binaries into the package.
 fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
     let place = root.join(PACKAGE).join("native").join(machine()?);
     fs::create_dir_all(&place).map_err(|error| format!("cannot make {}: {error}", place.display()))?;
@@ -63,14 +64,15 @@ fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
     BUILT.iter().try_for_each(|(from, to)| copy(&target(root).join(profile).join(from), &place.join(to)))
 }
 
-/// Types, linter and tests; then installs the package elsewhere, and runs the examples of its pages and the applications.
+/// Runs the type checker, linter and tests. Then installs the package in a temporary directory and runs the
+/// documentation's examples and the example applications.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
     run(&package, "npm run --silent check", &[])?;
     run(&package, "npm run --silent test", &[])?;
     with_package(root, |elsewhere, file| {
-        // First, as the examples install the package in `elsewhere`, where these projects would find it, too.
+        // Run these first: the examples install the package in `elsewhere`, where these projects would find it too.
         for project in ["quick", "template"] {
             test_project(&package.join("tools").join(project), elsewhere, file)?;
         }
@@ -101,15 +103,15 @@ fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Fail
     checked
 }
 
-/// The pages whose examples are run. Each example says what it prints.
+/// The pages whose examples are run. Each example states its expected output.
 const PAGES: [&str; 4] = ["packages/conflux/README.md", "docs/node.md", "docs/from-redux.md", "docs/from-conflux-1.md"];
 
-/// Applications that are a directory with a `package.json`.
+/// The directory of example applications, each with a `package.json`.
 const EXAMPLES: &str = "examples/node";
 
 fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
     run(elsewhere, "npm init -y --silent", &[])?;
-    // Some examples need it.
+    // Some examples need Redux Toolkit.
     run(elsewhere, &format!("npm install --no-audit --no-fund {} @reduxjs/toolkit", file.display()), &[])?;
     run(elsewhere, "npx conflux --version", &[])?;
     for page in PAGES {
@@ -138,7 +140,7 @@ fn test_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failur
     run(&to, "npm test --silent", &[])
 }
 
-/// As from a registry, where npm finds the part for this machine by itself.
+/// Tests the split packages, as they would be installed from a registry.
 fn installed_in_parts(elsewhere: &Path, file: &Path) -> Result<(), Failure> {
     let into = elsewhere.join("parts");
     fs::create_dir_all(&into).map_err(|error| format!("cannot make {}: {error}", into.display()))?;

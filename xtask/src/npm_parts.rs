@@ -1,4 +1,5 @@
-//! The package for Node as a registry has it: what runs everywhere, and a part for each platform, of which npm installs the right one.
+//! Splits the npm package for a registry: a common package, and one per platform, of which npm installs the matching
+//! one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::packing::{VERSION, copy, machine, pack_at, write};
 use crate::steps::{Failure, run};
 
-/// Makes both of a package that was built for this machine, in a directory. What runs everywhere asks for the parts of `others`, too.
+/// Splits a package built for this machine into a platform package and a common one, in `into`. The common package also
+/// depends on the packages of the platforms in `others`.
 pub(crate) fn part(file: &Path, others: &[&str], into: &Path) -> Result<[PathBuf; 2], Failure> {
     let work = std::env::temp_dir().join(format!("conflux-parts-{}", std::process::id()));
     let done = parted(file, others, &work, into);
@@ -36,7 +38,7 @@ fn parted(file: &Path, others: &[&str], work: &Path, into: &Path) -> Result<[Pat
     Ok([pack_at(&own, into)?, pack_at(&common, into)?])
 }
 
-/// The `package.json` of a platform's part. npm passes over it on other platforms.
+/// Returns the `package.json` of a platform package. npm skips it on other platforms.
 fn description(platform: &str) -> String {
     let mut words = platform.split('-');
     let mut word = || words.next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What all packages for npm need.
+//! Helpers for building npm packages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,10 @@ use std::process::Command;
 
 use crate::steps::{Failure, typed};
 
-/// As `package.json` has it.
+/// The version in `package.json`.
 pub(crate) const VERSION: &str = "2.0.0";
 
-/// Has npm pack a directory; gives the file.
+/// Runs `npm pack` in a directory and returns the archive.
 pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {
     let into = into.to_str().ok_or("the directory's name is no text")?;
     let output = typed(package, "npm pack --silent --pack-destination").arg(into).output();
@@ -20,7 +20,7 @@ pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {
     Ok(Path::new(into).join(String::from_utf8_lossy(&output.stdout).trim()))
 }
 
-/// This machine, as Node calls it.
+/// Returns Node's name for this platform, such as `linux-x64-gnu`.
 pub(crate) fn machine() -> Result<String, Failure> {
     let name = "const { header } = process.report.getReport(); process.stdout.write(`${process.platform}-${process.arch}\
                 ${process.platform === 'linux' ? header.glibcVersionRuntime ? '-gnu' : '-musl' : ''}`)";
@@ -29,7 +29,7 @@ pub(crate) fn machine() -> Result<String, Failure> {
 }
 
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
-    // A process may have loaded the old file: it keeps that.
+    // Unlink first, so that a process that has loaded the old file keeps it intact.
     let _ = fs::remove_file(to);
     let copied = fs::copy(from, to);
     copied.map(drop).map_err(|error| format!("cannot copy {} to {}: {error}", from.display(), to.display()))

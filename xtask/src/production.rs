@@ -1,4 +1,4 @@
-//! The recipes of docs/production.md are run as they are written, with three loopback addresses as the machines.
+//! Runs the recipes in `docs/production.md` as written, with three loopback addresses as the machines.
 
 use std::fs;
 use std::net::TcpListener;
@@ -11,7 +11,7 @@ use crate::tools::{on_path, package};
 
 const PAGE: &str = "docs/production.md";
 
-/// How each recipe is called where it is run, and words that it alone has.
+/// Each recipe's file name, and text that identifies it uniquely.
 const RECIPES: [(&str, &str); 17] = [
     ("certificates.sh", "conflux tls init --names a,b,c\n"),
     ("conflux.toml", "id = \"a\"\n"),
@@ -59,7 +59,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let seconds = SECONDS_MAX.to_string();
     let ports = ports()?;
     let [nodes, http, nginx] = ports.each_ref().map(String::as_str);
-    // It ends the nodes, too.
+    // `timeout` ends the nodes too.
     let words = ["--kill-after=5", &seconds, "bash", "run", &program, nodes, http, nginx];
     let ran = feed(&place, Path::new("timeout"), &words, "", Duration::from_secs(SECONDS_MAX + 20))?;
     ran.stdout.lines().filter_map(|line| line.strip_prefix("---- ")).for_each(|line| println!("     {line}"));
@@ -75,7 +75,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     ))
 }
 
-/// The block of code that has these words.
+/// Returns the only code block that contains `words`.
 fn recipe<'a>(page: &'a str, words: &str) -> Result<&'a str, Failure> {
     let blocks = page.split("\n```").skip(1).step_by(2).filter_map(|block| Some(block.split_once('\n')?.1));
     let found: Vec<&str> = blocks.filter(|block| format!("{block}\n").contains(words)).collect();

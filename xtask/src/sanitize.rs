@@ -1,11 +1,11 @@
-//! The unsafe code of scripts' states under the address sanitizer.
+//! Tests the unsafe code for script states with AddressSanitizer.
 
 use std::path::Path;
 
 use crate::steps::{Failure, run};
 
-/// What the tests of a draft do to the engine's memory is watched, byte by byte: by the compiler's switch for that, which a
-/// stable one has only if it is told so. In a target directory of its own, as everything is built with it.
+/// Runs the draft tests with the sanitizer, which checks their accesses to the engine's memory. The flag is unstable,
+/// so it needs `RUSTC_BOOTSTRAP`. It rebuilds everything, so it gets its own target directory.
 pub(crate) fn sanitize(root: &Path) -> Result<(), Failure> {
     let target = root.join("target/sanitizer");
     let environment = [

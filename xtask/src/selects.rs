@@ -1,5 +1,5 @@
-//! Every `select!` of what is simulated, and of the simulation, begins with `biased;`: otherwise it asks, in an order that no seed
-//! decides. Clippy could forbid the macro, and not this one way of it.
+//! Checks that every `select!` in the simulation and the simulated crates starts with `biased;`. Otherwise it polls its
+//! branches in an order that the seed does not control. Clippy can only forbid the macro entirely.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::examples::read;
 use crate::steps::Failure;
 
-/// Where one seed has to be one trace.
+/// The crates that must be deterministic.
 const FOLDERS: [&str; 4] = ["crates/core", "crates/conflux", "crates/script", "crates/sim"];
 
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
@@ -44,7 +44,7 @@ fn look(root: &Path, folder: &Path, count: &mut usize, found: &mut Vec<String>) 
 
 const SELECT: &str = "select! {";
 
-/// The lines of those that do not begin so. rustfmt sees to it that all of them are written alike.
+/// Returns the line numbers of the `select!` calls without `biased;`. Relies on rustfmt's uniform formatting.
 fn unbiased(text: &str) -> Vec<usize> {
     let is_biased = |at: usize| text[at + SELECT.len()..].trim_start().starts_with("biased;");
     let places = text.match_indices(SELECT).filter(|(at, _)| !is_biased(*at));

@@ -1,4 +1,4 @@
-//! What looks for new faults for as long as one likes, and before a release.
+//! Long-running tests that search for new bugs, for example before a release.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use crate::npm;
 use crate::steps::{Failure, run};
 
-/// Where to begin, and for how long.
+/// The duration and the first seed.
 pub(crate) struct Options {
     minutes: f64,
     from: u64,
@@ -61,7 +61,7 @@ impl Options {
     }
 }
 
-/// Runs of real nodes that the tests leave out.
+/// The chaos runs that `cargo xtask test` omits.
 const CHAOS: [&str; 6] = [
     "--oldest",
     "--weather far --faults kill,partition,wipe",
@@ -73,7 +73,7 @@ const CHAOS: [&str; 6] = [
 
 /// Runs the seeds, the slow tests of the npm package, and the nodes.
 pub(crate) fn soak(root: &Path, options: &Options) -> Result<(), Failure> {
-    // No runner of tests in between: it would end what takes long.
+    // Do not use nextest, which would kill a long-running test.
     let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::seeds::of_the_environment --nocapture";
     let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), options.minutes.to_string());
     run(root, line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])?;

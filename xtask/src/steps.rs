@@ -1,4 +1,4 @@
-//! Steps that are run one after another, until one fails.
+//! Runs steps in sequence until one fails.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -6,26 +6,26 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What went wrong, for people.
+/// An error message.
 pub(crate) type Failure = String;
 
-/// How a run of steps has gone so far.
+/// The progress of a sequence of steps.
 pub(crate) struct Steps {
     root: PathBuf,
     count: usize,
     keep_going: bool,
-    /// What was run, for how long, and whether it went well.
+    /// The name, duration and success of each finished step.
     done: Vec<(&'static str, Duration, bool)>,
     begun: Instant,
 }
 
 impl Steps {
-    /// A run of `count` steps in a directory, to the first failure unless told to keep going.
+    /// Starts a sequence of `count` steps in `root`. It stops at the first failure unless `keep_going` is set.
     pub(crate) fn new(root: &Path, count: usize, keep_going: bool) -> Self {
         Steps { root: root.to_owned(), count, keep_going, done: Vec::new(), begun: Instant::now() }
     }
 
-    /// The directory.
+    /// Returns the directory in which the steps run.
     pub(crate) fn root(&self) -> &Path {
         &self.root
     }
@@ -34,7 +34,7 @@ impl Steps {
         self.done.iter().filter(|(_, _, good)| !good).map(|(name, _, _)| *name)
     }
 
-    /// Runs a step, unless one before it failed.
+    /// Runs a step, unless an earlier failure has stopped the sequence.
     pub(crate) fn step(&mut self, name: &'static str, work: impl FnOnce(&Path) -> Result<(), Failure>) {
         if !self.keep_going && self.failed().next().is_some() {
             return;
@@ -53,7 +53,7 @@ impl Steps {
         self.step(name, |root| run(root, line, environment));
     }
 
-    /// Prints the summary; `true` when all went well.
+    /// Prints the summary and returns whether all steps passed.
     pub(crate) fn finish(self) -> bool {
         println!();
         for (name, elapsed, good) in &self.done {
@@ -70,7 +70,7 @@ impl Steps {
     }
 }
 
-/// Runs a command line whose words are parted by spaces, with its output shown.
+/// Runs a space-separated command line and shows its output.
 pub(crate) fn run(root: &Path, line: &str, environment: &[(&str, &str)]) -> Result<(), Failure> {
     let shown: String = environment.iter().map(|(name, value)| format!("{name}='{value}' ")).collect();
     let shown = format!("{shown}{line}");
@@ -81,13 +81,13 @@ pub(crate) fn run(root: &Path, line: &str, environment: &[(&str, &str)]) -> Resu
     if status.success() { Ok(()) } else { Err(format!("failed ({status}): {shown}")) }
 }
 
-/// A command line whose words are parted by spaces, as if it were typed by hand.
+/// Builds a command from a space-separated line, with the environment it would have in a shell.
 pub(crate) fn typed(root: &Path, line: &str) -> Command {
     let mut words = line.split(' ');
     let mut command = Command::new(words.next().expect("a command line has a program"));
     command.args(words).current_dir(root);
-    // What cargo tells this program of itself. `ring` is built anew when any of it is another than the last time, and with it
-    // most of the workspace: once here, and once at the next command that is typed by hand.
+    // Remove the variables that Cargo sets for this program. A change in any of them rebuilds `ring`, and with it most
+    // of the workspace: once here, and again for the next command run from a shell.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);
@@ -103,7 +103,7 @@ pub(crate) struct Ran {
     pub(crate) status: Option<i32>,
 }
 
-/// Runs a program to its end with an input, and ends it when that takes longer than `patience`.
+/// Runs a program to completion with `input` on stdin. Kills it if it takes longer than `patience`.
 pub(crate) fn feed(
     root: &Path,
     program: &Path,

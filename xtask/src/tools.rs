@@ -1,17 +1,17 @@
-//! What the tests need that is not Rust: Node and a browser, for the client in JavaScript, and Redis for its channel.
+//! The tests' external tools: Node and a browser for the JavaScript client, and Redis for the Redis channel.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::steps::{Failure, run};
 
-/// The names of Chromium; a test looks for the same ones.
+/// The executable names of Chromium. A test searches for the same ones.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
 /// The oldest Node that `client.js` is written for.
 const NODE_MIN: u32 = 20;
 
-/// Sees to it that they are there, or says how they are installed.
+/// Installs missing tools where possible, or fails with instructions.
 pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     match node() {
         Some(version) if version >= NODE_MIN => println!("     node is there"),
@@ -22,12 +22,12 @@ pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     let hint =
         "for the client in a browser: `sudo apt-get install chromium`, or set CONFLUX_CHROMIUM to the path of one";
     package(root, "chromium", chromium, hint)?;
-    // Without it, its tests would pass and say nothing.
+    // Without Redis, its tests would pass without checking anything.
     let hint = "for the Redis channel: `sudo apt-get install redis-server`";
     package(root, "redis-server", on_path("redis-server"), hint)
 }
 
-/// Installs a package of Debian's if what is in it is not there.
+/// Installs a Debian package unless it is already `there`. Fails with `hint` without root or `apt-get`.
 pub(crate) fn package(root: &Path, name: &str, there: bool, hint: &str) -> Result<(), Failure> {
     if there {
         println!("     {name} is there");
@@ -42,18 +42,18 @@ pub(crate) fn package(root: &Path, name: &str, there: bool, hint: &str) -> Resul
     Err(format!("{name} is missing, {hint}"))
 }
 
-/// The first number of Node's version.
+/// Returns Node's major version.
 fn node() -> Option<u32> {
     said("node", "--version")?.trim().strip_prefix('v')?.split('.').next()?.parse().ok()
 }
 
-/// What a program prints when it is asked for one thing.
+/// Runs a program with one argument and returns its output if it succeeds.
 fn said(program: &str, argument: &str) -> Option<String> {
     let output = Command::new(program).arg(argument).stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Whether a program is where programs are looked for.
+/// Returns whether a program is on the `PATH`.
 pub(crate) fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())

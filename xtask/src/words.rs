@@ -1,4 +1,4 @@
-//! The README of the first conflux, word by word, through three nodes.
+//! Appends the README of conflux 1 word by word to a three-node cluster and checks the result.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::examples::{built, read};
 use crate::steps::{Failure, feed};
 
-/// It belongs to others and does not come with this repository.
+/// A third-party text that is not part of this repository.
 const TEXT: &str = "../shared/reference/conflux-1.1.8-readme.txt";
 
-/// One `append` a word; then all nodes must hold the same words in the order of the input.
+/// Calls `append` for each word, then checks that all nodes hold the words in input order.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let path = root.join(TEXT);
     if !path.exists() {
@@ -18,10 +18,11 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let text = read(&path)?;
-    // As `tr -s ' ' '\n'` parts them.
+    // Split like `tr -s ' ' '\n'`.
     let words: Vec<String> = text.split([' ', '\n']).filter(|word| !word.is_empty()).map(json).collect();
     let mut input: String = words.iter().map(|word| format!("append {word}\n")).collect();
-    // A node that has answered holds everything before; a rejection is an answer, and changes nothing.
+    // A node that has answered a call has applied all earlier ones. A rejected call ensures that without changing the
+    // state.
     input.push_str(":state\n@b append 0\n@b :state\n@c append 0\n@c :state\n");
     let ran = feed(root, &built(root, "conflux"), &["dev", "examples/words.js"], &input, Duration::from_secs(120))?;
     if ran.status != Some(0) {
@@ -43,7 +44,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A text as JSON, in the one way in which `conflux` writes it too.
+/// Encodes a string as JSON, exactly as `conflux` does.
 fn json(text: &str) -> String {
     let mut json = String::from("\"");
     for c in text.chars() {

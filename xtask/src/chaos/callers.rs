@@ -1,4 +1,4 @@
-//! Clients that perform, and write down what they are told.
+//! Clients that perform calls and record the answers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,36 +10,36 @@ use super::record::{Answer, Call, Claim, Log, Method, State, Tag};
 use super::weather::Weather;
 use super::world::{Slot, World};
 
-/// How long a call is tried under its id, before the next one begins.
+/// How long a call is retried before the caller moves on.
 const GIVE_UP: Duration = Duration::from_secs(15);
 
-/// The same once everything is healed: then every call must be answered.
+/// Like `GIVE_UP`, after all faults are healed. Every call must then be answered.
 const GIVE_UP_HEALED: Duration = Duration::from_secs(45);
 
-/// For how long an id of a caller's own is surely remembered: `Retention::chosen_id` is five minutes.
+/// How long a caller-chosen id is certain to be remembered. `Retention::chosen_id` is five minutes.
 const ID_MEMORY: Duration = Duration::from_secs(4 * 60);
 
-/// So many entries are left in the state.
+/// The number of entries that stay in the state after a drop.
 const ENTRIES_KEPT: u64 = 100;
 
-/// At so many, those that are held already are dropped.
+/// Above this many entries, those already archived are dropped.
 const ENTRIES_MAX: usize = 400;
 
-/// The ballast of a few calls where links are slow: it takes most of a second to each node.
+/// The padding of a few calls on slow links. Sending it to a node takes most of a second.
 const HEAVY_BALLAST: u64 = 900_000;
 
-/// How many calls in a hundred have it.
+/// The percentage of calls with `HEAVY_BALLAST`.
 const HEAVY_PERCENT: u64 = 3;
 
-/// One client: a call at a time, each at any node.
+/// A client that makes one call at a time, each on a random node.
 pub(super) struct Caller {
     world: Arc<World>,
     number: usize,
     random: Random,
     next: u64,
-    /// Between two calls.
+    /// The maximum pause between two calls.
     pause_ms_max: u64,
-    /// An action carries up to so many bytes that say nothing, so that logs grow and snapshots are made.
+    /// The maximum padding of an action, which makes logs grow and triggers snapshots.
     ballast_max: u64,
     calls: Vec<Call>,
 }
@@ -69,8 +69,8 @@ impl Caller {
         self.calls
     }
 
-    /// Asks what became of calls of which nobody has told yet, once nothing is broken any more. The log knows each, or
-    /// never will.
+    /// Queries the outcomes of unanswered calls after all faults are healed. A call that is not in the log by then
+    /// never will be.
     pub(super) fn settle(&mut self, calls: &mut [Call]) {
         let now = self.world.begun.elapsed();
         for call in calls.iter_mut().filter(|call| call.verdict().is_none() && call.misuses.is_none()) {
@@ -103,14 +103,14 @@ impl Caller {
         }
     }
 
-    /// Performs once, and tries until it is told what came of it, or gives up.
+    /// Performs one call, retrying until it has an outcome or the caller gives up.
     fn call(&mut self, method: Method, named: bool) {
         let mut call = self.new_call(method, named);
         self.pursue(&mut call);
         self.calls.push(call);
     }
 
-    /// Performs at one node alone; whether it was told what came of it in time.
+    /// Performs a call on one specific node. Returns whether it got an outcome in time.
     pub(super) fn call_at(&mut self, at: usize, patience: Duration) -> bool {
         let mut call = self.new_call(Method::Append, true);
         let deadline = Instant::now() + patience;
@@ -126,7 +126,7 @@ impl Caller {
         let begun = Instant::now();
         while call.verdict().is_none() && !self.world.is_interrupted() {
             self.attempt(call, None);
-            // Without an id of its own, only what did not leave may be sent again.
+            // Without a caller-chosen id, only a call that certainly had no effect may be sent again.
             let last = call.answers.last().map(|answer| &answer.claim);
             if call.id.is_none() && !matches!(last, Some(Claim::Unreachable | Claim::NeverProposed | Claim::Busy)) {
                 return;
@@ -137,7 +137,7 @@ impl Caller {
         }
     }
 
-    /// Sends it once.
+    /// Sends the call once.
     fn attempt(&mut self, call: &mut Call, at: Option<usize>) {
         let world = self.world.clone();
         let slot = at.map_or_else(|| world.any(&mut self.random), |at| &world.slots[at]);
@@ -151,7 +151,7 @@ impl Caller {
             Method::Crash => ("crash", json!([])),
         };
         let life = slot.life();
-        // The id of a try before says nothing of this one.
+        // The id of an earlier attempt does not apply to this one.
         call.given = None;
         let (claim, given) = slot.client.perform(method, &args, call.id.as_deref(), timeout);
         note(&world, slot, life, &claim);
@@ -167,14 +167,15 @@ impl Caller {
         }
     }
 
-    /// The same for every try: the same id with other arguments is another call.
+    /// Returns a call's padding, which is the same for every attempt: different arguments would make it a different
+    /// call.
     fn ballast(&self, tag: Tag) -> u64 {
         let mut random = Random::new(self.world.seed, tag.number ^ ((tag.caller as u64) << 40));
         let ballast = random.below(self.ballast_max);
         if self.world.weather == Weather::Slow && random.chance(HEAVY_PERCENT) { HEAVY_BALLAST } else { ballast }
     }
 
-    /// Asks what became of a call, until somebody knows.
+    /// Queries the outcome of a call until a node knows it or time runs out.
     fn ask(&mut self, call: &mut Call, id: &str) {
         let in_the_end = call.asked_in_the_end;
         let (give_up, patience_s) = if in_the_end { (GIVE_UP_HEALED, 5) } else { (GIVE_UP, 3) };
@@ -185,7 +186,7 @@ impl Caller {
             let life = slot.life();
             let claim = slot.client.outcome(id, Duration::from_secs(patience_s));
             note(&world, slot, life, &claim);
-            // Of a call that was given up, the log says that it never takes effect. What it does not know in the end, it never will.
+            // An abandoned call never takes effect. Neither does one that is still undecided at the end of the run.
             let is_over = matches!(claim, Claim::Forgotten | Claim::NeverProposed);
             let done = claim.is_verdict() || is_over || (in_the_end && claim == Claim::Undecided);
             call.answers.push(Answer { node: slot.name.clone(), claim });
@@ -196,7 +197,7 @@ impl Caller {
         }
     }
 
-    /// Sends a call once more that was answered: nothing comes of it but the same answer.
+    /// Resends an answered call, which must only return the same answer.
     fn repeat(&mut self) {
         let Some(nth) = self.answered() else { return };
         let mut call = self.calls[nth].clone();
@@ -211,7 +212,7 @@ impl Caller {
         self.calls[nth] = call;
     }
 
-    /// Performs another call under the id of one that was answered.
+    /// Performs a different call with the id of an answered one.
     fn misuse(&mut self) {
         let Some(nth) = self.answered() else { return };
         let (id, misuses) = (self.calls[nth].id.clone(), Some(self.calls[nth].tag));
@@ -220,7 +221,7 @@ impl Caller {
         self.calls.push(call);
     }
 
-    /// One of the latest calls that has an id of its own and was answered.
+    /// Picks a recent answered call that has a caller-chosen id.
     fn answered(&mut self) -> Option<usize> {
         let latest = self.calls.len().saturating_sub(30);
         let now = self.world.begun.elapsed();
@@ -232,17 +233,17 @@ impl Caller {
     }
 }
 
-/// Notes what was told, for what is asked later.
+/// Records the index in an answer as a lower bound for later requests.
 fn note(world: &World, slot: &Slot, life: u64, claim: &Claim) {
     let Some(index) = claim.index() else { return };
     world.tell(index);
-    // What is not visible there is committed, and no more.
+    // `NotVisible` means that the index is committed, not that this node has reached it.
     if slot.same(life).is_some() && !matches!(claim, Claim::NotVisible { .. }) {
         slot.raise(life, index);
     }
 }
 
-/// Reads the log before it is dropped from the state, and drops it.
+/// A client that archives the entries in the state and then drops them from it.
 pub(super) struct Archivist {
     caller: Caller,
     log: Log,
@@ -254,7 +255,7 @@ impl Archivist {
         Archivist { caller: Caller::new(world, number), log: Log::default(), odd: Vec::new() }
     }
 
-    /// Until the run is over. What is wrong with an answer is told as text.
+    /// Runs until the run is over. Also returns descriptions of malformed answers.
     pub(super) fn run(mut self) -> (Vec<Call>, Log, Vec<String>) {
         let world = self.caller.world.clone();
         while !world.is_over() {

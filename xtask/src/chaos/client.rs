@@ -1,4 +1,4 @@
-//! One node, asked over HTTP.
+//! An HTTP client for one node.
 
 use std::io::{BufRead, BufReader};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use ureq::{Agent, Body, BodyReader};
 
 use super::record::{Claim, Entry};
 
-/// The longest answer that is taken, in bytes.
+/// The maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
 const CONNECT_TIME: Duration = Duration::from_secs(1);
@@ -20,15 +20,15 @@ pub(super) struct Client {
     base: String,
 }
 
-/// How a question ended without an answer.
+/// A request that got no response.
 #[derive(Clone, Debug)]
 pub(super) struct Miss {
-    /// It may have arrived.
+    /// Whether the request may have reached the node.
     left: bool,
     pub(super) why: String,
 }
 
-/// An answer, whatever its status.
+/// A response with any status.
 #[derive(Clone, Debug)]
 pub(super) struct Reply {
     pub(super) status: u16,
@@ -36,7 +36,7 @@ pub(super) struct Reply {
 }
 
 impl Client {
-    /// A client of the node that serves at a port of this machine.
+    /// Creates a client for the node on a local port.
     pub(super) fn new(port: u16) -> Client {
         let config = Agent::config_builder()
             .http_status_as_error(false)
@@ -61,7 +61,7 @@ impl Client {
         read(request.config().timeout_global(Some(patience)).build().send(&body.to_string()))
     }
 
-    /// A perform: what was said of it, and the id that the node gave it, where it says one.
+    /// Performs a call. Returns the answer and, if the response has one, the request id.
     pub(super) fn perform(
         &self,
         method: &str,
@@ -74,26 +74,26 @@ impl Client {
         if let Some(id) = id {
             body["request_id"] = id.into();
         }
-        // A process that was stopped answers nothing.
+        // A paused process never responds, so the client needs its own timeout.
         let reply = self.post("/perform", &body, timeout + Duration::from_secs(1));
         let given = reply.as_ref().ok().and_then(|reply| reply.body["error"]["request_id"].as_str());
         let given = given.map(str::to_owned);
         (claim(reply), given)
     }
 
-    /// What became of a call.
+    /// Queries the outcome of a call.
     pub(super) fn outcome(&self, id: &str, patience: Duration) -> Claim {
-        // Ids that nodes give have slashes, which may stand in the path as they are.
+        // Node-assigned ids contain slashes, which need no escaping in the path.
         claim(self.get(&format!("/outcome/{id}"), patience))
     }
 
-    /// What `GET /status` says.
+    /// Returns the body of `GET /status`.
     pub(super) fn status(&self) -> Option<Value> {
         let reply = self.get("/status", Duration::from_millis(500)).ok()?;
         (reply.status == 200).then_some(reply.body)
     }
 
-    /// Committed actions, from after a place; `silence` is how long nothing may come.
+    /// Subscribes to the committed actions after the event id `last`. `silence` is the read timeout.
     pub(super) fn subscribe(&self, last: &str, silence: Duration) -> Result<Events, Miss> {
         let request = self.agent.get(format!("{}/subscribe", self.base)).header("last-event-id", last);
         let request = request.config().timeout_recv_response(Some(silence)).timeout_per_read(Some(silence)).build();
@@ -106,12 +106,12 @@ impl Client {
     }
 }
 
-/// Server-sent events, as they come.
+/// A stream of server-sent events.
 pub(super) struct Events {
     lines: BufReader<BodyReader<'static>>,
 }
 
-/// One of them.
+/// A server-sent event.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Event {
     pub(super) kind: String,
@@ -120,12 +120,12 @@ pub(super) struct Event {
 }
 
 impl Events {
-    /// The next one; `None` when the connection is at its end.
+    /// Returns the next event, or `None` when the connection ends.
     pub(super) fn next(&mut self) -> Option<Event> {
         let mut event = Event::default();
         loop {
             let mut line = String::new();
-            // What was not told to its end was not told.
+            // Discard an incomplete event.
             if self.lines.read_line(&mut line).is_err() || !line.ends_with('\n') {
                 return None;
             }
@@ -169,7 +169,7 @@ fn claim(reply: Result<Reply, Miss>) -> Claim {
     }
 }
 
-/// What an answer to `/perform` or `/outcome` says.
+/// Interprets a response from `/perform` or `/outcome`.
 fn claim_of(reply: &Reply) -> Claim {
     let Reply { status, body } = reply;
     let error = &body["error"];
@@ -199,7 +199,7 @@ fn claim_of(reply: &Reply) -> Claim {
     }
 }
 
-/// What the method gave as the place it saw.
+/// Returns the index that the rejecting method says it saw.
 fn find_seen(rejection: &Value) -> Option<u64> {
     rejection["data"]["seen"].as_u64().or_else(|| rejection["seen"].as_u64())
 }

@@ -1,4 +1,4 @@
-//! The nodes of a run, the links between them, and the server that they talk by.
+//! The nodes of a run, the links between them, and the channel's server.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -23,8 +23,8 @@ const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 const LEDGER: &str = include_str!("ledger.js");
 
-/// Returns the script after some upgrades. An upgrade takes an index, so `migrate` leaves an entry. The state gets the key `edition`,
-/// which the first reducer would drop.
+/// Returns the script for upgrade number `upgrades`. An upgrade takes an index, so `migrate` adds an entry. The state
+/// gains the key `edition`, which the original reducer would drop.
 pub(super) fn ledger_after(upgrades: u64) -> String {
     let first = LEDGER.replace("export function reduce(", "function firstReduce(");
     format!(
@@ -36,10 +36,10 @@ export const migrate = (state) => reduce(state, append(state, {UPGRADER}, {upgra
     )
 }
 
-/// How long a node that was told to end may take: it waits up to 3 s for another leader, and 10 s for requests.
+/// How long a node may take to exit after SIGTERM. It waits up to 3 s for a new leader and 10 s for requests.
 const END_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How long it may take until it is known who leads, before somebody else is hit.
+/// How long a fault waits for a leader before it targets another node.
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) struct Cluster {
@@ -56,19 +56,19 @@ pub(super) struct Cluster {
 
 struct Node {
     process: Option<Process>,
-    /// Where other nodes reach it.
+    /// The port for connections from other nodes.
     port: u16,
     http_port: u16,
 }
 
-/// The redis-server or the relay; nothing with tcp.
+/// The redis-server or the relay. Unused with TCP.
 struct Server {
     process: Option<Process>,
     port: u16,
 }
 
 impl Cluster {
-    /// A directory and ports for the founders, and for one node more.
+    /// Prepares the directory, and ports for the founders and one spare node.
     pub(super) fn new(
         directory: &Path,
         programs: Programs,
@@ -121,12 +121,12 @@ impl Cluster {
         NAMES[at]
     }
 
-    /// The slot that is no member, if there is one.
+    /// Returns the slot that is not a member, if there is one.
     pub(super) fn spare(&self) -> Option<usize> {
         (0..self.nodes.len()).find(|at| !self.world.slots[*at].is_member())
     }
 
-    /// Whom a fault hits.
+    /// Returns the nodes that a fault targets.
     pub(super) fn find(&self, who: Who) -> Vec<usize> {
         let members = self.world.members();
         let from = |lot: u64, count: usize| {
@@ -136,12 +136,12 @@ impl Cluster {
         match who {
             Who::All => members,
             Who::Lot { count, lot } => from(lot, count),
-            // Where nobody leads for long, a fault is a fault all the same.
+            // If there is no leader in time, target another node instead.
             Who::Leader => self.leader().map_or_else(|| from(0, 1), |leader| vec![leader]),
         }
     }
 
-    /// Who leads, by the newest term that any node tells, once there is one.
+    /// Waits for a leader and returns the one with the highest term that any node reports.
     pub(super) fn leader(&self) -> Option<usize> {
         let deadline = Instant::now() + LEADER_PATIENCE;
         loop {
@@ -161,12 +161,12 @@ impl Cluster {
         self.nodes[at].process.is_some()
     }
 
-    /// Starts a node, unless it runs.
+    /// Starts a node unless it is running.
     pub(super) fn start(&mut self, at: usize) -> Result<(), String> {
         if self.is_up(at) {
             return Ok(());
         }
-        // It was never started: it is one of the founders, or begins without data.
+        // Only the first start of a founder founds the cluster. Other nodes join without data.
         let founds = self.world.slots[at].life() == 0 && at < self.founders;
         let program = self.programs.next(founds).to_owned();
         let process = Process::start(self.command(at, &program), &self.log(at))?;
@@ -183,12 +183,12 @@ impl Cluster {
         command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
         match self.medium {
             Medium::Tcp => {
-                // All, also those that come later: what is given is dialled, whatever others say.
+                // List future nodes too: a configured address takes precedence over those that other nodes announce.
                 let others = (0..self.nodes.len()).filter(|other| *other != at);
                 let peers = others.map(|to| format!("{}={}", NAMES[to], self.network.dialled(at, Some(to))));
                 command.args(["--peers", &peers.collect::<Vec<_>>().join(",")]);
                 command.args(["--listen", &format!("127.0.0.1:{}", node.port)]);
-                // Nobody is there: a node that announced its port would be found past a link that is cut.
+                // Advertise an unused port. With the real one, peers could bypass a cut link.
                 command.args(["--advertise", "127.0.0.1:1"]);
             }
             Medium::Redis | Medium::Relay => {
@@ -203,13 +203,13 @@ impl Cluster {
         command
     }
 
-    /// SIGKILL. `false` when it was down already.
+    /// Kills a node with SIGKILL. Returns `false` if it was already down.
     pub(super) fn kill(&mut self, at: usize) -> Result<bool, String> {
         let Some(process) = self.take(at) else { return Ok(false) };
         process.kill().map(|_| true).map_err(|error| format!("{} cannot be killed: {error}", NAMES[at]))
     }
 
-    /// SIGTERM to all of these, and waits for their ends.
+    /// Sends SIGTERM to these nodes and waits for them to exit.
     pub(super) fn end(&mut self, all: &[usize]) -> Result<usize, String> {
         let mut ending = Vec::new();
         for at in all {
@@ -230,19 +230,19 @@ impl Cluster {
         Ok(count)
     }
 
-    /// The process, which is not to be one of a life any more.
+    /// Takes a node's process and marks its life as ended.
     fn take(&mut self, at: usize) -> Option<Process> {
         let process = self.nodes[at].process.take()?;
         self.world.slots[at].finish();
         Some(process)
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP. Returns `false` if the node is down.
     pub(super) fn pause(&self, at: usize) -> bool {
         self.nodes[at].process.as_ref().map(Process::pause).is_some()
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub(super) fn resume(&self, at: usize) {
         self.nodes[at].process.iter().for_each(Process::resume);
     }
@@ -253,7 +253,7 @@ impl Cluster {
         std::fs::remove_dir_all(&data).map_err(|error| format!("cannot delete {}: {error}", data.display()))
     }
 
-    /// Waits for a node that was removed to end by itself; its status, if it does.
+    /// Waits for a removed node to exit on its own, and returns its exit code if it does.
     pub(super) fn await_end(&mut self, at: usize, patience: Duration) -> Option<i32> {
         let deadline = Instant::now() + patience;
         loop {
@@ -268,12 +268,12 @@ impl Cluster {
         }
     }
 
-    /// Whether the log of a node has a word.
+    /// Returns whether a node's log file contains `word`.
     pub(super) fn said(&self, at: usize, word: &str) -> bool {
         !lines_with(&self.log(at), word).is_empty()
     }
 
-    /// Notes who ended without being told to.
+    /// Records the nodes that have exited unexpectedly.
     pub(super) fn look(&mut self) {
         for at in 0..self.nodes.len() {
             let status = self.nodes[at].process.as_mut().and_then(Process::ended);
@@ -289,7 +289,7 @@ impl Cluster {
         self.endings.push(Ending { life, status, last_line: last_line(&self.log(at)) });
     }
 
-    /// Starts the server that the nodes talk by, where there is one.
+    /// Starts the channel's server, if the channel has one.
     pub(super) fn start_server(&mut self) -> Result<(), String> {
         if self.server.process.is_some() {
             return Ok(());
@@ -313,13 +313,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGKILL to the server. `false` when there is none.
+    /// Kills the server with SIGKILL. Returns `false` if none is running.
     pub(super) fn kill_server(&mut self) -> Result<bool, String> {
         let Some(process) = self.server.process.take() else { return Ok(false) };
         process.kill().map(|_| true).map_err(|error| format!("the server cannot be killed: {error}"))
     }
 
-    /// Ends every fault: links pass, who is paused goes on, who is down starts.
+    /// Ends all faults: restores links, resumes paused nodes and starts stopped ones.
     pub(super) fn heal(&mut self) -> Result<(), String> {
         self.network.heal();
         self.look();
@@ -334,7 +334,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGKILL to everything.
+    /// Kills all processes with SIGKILL.
     pub(super) fn stop(&mut self) {
         for at in 0..self.nodes.len() {
             drop(self.take(at));
@@ -355,7 +355,7 @@ impl Cluster {
         NAMES.iter().filter(has).copied().collect()
     }
 
-    /// Lines of panics in what the nodes wrote.
+    /// Returns the panic messages in the log files.
     pub(super) fn panics(&self) -> Vec<String> {
         let logs = (0..self.nodes.len()).map(|at| self.log(at)).chain([self.directory.join("server.log")]);
         logs.flat_map(|log| {
@@ -366,8 +366,7 @@ impl Cluster {
     }
 }
 
-/// Ports that nobody listens at, below those that systems give to connections: they must be free again when a process
-/// starts again.
+/// Allocates free ports below the ephemeral range, so that they are still free when a process restarts.
 struct Ports {
     random: Random,
     given: BTreeSet<u16>,

@@ -1,4 +1,4 @@
-//! Doing what the plan says, and counting what it really did.
+//! Injects the planned faults and counts their actual effects.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,16 +16,16 @@ use super::world::LOOK_EVERY;
 /// How long a node may take to join, or to be removed, while nothing else is broken.
 const MEMBER_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long a perform may take at a node that has just lost the leader, on a machine that does much else.
+/// How long a perform may take on a node that has just lost its leader, allowing for a busy machine.
 const LOST_PATIENCE: Duration = Duration::from_secs(10);
 
-/// What each kind of fault did, by words.
+/// Counts of the effects of each kind of fault.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
-    /// How long it took each time until all nodes served that had lost the leader.
+    /// For each loss of the leader, the time until all other nodes served again.
     pub(super) leader_lost: Vec<Duration>,
     planned: BTreeMap<Kind, u64>,
-    /// How often it hit something.
+    /// How often each kind had an effect.
     done: BTreeMap<Kind, u64>,
     effects: BTreeMap<(Kind, &'static str), u64>,
 }
@@ -45,7 +45,7 @@ impl Tally {
         self.done.get(&kind).copied().unwrap_or(0)
     }
 
-    /// What a kind did, for people.
+    /// Describes the effects of one kind of fault.
     pub(super) fn effects(&self, kind: Kind) -> String {
         let all = self.effects.iter().filter(|((of, _), _)| *of == kind);
         let all: Vec<String> = all.map(|((_, effect), times)| format!("{times} {effect}")).collect();
@@ -53,11 +53,11 @@ impl Tally {
     }
 }
 
-/// Why the plan does not go on.
+/// The reason the plan was aborted.
 #[derive(Debug)]
 pub(super) enum Halt {
     Interrupted,
-    /// The machine does not do what it must, or the cluster does not.
+    /// The machine or the cluster failed.
     Failed(String),
 }
 
@@ -67,12 +67,12 @@ impl From<String> for Halt {
     }
 }
 
-/// A fault that lasts.
+/// A fault in progress.
 struct Lasting {
     until: Instant,
     fault: Fault,
     hit: Vec<usize>,
-    /// What the links had done before.
+    /// The link counters when the fault began.
     before: Counts,
 }
 
@@ -83,7 +83,7 @@ pub(super) struct Faults<'a> {
 }
 
 impl Faults<'_> {
-    /// One step, to its end.
+    /// Runs one step to completion.
     pub(super) fn run(&mut self, step: &Step) -> Result<(), Halt> {
         self.pause(Duration::from_millis(step.calm_ms))?;
         let mut lasting: Vec<Lasting> = self.begin(step.fault)?.into_iter().collect();
@@ -99,7 +99,7 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// Waits, and looks whether all processes are there meanwhile.
+    /// Sleeps while watching for processes that exit unexpectedly.
     fn pause(&mut self, duration: Duration) -> Result<(), Halt> {
         let until = Instant::now() + duration;
         loop {
@@ -114,7 +114,7 @@ impl Faults<'_> {
         }
     }
 
-    /// Whether somebody has ended by itself since.
+    /// Fails if a process has exited unexpectedly since the last check.
     fn look(&mut self) -> Result<(), Halt> {
         let before = self.cluster.endings.len();
         self.cluster.look();
@@ -124,7 +124,7 @@ impl Faults<'_> {
         }
     }
 
-    /// Begins a fault; it is handed back if it lasts.
+    /// Starts a fault, and returns it if it has a duration.
     fn begin(&mut self, fault: Fault) -> Result<Option<Lasting>, Halt> {
         let kind = fault.kind();
         *self.tally.planned.entry(kind).or_default() += 1;
@@ -204,7 +204,7 @@ impl Faults<'_> {
         *self.tally.done.entry(kind).or_default() += u64::from(something);
     }
 
-    /// Those whom a fault hits who are not down.
+    /// Returns the targeted nodes that are running.
     fn up(&self, who: Who) -> Vec<usize> {
         self.cluster.find(who).into_iter().filter(|at| self.cluster.is_up(*at)).collect()
     }
@@ -223,7 +223,7 @@ impl Faults<'_> {
         Ok(hit)
     }
 
-    /// Whoever leads is killed, and starts again at once. Its data stays.
+    /// Kills the leader, unless it is `but`, and restarts it immediately with its data.
     fn jolt(&mut self, kind: Kind, but: usize) -> Result<(), Halt> {
         if let Some(leader) = self.cluster.leader().filter(|leader| *leader != but) {
             let killed = self.cluster.kill(leader)?;
@@ -233,9 +233,9 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// A node loses its disk, and takes its seat again as a new one.
+    /// Deletes a node's data and waits until it votes again as a new incarnation.
     fn wipe(&mut self, who: Who, rough: bool) -> Result<(), Halt> {
-        // One disk at a time: a seat is free again when the node that has lost its memory votes.
+        // Lose only one disk at a time: wait until any previously wiped node votes again.
         self.settle()?;
         let Some(at) = self.cluster.find(who).first().copied() else { return Ok(()) };
         let earlier = self.incarnation(at);
@@ -256,7 +256,7 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// A node joins, and one leaves.
+    /// Adds a node, then removes one.
     fn members(&mut self, who: Who, rough: bool) -> Result<(), Halt> {
         self.settle()?;
         if let Some(spare) = self.cluster.spare() {
@@ -271,7 +271,7 @@ impl Faults<'_> {
         }
         let Some(leaves) = self.cluster.find(who).first().copied() else { return Ok(()) };
         self.tally.count(Kind::Members, "leaders removed", u64::from(who == Who::Leader));
-        // Nobody calls it any more.
+        // Stop clients from using it.
         self.cluster.world.slots[leaves].set_member(false);
         self.change("remove", leaves)?;
         let name = self.cluster.name(leaves);
@@ -291,7 +291,7 @@ impl Faults<'_> {
     }
 
     fn transfer(&mut self) -> Result<(), Halt> {
-        // It may be refused, say where nobody has caught up yet.
+        // The request may be refused, for example if no follower has caught up yet.
         let refused = self.ask_members("/transfer", &json!({}), "`transfer`")?;
         self.tally.count(Kind::Transfer, "handed over", 1);
         self.tally.count(Kind::Transfer, "refused or too late", refused);
@@ -299,7 +299,7 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// Restarts each node with the present program, and raises the format level.
+    /// Restarts each node with the current build and raises the format level.
     pub(super) fn raise_level(&mut self) -> Result<(), Halt> {
         self.cluster.programs.retire_release();
         self.settle()?;
@@ -330,7 +330,7 @@ impl Faults<'_> {
         self.ask_members("/members", &json!({"change": change, "name": name}), &what).map(drop)
     }
 
-    /// Asks one member after another until one has done it. How often it was not done.
+    /// Sends a request to each member in turn until one succeeds. Returns the number of failed attempts.
     fn ask_members(&mut self, path: &str, body: &Value, what: &str) -> Result<u64, Halt> {
         let deadline = Instant::now() + MEMBER_PATIENCE;
         let (mut refused, mut said) = (0, "nothing".to_owned());
@@ -371,7 +371,8 @@ impl Faults<'_> {
         Err(Halt::Failed(format!("promise 10: {name} does not vote after {MEMBER_PATIENCE:?}; it says {said}")))
     }
 
-    /// The others lose the leader, and have to serve while that is so: it is killed, or does not hear them while they hear it.
+    /// Takes the leader away and checks that the other nodes serve without it. The leader is killed, or in one-way
+    /// weather can send but not receive.
     pub(super) fn lose_leader(&mut self, weather: Weather, stall: bool) -> Result<(), Halt> {
         self.settle()?;
         let lost = self.cluster.find(Who::Leader);
@@ -389,7 +390,7 @@ impl Faults<'_> {
             self.must_serve(at, LOST_PATIENCE, &since)?;
         }
         self.tally.leader_lost.push(begun.elapsed());
-        // One that hears nobody goes on so.
+        // In one-way weather the link stays cut.
         if weather != Weather::OneWay {
             for at in lost {
                 self.cluster.start(at)?;
@@ -398,7 +399,7 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// Waits until every member serves: nothing is broken any more.
+    /// Heals all faults and waits until every member serves.
     pub(super) fn settle(&mut self) -> Result<(), Halt> {
         self.cluster.heal()?;
         for at in self.cluster.world.members() {
@@ -408,7 +409,7 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// Performs at a node, which has to answer in time; `when` ends the sentence that says that it did not.
+    /// Performs a call on a node and fails unless it is answered in time. `when` ends the error message.
     fn must_serve(&mut self, at: usize, patience: Duration, when: &str) -> Result<(), Halt> {
         if self.prober.call_at(at, patience) {
             return Ok(());

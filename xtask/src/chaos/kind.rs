@@ -1,4 +1,4 @@
-//! The kinds of what goes wrong.
+//! The kinds of faults.
 
 use super::medium::Medium;
 
@@ -18,7 +18,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// All that there are with a channel.
+    /// Returns the kinds that apply to a channel.
     pub(super) fn of(medium: Medium) -> Vec<Kind> {
         KINDS.into_iter().filter(|kind| *kind != Kind::Server || medium != Medium::Tcp).collect()
     }

@@ -1,6 +1,6 @@
-//! What connects the nodes.
+//! The channel that connects the nodes.
 
-/// How nodes talk.
+/// A kind of channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Medium {
     Tcp,

@@ -1,7 +1,8 @@
-//! Real nodes are killed, stopped, parted, wiped, added and removed while clients call; then every answer is checked.
+//! Chaos test: real nodes are killed, paused, partitioned, wiped, added and removed while clients make calls. Every
+//! answer is then checked.
 //!
-//! `plan` says what is broken and when, `faults` does it to the `cluster`; `callers` and `readers` are the clients, which
-//! write a `record`; `check` holds it against the promises.
+//! `plan` schedules the faults, and `faults` applies them to the `cluster`. `callers` and `readers` are the clients,
+//! which write a `record`. `check` verifies the record against the promises.
 
 mod callers;
 mod check;
@@ -44,7 +45,7 @@ use crate::examples;
 use crate::steps::Failure;
 use crate::tools;
 
-/// How long a run that is interrupted may take to end.
+/// How long an interrupted run may take to shut down.
 const CLEAN_END_MAX: Duration = Duration::from_secs(2);
 
 /// How a run ended.
@@ -53,7 +54,7 @@ pub(crate) enum Ended {
     Interrupted,
 }
 
-/// Runs a plan with the program that was built.
+/// Runs a chaos test with the built `program`.
 pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ended, Failure> {
     let Options { seed, nodes, length, medium, .. } = options;
     if options.plan {
@@ -107,7 +108,7 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
     }
 }
 
-/// The plan, as far as there is time for it when nothing takes longer than planned.
+/// Prints the steps that fit into the run if none takes longer than planned.
 fn show(options: &Options) -> Ended {
     let mut at = Duration::ZERO;
     for step in Plan::new(options) {
@@ -121,7 +122,7 @@ fn show(options: &Options) -> Ended {
     Ended::Good
 }
 
-/// The options of a run, as they are written.
+/// Formats the options as command-line arguments that repeat the run.
 fn again(options: &Options) -> String {
     let Options { length, seed, nodes, callers, medium, faults, .. } = options;
     let faults: Vec<&str> = faults.iter().map(|kind| kind.word()).collect();
@@ -145,7 +146,8 @@ fn directory(root: &Path, seed: u64) -> Result<PathBuf, Failure> {
     Ok(directory)
 }
 
-/// Ctrl-C and its like end the run. What takes too long then is not waited for; no process is left behind either way.
+/// Makes SIGINT, SIGTERM and SIGHUP end the run. A slow shutdown is cut short, and no process is left behind either
+/// way.
 fn listen_for_interrupts() -> Result<Arc<AtomicBool>, Failure> {
     let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {

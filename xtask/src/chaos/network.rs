@@ -1,4 +1,4 @@
-//! What lies between the nodes: proxies on this machine's loopback, one for each way.
+//! The network between the nodes: loopback proxies, one for each direction.
 
 use super::plan::Way;
 use super::proxy::{Counts, Link, Mode};
@@ -6,7 +6,7 @@ use super::weather::Weather;
 
 pub(super) struct Network(Vec<Proxied>);
 
-/// A way from a node: to another one, or to the server that all of them dial.
+/// A link from a node to another node, or to the server if `to` is `None`.
 struct Proxied {
     from: usize,
     to: Option<usize>,
@@ -14,7 +14,7 @@ struct Proxied {
 }
 
 impl Network {
-    /// A proxy for each way from a node to a target but itself. A target is a node, or the server, with the port it listens at.
+    /// Opens a proxy from each node to each target except itself. A target is a node or the server, with its port.
     pub(super) fn new(nodes: usize, targets: &[(Option<usize>, u16)], weather: Weather) -> Result<Network, String> {
         let mut ways = Vec::new();
         for from in 0..nodes {
@@ -27,13 +27,13 @@ impl Network {
         Ok(Network(ways))
     }
 
-    /// What a node dials to reach another one, or the server.
+    /// Returns the address that a node dials to reach another node or the server.
     pub(super) fn dialled(&self, from: usize, to: Option<usize>) -> String {
         let found = self.0.iter().find(|way| way.from == from && way.to == to);
         format!("127.0.0.1:{}", found.expect("there is one for each way").link.port())
     }
 
-    /// Sets the ways between these nodes and the rest.
+    /// Sets the mode of the links between the nodes in `side` and the rest.
     pub(super) fn set(&self, side: &[usize], way: Way, mode: Mode) {
         for Proxied { from, to, link } in &self.0 {
             if is_hit(side, way, *from, *to) {
@@ -42,25 +42,25 @@ impl Network {
         }
     }
 
-    /// Everything passes.
+    /// Restores all links.
     pub(super) fn heal(&self) {
         self.0.iter().for_each(|way| way.link.set(Mode::Pass));
     }
 
-    /// What has happened so far.
+    /// Returns the counters summed over all links.
     pub(super) fn counts(&self) -> Counts {
         self.0.iter().map(|way| way.link.counts()).fold(Counts::default(), Counts::plus)
     }
 }
 
-/// Whether the way from one to another, or to the server, is between these nodes and the rest.
+/// Returns whether a link crosses between `side` and the rest in the direction `way`.
 fn is_hit(side: &[usize], way: Way, from: usize, to: Option<usize>) -> bool {
     let out = side.contains(&from) && to.is_none_or(|to| !side.contains(&to));
     let back = !side.contains(&from) && to.is_some_and(|to| side.contains(&to));
     match way {
         Way::Both => out || back,
         Way::Out => out,
-        // To a server, a node has one connection for both ways.
+        // A node has one connection to the server for both directions.
         Way::In => back || (out && to.is_none()),
     }
 }

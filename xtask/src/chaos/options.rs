@@ -1,4 +1,4 @@
-//! What a run is told on the command line.
+//! Command-line options of `cargo xtask chaos`.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ pub(crate) struct Options {
     pub(crate) callers: usize,
     pub(crate) medium: Medium,
     pub(crate) weather: Weather,
-    /// Each at most once, and not empty.
+    /// Not empty, and without duplicates.
     pub(crate) faults: Vec<Kind>,
     pub(crate) old: bool,
     /// With `old`: the first release instead of the last.
@@ -67,7 +67,7 @@ const CALLERS_MAX: usize = 64;
 const MINUTES_MAX: f64 = 24.0 * 60.0;
 
 impl Options {
-    /// The options of a run of so long that differs in nothing else.
+    /// Returns the default options with the given length and seed.
     pub(crate) fn new(length: Duration, seed: u64) -> Options {
         let faults = Kind::of(Medium::Tcp);
         let (medium, weather) = (Medium::Tcp, Weather::Calm);
@@ -86,7 +86,7 @@ impl Options {
         }
     }
 
-    /// Reads the words after `chaos`; the error says what is wrong with them.
+    /// Parses the arguments after `chaos`.
     pub(crate) fn parse(words: &[&str]) -> Result<Options, String> {
         let mut options = Options::new(Duration::from_secs(60), fresh_seed());
         let mut faults = None;
@@ -154,7 +154,7 @@ fn count(name: &str, value: &str, min: usize, max: usize) -> Result<usize, Strin
 
 fn fresh_seed() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    // Short, as people type it again.
+    // Keep it short, because people retype it.
     now.as_nanos() as u64 % 1_000_000
 }
 

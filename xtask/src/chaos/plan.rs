@@ -1,4 +1,4 @@
-//! What is broken, when and for how long: all of it from the seed. Who leads when it comes to that is not.
+//! The fault plan. The seed determines the faults and their timing, but not which node is the leader at the time.
 
 use std::fmt;
 
@@ -6,43 +6,43 @@ use super::kind::Kind;
 use super::options::Options;
 use super::random::Random;
 
-/// Whom it hits, of those who are members then.
+/// The targets of a fault, among the current members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
-    /// Whoever leads.
+    /// The current leader.
     Leader,
-    /// So many, beginning with the one that the lot falls on.
+    /// `count` consecutive members, starting at the one that `lot` selects.
     Lot { count: usize, lot: u64 },
-    /// Every one of them.
+    /// All members.
     All,
 }
 
-/// What a link does with what it is given.
+/// The direction of traffic that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
     Both,
-    /// What they send gets lost, what they are sent arrives.
+    /// The targets cannot send, but still receive.
     Out,
-    /// The other way round.
+    /// The targets cannot receive, but still send.
     In,
 }
 
-/// What is done, and for how long, where that is planned.
+/// A fault, with its duration if it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// SIGKILL, and a new process in the end.
+    /// SIGKILL, then a restart.
     Kill { who: Who, hold_ms: u64 },
-    /// SIGTERM, and a new process in the end.
+    /// SIGTERM, then a restart.
     End { who: Who, hold_ms: u64 },
-    /// SIGSTOP, and SIGCONT in the end.
+    /// SIGSTOP, then SIGCONT.
     Pause { who: Who, hold_ms: u64 },
-    /// `stall`: connections stay and pass nothing on; else they break, and new ones do, too.
+    /// With `stall`, connections stay open but carry nothing. Otherwise they are closed, as are new ones.
     Partition { who: Who, way: Way, stall: bool, hold_ms: u64 },
-    /// What goes between them and the rest is late.
+    /// Traffic between the targets and the other nodes is delayed.
     Slow { who: Who, delay_ms: u64, hold_ms: u64 },
-    /// A node loses its data. `rough`: while it joins, whoever leads is killed, and starts at once.
+    /// A node loses its data. With `rough`, the leader is killed and restarted while the node rejoins.
     Wipe { who: Who, rough: bool },
-    /// One is added, and then these are removed. `rough`: as of a wipe.
+    /// A node is added, then the target is removed. `rough` is as for `Wipe`.
     Members { who: Who, rough: bool },
     /// Leadership is handed over.
     Transfer,
@@ -68,7 +68,7 @@ impl Fault {
         }
     }
 
-    /// How long it lasts, where that is planned.
+    /// Returns the planned duration, if the fault has one.
     pub(super) fn hold_ms(&self) -> Option<u64> {
         match self {
             Fault::Kill { hold_ms, .. }
@@ -82,22 +82,22 @@ impl Fault {
     }
 }
 
-/// Faults that begin one after another, the second while the first lasts.
+/// A fault, and optionally a second one that overlaps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
-    /// Before it begins.
+    /// The pause before the fault.
     pub(super) calm_ms: u64,
     pub(super) fault: Fault,
-    /// Begins in the middle of the first.
+    /// Starts halfway through the first fault.
     pub(super) meanwhile: Option<Fault>,
 }
 
-/// The steps of a seed, without end: as many are taken as there is time for.
+/// The endless sequence of steps for a seed. A run takes as many as it has time for.
 pub(super) struct Plan {
     random: Random,
     nodes: usize,
     faults: Vec<Kind>,
-    /// What comes before any kind comes again.
+    /// The kinds still to be used before any kind repeats.
     bag: Vec<Kind>,
 }
 
@@ -117,7 +117,7 @@ impl Plan {
         }
     }
 
-    /// Some, and not all of them.
+    /// Picks some members, but not all.
     fn side(&mut self) -> Who {
         loop {
             let who = self.who();
@@ -137,7 +137,7 @@ impl Plan {
     fn fault(&mut self, kind: Kind) -> Fault {
         match kind {
             Kind::Kill => {
-                // Half of them come back at once.
+                // Half of the killed nodes restart immediately.
                 let hold_ms = if self.random.chance(50) { 0 } else { self.random.within(100..1_500) };
                 Fault::Kill { who: self.who(), hold_ms }
             }

@@ -1,4 +1,4 @@
-//! A process that is started, stopped, and found out about.
+//! Starts, signals and monitors child processes.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// It is killed when this is dropped.
+/// A child process, which is killed on drop.
 pub(super) struct Process {
     child: Child,
 }
 
 impl Process {
-    /// Starts it with everything that it writes at the end of a file.
+    /// Starts a process and appends its output to the file `log`.
     pub(super) fn start(mut command: Command, log: &Path) -> Result<Process, String> {
         let shown = format!("{command:?}");
         let open = || File::options().create(true).append(true).open(log);
@@ -26,7 +26,7 @@ impl Process {
         let wrote = writeln!(file, "---- started: {shown}").and_then(|()| Ok((file.try_clone()?, file)));
         let (out, error) = wrote.map_err(|error| format!("cannot write {}: {error}", log.display()))?;
         command.stdin(Stdio::null()).stdout(out).stderr(error).env("RUST_BACKTRACE", "1");
-        // Ctrl-C is for the one who started this: the processes are ended from here.
+        // Use a separate process group, so that Ctrl-C only reaches this program, which then ends its children.
         command.process_group(0);
         let mut live = live();
         let child = command.spawn().map_err(|error| format!("cannot start {shown}: {error}"))?;
@@ -34,29 +34,29 @@ impl Process {
         Ok(Process { child })
     }
 
-    /// SIGKILL, and waits for its end.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(super) fn kill(mut self) -> io::Result<ExitStatus> {
         live().remove(&self.child.id());
         self.child.kill()?;
         self.child.wait()
     }
 
-    /// SIGTERM.
+    /// Sends SIGTERM.
     pub(super) fn end(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP.
     pub(super) fn pause(&self) {
         self.signal(Signal::STOP);
     }
 
-    /// SIGCONT: nothing, where it was not paused.
+    /// Sends SIGCONT, which has no effect unless the process is paused.
     pub(super) fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// Its status, once it has ended.
+    /// Returns the exit status if the process has exited.
     pub(super) fn ended(&mut self) -> Option<ExitStatus> {
         let ended = self.child.try_wait().ok().flatten();
         if ended.is_some() {
@@ -65,7 +65,7 @@ impl Process {
         ended
     }
 
-    /// Its status, if it ends in time.
+    /// Waits up to `patience` for the exit status.
     pub(super) fn wait(&mut self, patience: Duration) -> Option<ExitStatus> {
         let deadline = Instant::now() + patience;
         loop {
@@ -77,7 +77,7 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) {
-        // One that has ended and was not waited for keeps its number, so no other is hit.
+        // A process keeps its id until it is waited for, so the signal cannot hit another process.
         send(self.child.id(), signal);
     }
 }
@@ -90,18 +90,18 @@ impl Drop for Process {
     }
 }
 
-/// The processes that run, for an end in which nobody waits for anything.
+/// The ids of the running children, for a forced shutdown.
 static LIVE: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
 
 fn live() -> MutexGuard<'static, BTreeSet<u32>> {
     LIVE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// SIGKILL to every process that was started here and runs. None is started afterwards.
+/// Sends SIGKILL to all running children and prevents new ones from starting.
 pub(super) fn kill_all() {
     let live = live();
     live.iter().for_each(|id| send(*id, Signal::KILL));
-    // Whoever would start one waits until this program ends.
+    // Keep the lock forever, so that `Process::start` blocks until this program exits.
     std::mem::forget(live);
 }
 
@@ -110,7 +110,7 @@ fn send(id: u32, signal: Signal) {
     let _ = kill_process(pid.expect("the system gave it"), signal);
 }
 
-/// Lines of a file that hold a word.
+/// Returns the lines of a file that contain `word`.
 pub(super) fn lines_with(path: &PathBuf, word: &str) -> Vec<String> {
     let text = std::fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&text).lines().filter(|line| line.contains(word)).map(str::to_owned).collect()

@@ -1,17 +1,17 @@
-//! Which program a node is started with.
+//! Chooses the executable for each start of a node.
 
 use std::path::{Path, PathBuf};
 
 use super::random::Random;
 
-/// The program that was built, and maybe that of the last release.
+/// The current build and, optionally, a released one.
 pub(super) struct Programs {
     present: PathBuf,
     released: Option<PathBuf>,
-    /// The release is no longer started.
+    /// Whether the released build is no longer used.
     is_retired: bool,
     random: Random,
-    /// How many starts there were of each.
+    /// The number of starts of the released and the current build.
     starts: [usize; 2],
 }
 
@@ -26,7 +26,7 @@ impl Programs {
         }
     }
 
-    /// How often each was started; nothing where there is one only.
+    /// Describes how often each build was started. Empty if there is only one.
     pub(super) fn told(&self) -> String {
         let [released, present] = self.starts;
         match self.released {
@@ -43,7 +43,8 @@ impl Programs {
         &self.present
     }
 
-    /// For the next start. A cluster is founded by the last release, if there is one; then each start takes either.
+    /// Returns the executable for the next start. Founders use the released build if there is one. Later starts pick at
+    /// random.
     pub(super) fn next(&mut self, founds: bool) -> &Path {
         match &self.released {
             Some(released) if founds || (!self.is_retired && self.random.below(2) == 0) => {

@@ -1,4 +1,5 @@
-//! A link between two processes, which can be cut, stalled and slowed, and is as far and as narrow as the weather has it.
+//! A TCP proxy between two processes. It can be cut, stalled and slowed, and has the latency and bandwidth of the run's
+//! weather.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,36 +9,36 @@ use std::time::{Duration, Instant};
 
 use super::weather::Line;
 
-/// How long a read waits before it looks whether the link was cut.
+/// The read timeout, after which the proxy checks whether the link was cut.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// What is passed on at once.
+/// The maximum size of a forwarded chunk.
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// How many chunks are under way at most: more than a node sends in the longest delay.
+/// The maximum number of chunks in flight. This is more than a node sends during the longest delay.
 const UNDER_WAY_MAX: usize = 1024;
 
-/// What a link does with what it is given.
+/// How a link treats traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Pass,
-    /// Connections are closed, and new ones, too.
+    /// Existing and new connections are closed.
     Cut,
-    /// Chunks wait, and nobody is told.
+    /// Chunks are held back, and connections stay open.
     Stall,
-    /// Each chunk is late by so much.
+    /// Each chunk is delayed by this much.
     Slow(Duration),
 }
 
-/// What became of what a link was given.
+/// The traffic counters of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) passed_bytes: u64,
-    /// Connections that were closed because the link was cut, or not let in.
+    /// Connections closed or refused because the link was cut.
     pub(super) broken: u64,
-    /// Chunks that waited for the link to pass again.
+    /// Chunks held back by a stall.
     pub(super) stalled: u64,
-    /// Chunks that were late.
+    /// Chunks delayed by a slow link.
     pub(super) slowed: u64,
 }
 
@@ -52,7 +53,7 @@ impl Counts {
     }
 }
 
-/// A link; the process that dials is given [`port`](Link::port). It ends when this is dropped.
+/// A proxy that accepts connections on [`port`](Link::port). It stops on drop.
 pub(super) struct Link {
     port: u16,
     shared: Arc<Shared>,
@@ -79,7 +80,7 @@ impl State {
 }
 
 impl Link {
-    /// Listens on this machine, and passes on to a port of it.
+    /// Listens on a free local port and forwards to the local port `to`.
     pub(super) fn open(to: u16, line: Line) -> std::io::Result<Link> {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
         let port = listener.local_addr()?.port();
@@ -112,7 +113,7 @@ impl Drop for Link {
     fn drop(&mut self) {
         self.shared.lock().ended = true;
         self.shared.changed.notify_all();
-        // Wakes the one who accepts.
+        // Wake the accepting thread.
         let _ = TcpStream::connect(("127.0.0.1", self.port));
     }
 }
@@ -127,14 +128,14 @@ impl Shared {
         self.lock().closes()
     }
 
-    /// Waits for a moment; `false` when connections are to be closed before.
+    /// Waits until `moment`. Returns `false` if connections must be closed first.
     fn wait_until(&self, moment: Instant) -> bool {
         let left = moment.saturating_duration_since(Instant::now());
         let waited = self.changed.wait_timeout_while(self.lock(), left, |now| !now.closes());
         !waited.unwrap_or_else(PoisonError::into_inner).0.closes()
     }
 
-    /// Waits until a chunk may go on; `false` when its connection is to be closed.
+    /// Waits until a chunk may pass. Returns `false` if its connection must be closed.
     fn admit(&self) -> bool {
         let mut state = self.lock();
         if state.mode == Mode::Stall {
@@ -145,7 +146,7 @@ impl Shared {
         }
         if let Mode::Slow(delay) = state.mode {
             state.counts.slowed += 1;
-            // A link that is cut meanwhile need not wait.
+            // Stop waiting if the mode changes.
             let waited =
                 self.changed.wait_timeout_while(state, delay, |now| now.mode == Mode::Slow(delay) && !now.ended);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
@@ -161,19 +162,19 @@ fn accept(shared: &Arc<Shared>, listener: &TcpListener) {
         }
         let Ok(from) = from else { continue };
         let shared = shared.clone();
-        // Connecting may take its time.
+        // Connecting can be slow, so do it on another thread.
         std::thread::spawn(move || carry(&shared, &from));
     }
 }
 
-/// Serves one connection to its end.
+/// Forwards one connection until it ends.
 fn carry(shared: &Arc<Shared>, from: &TcpStream) {
-    // A connection is there after one round trip.
+    // Establishing a connection takes one round trip.
     if !shared.wait_until(Instant::now() + shared.line.delay * 2) || !shared.admit() {
         shared.lock().counts.broken += 1;
         return;
     }
-    // Nobody there: the dialler is told by the end of its connection.
+    // If the target is down, the client sees its connection close.
     let Ok(to) = TcpStream::connect_timeout(&shared.to, Duration::from_secs(1)) else { return };
     std::thread::scope(|scope| {
         let back = scope.spawn(|| pump(shared, &to, from));
@@ -185,7 +186,7 @@ fn carry(shared: &Arc<Shared>, from: &TcpStream) {
     });
 }
 
-/// Passes on until either side ends; `true` when the link was cut.
+/// Forwards data until either side closes. Returns `true` if the link was cut.
 fn pump(shared: &Shared, from: &TcpStream, to: &TcpStream) -> bool {
     let close = || {
         let _ = from.shutdown(Shutdown::Both);
@@ -195,7 +196,7 @@ fn pump(shared: &Shared, from: &TcpStream, to: &TcpStream) -> bool {
     let cut = std::thread::scope(|scope| {
         scope.spawn(move || deliver(shared, &under_way, to));
         let cut = collect(shared, from, &line);
-        // The one that delivers ends with the line, and may wait for somebody who takes nothing.
+        // Closing the channel ends the delivery thread, unless it is blocked on a peer that does not read.
         drop(line);
         if cut {
             close();
@@ -206,10 +207,10 @@ fn pump(shared: &Shared, from: &TcpStream, to: &TcpStream) -> bool {
     cut
 }
 
-/// A chunk, and when it arrives.
+/// A chunk with its arrival time.
 type UnderWay = (Instant, Vec<u8>);
 
-/// Takes what comes, as fast as the link is, until its end; `true` when the link was cut.
+/// Reads chunks at the link's bandwidth until the stream ends. Returns `true` if the link was cut.
 fn collect(shared: &Shared, mut from: &TcpStream, line: &SyncSender<UnderWay>) -> bool {
     let mut chunk = vec![0; CHUNK_BYTES];
     if from.set_read_timeout(Some(LOOK_EVERY)).is_err() {
@@ -241,9 +242,9 @@ fn collect(shared: &Shared, mut from: &TcpStream, line: &SyncSender<UnderWay>) -
     }
 }
 
-/// Hands over each chunk when it arrives.
+/// Writes each chunk at its arrival time.
 fn deliver(shared: &Shared, under_way: &Receiver<UnderWay>, mut to: &TcpStream) {
-    // Small ones must not wait for others.
+    // Send small chunks immediately.
     if to.set_nodelay(true).is_err() {
         return;
     }
@@ -259,7 +260,7 @@ fn deliver(shared: &Shared, under_way: &Receiver<UnderWay>, mut to: &TcpStream) 
 mod tests {
     use super::*;
 
-    /// One that sends back what it gets.
+    /// Starts an echo server and returns its port.
     fn echo() -> u16 {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("there is a loopback");
         let port = listener.local_addr().expect("it is bound").port();

@@ -1,13 +1,13 @@
-//! Numbers that follow from a seed.
+//! A seeded random number generator.
 
 use std::ops::Range;
 
-/// SplitMix64 (Steele, Lea and Flood, 2014): any seed is a good one.
+/// SplitMix64 (Steele, Lea and Flood, 2014), which works well with any seed.
 #[derive(Clone, Debug)]
 pub(super) struct Random(u64);
 
 impl Random {
-    /// The numbers of a seed; `stream` tells apart those who draw.
+    /// Creates a generator. `stream` gives each user of a seed its own sequence.
     pub(super) fn new(seed: u64, stream: u64) -> Random {
         let mut random = Random(seed ^ stream.wrapping_mul(0xd6e8_feb8_6659_fd93));
         random.next();
@@ -21,12 +21,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a number below `bound`, which must not be 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    /// A number of a range that is not empty.
+    /// Returns a number in `range`, which must not be empty.
     pub(super) fn within(&mut self, range: Range<u64>) -> u64 {
         range.start + self.below(range.end - range.start)
     }
@@ -35,7 +35,7 @@ impl Random {
         self.below(100) < percent
     }
 
-    /// One of a list that is not empty.
+    /// Returns an element of `all`, which must not be empty.
     pub(super) fn pick<'a, T>(&mut self, all: &'a [T]) -> &'a T {
         let at = self.below(all.len() as u64);
         &all[usize::try_from(at).expect("it is below the length")]

@@ -1,4 +1,4 @@
-//! Clients that read and subscribe, and write down what they see.
+//! Clients that read and subscribe, and record what they see.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,16 +10,16 @@ use super::random::Random;
 use super::record::{Entry, Heard, Read, ReadKind, State};
 use super::world::{Slot, World};
 
-/// How long a linearizable read may take: without a leader it waits.
+/// The timeout for reads. A linearizable read waits while there is no leader.
 const READ_PATIENCE: Duration = Duration::from_secs(4);
 
-/// How long a subscriber hears nothing before it goes to another node.
+/// How long a subscriber waits for data before it switches nodes.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// How long a subscriber tries to hear the last action once nothing is broken any more.
+/// How long a subscriber may take to receive the last action after all faults are healed.
 const LAST_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Reads at any node until the run is over. What is wrong with an answer is told as text.
+/// Reads from random nodes until the run is over. Also returns descriptions of malformed answers.
 pub(super) fn read(world: &Arc<World>, number: usize) -> (Vec<Read>, Vec<String>) {
     let mut random = Random::new(world.seed, 200 + number as u64);
     let (mut reads, mut odd) = (Vec::new(), Vec::new());
@@ -52,7 +52,7 @@ fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>,
     let Ok(Reply { status, body }) = slot.client.get(path, READ_PATIENCE) else { return Ok(None) };
     match status {
         200 => {}
-        // No leader in time, or too much to do.
+        // The node found no leader in time, or is overloaded.
         503 => return Ok(None),
         _ => return Err(format!("{}: GET {path} answered {status}: {body}", slot.name)),
     }
@@ -70,7 +70,8 @@ fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>,
     Ok(Some(Read { life: by, node, kind, index, sum, committed, told_by_node, told_by_any }))
 }
 
-/// Follows the log to its end, at any node; now and then it goes away, and another one begins somewhere in the past.
+/// Follows the log to its end on random nodes. Occasionally replaces the subscriber with one that starts at an earlier
+/// index.
 pub(super) fn listen(world: &Arc<World>, number: usize) -> Vec<Vec<Heard>> {
     let mut listener = Listener { last: 0, id: "0".to_owned(), heard: Vec::new() };
     let mut earlier = Vec::new();
@@ -86,10 +87,10 @@ pub(super) fn listen(world: &Arc<World>, number: usize) -> Vec<Vec<Heard>> {
             continue;
         };
         listener.heard.push(Heard::Began { node: slot.name.clone(), after: listener.last });
-        // Sooner or later somebody else is asked, also where nothing breaks.
+        // Switch nodes eventually, even without faults.
         let until = Instant::now() + Duration::from_millis(random.within(500..15_000));
         while !listener.is_done(world) && Instant::now() < until && listener.hear(&mut events) {}
-        // Without an event there is no id yet that names the history.
+        // The history's name is only known after the first event.
         let history = listener.id.rsplit_once('-').map(|(history, _)| history.to_owned());
         if let Some(history) = history.filter(|_| world.end().is_none() && random.chance(10)) {
             listener.heard.push(Heard::Left);
@@ -104,7 +105,7 @@ pub(super) fn listen(world: &Arc<World>, number: usize) -> Vec<Vec<Heard>> {
 
 struct Listener {
     last: u64,
-    /// Of the last event.
+    /// The id of the last event.
     id: String,
     heard: Vec<Heard>,
 }
@@ -114,7 +115,7 @@ impl Listener {
         world.is_interrupted() || world.end().is_some_and(|end| self.last >= end)
     }
 
-    /// Hears one event; `false` when the connection is at its end.
+    /// Receives one event. Returns `false` if the connection has ended or the event is invalid.
     fn hear(&mut self, events: &mut Events) -> bool {
         let Some(event) = events.next() else { return false };
         let heard = parse(&event);
@@ -132,7 +133,7 @@ fn parse(event: &Event) -> Heard {
     let odd = |why: &str| Heard::Odd(format!("{why}: {event:?}"));
     let Ok(data) = serde_json::from_str::<Value>(&event.data) else { return odd("no JSON") };
     let Some(index) = data["index"].as_u64() else { return odd("no index") };
-    // Nobody takes the history up again from a backup here: all is of generation 0.
+    // A run never restores a backup, so the generation is always 0.
     let of_this = event
         .id
         .rsplit_once('-')

@@ -1,4 +1,4 @@
-//! What was seen from outside, for the checks.
+//! Everything that the clients observed, as input for the checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,21 +9,21 @@ use serde_json::Value;
 /// The callers that are browser stores. Other callers have lower numbers.
 pub(super) const STORES: [usize; 2] = [100, 101];
 
-/// The caller in the entry that an upgrade leaves.
+/// The caller number in the entry that an upgrade adds.
 pub(super) const UPGRADER: usize = 102;
 
-/// Whose call it is, and the how-many-th of theirs.
+/// Identifies a call by its caller and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tag {
     pub(super) caller: usize,
     pub(super) number: u64,
 }
 
-/// What one action left in the log.
+/// The log entry that one action added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) tag: Tag,
-    /// The place before it, as its method saw it.
+    /// The index of the state that its method saw.
     pub(super) seen: u64,
 }
 
@@ -36,7 +36,7 @@ pub(super) enum Method {
     Crash,
 }
 
-/// What a method comes to.
+/// The result of a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Judged {
     Action,
@@ -46,7 +46,7 @@ pub(super) enum Judged {
 }
 
 impl Method {
-    /// What `ledger.js` makes of it after so many actions.
+    /// Returns the result that `ledger.js` gives on the state at index `place`.
     pub(super) fn judge(self, tag: Tag, place: u64) -> Judged {
         match self {
             Method::Append => Judged::Action,
@@ -62,24 +62,24 @@ impl Method {
     }
 }
 
-/// One perform, however often it was sent.
+/// One perform, including all its retries.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) tag: Tag,
     pub(super) method: Method,
-    /// Its own, or that of an earlier call of which it is no repetition.
+    /// The caller-chosen request id. It belongs to an earlier call if `misuses` is set.
     pub(super) id: Option<String>,
-    /// The id that a node gave it, where it has none of its own and was asked about again.
+    /// The node-assigned request id, if the call has no chosen one and its outcome was queried.
     pub(super) given: Option<String>,
-    /// The call that had the id first.
+    /// The earlier call whose id this one deliberately reuses.
     pub(super) misuses: Option<Tag>,
-    /// When it began, counted from the beginning of the run.
+    /// The start time, relative to the start of the run.
     pub(super) begun: Duration,
-    /// The highest place that anybody had been told when it began.
+    /// The highest index reported to any client before the call began.
     pub(super) told_before: u64,
-    /// Whether it was asked about once nothing was broken any more, so that somebody must know.
+    /// Whether the outcome was queried after all faults were healed, when a node must be able to answer.
     pub(super) asked_in_the_end: bool,
-    /// All that was said of it, in order.
+    /// All answers about the call, in order.
     pub(super) answers: Vec<Answer>,
 }
 
@@ -100,57 +100,57 @@ impl Call {
         }
     }
 
-    /// What it came to, if that was ever told.
+    /// Returns the first answer with a final outcome, if any.
     pub(super) fn verdict(&self) -> Option<&Answer> {
         self.answers.iter().find(|answer| answer.claim.is_verdict())
     }
 }
 
-/// What one node, or the way to it, said of a call.
+/// A node's answer about a call, or the failure to get one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
-    /// Who was asked.
+    /// The node that was asked.
     pub(super) node: String,
     pub(super) claim: Claim,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// It has its place; without an entry, there was nothing to do.
+    /// The call succeeded. Without an entry, there was nothing to do.
     Done { index: u64, entry: Option<Entry> },
-    /// Its method refused at this place, and says which place it saw.
+    /// The method rejected the call at `index`, and reported the index it saw as `seen`.
     Rejected { index: u64, seen: Option<u64> },
-    /// Its method broke.
+    /// The method failed.
     Failed,
-    /// Its id is another call's.
+    /// The request id belongs to a different call.
     Conflict,
-    /// It never takes effect.
+    /// The attempt will never take effect.
     NeverProposed,
-    /// Nobody knows yet.
+    /// The outcome is not known yet.
     Unknown,
-    /// Committed, and not visible where it was asked.
+    /// Committed, but not yet visible on the answering node.
     NotVisible { index: u64 },
-    /// The log does not know it.
+    /// The log has no record of the call.
     Undecided,
-    /// The log does not know it any more.
+    /// The call's outcome is no longer remembered.
     Forgotten,
-    /// The node closes, or has too much to do.
+    /// The node is closing, overloaded or not ready.
     Busy,
-    /// It did not leave.
+    /// The request was not sent.
     Unreachable,
-    /// It may have arrived, and nothing came back.
+    /// The request may have arrived, but there was no response.
     Lost,
-    /// What no node may say.
+    /// An invalid response.
     Odd(String),
 }
 
 impl Claim {
-    /// Whether it says what the call came to, for good.
+    /// Returns whether this is the call's final outcome.
     pub(super) fn is_verdict(&self) -> bool {
         matches!(self, Claim::Done { .. } | Claim::Rejected { .. } | Claim::Failed | Claim::Conflict)
     }
 
-    /// The place that it tells.
+    /// Returns the reported index, if any.
     pub(super) fn index(&self) -> Option<u64> {
         match self {
             Claim::Done { index, .. } | Claim::Rejected { index, .. } | Claim::NotVisible { index } => Some(*index),
@@ -158,7 +158,7 @@ impl Claim {
         }
     }
 
-    /// The word it is counted by.
+    /// Returns the label used in reports.
     pub(super) fn word(&self) -> &'static str {
         match self {
             Claim::Done { entry: Some(_), .. } => "done",
@@ -179,13 +179,13 @@ impl Claim {
     }
 }
 
-/// A state, in short.
+/// A summary of a state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Sum {
     pub(super) dropped: u64,
     pub(super) length: u64,
     pub(super) hash: u64,
-    /// The last entry, as it is written.
+    /// The last entry, formatted.
     pub(super) last: String,
 }
 
@@ -219,7 +219,7 @@ impl State {
         Sum::of(self.dropped, &self.entries)
     }
 
-    /// The same without what comes after a place, where that is not dropped.
+    /// Summarizes the state up to `index`. Returns `None` if that is outside the entries it holds.
     pub(super) fn sum_to(&self, index: u64) -> Option<Sum> {
         let length = usize::try_from(index.checked_sub(self.dropped)?).ok()?;
         Some(Sum::of(self.dropped, self.entries.get(..length)?))
@@ -228,7 +228,7 @@ impl State {
 
 impl Sum {
     pub(super) fn of(dropped: u64, entries: &[Entry]) -> Sum {
-        // FNV-1a, over what is written.
+        // FNV-1a over the entries' fields.
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         for entry in entries {
             for number in [entry.tag.caller as u64, entry.tag.number, entry.seen] {
@@ -242,7 +242,7 @@ impl Sum {
     }
 }
 
-/// A process of a node: the how-many-th of its name.
+/// One process of a node, identified by the node's name and start count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Life {
     pub(super) node: String,
@@ -259,36 +259,36 @@ pub(super) enum ReadKind {
 /// A state that was read.
 #[derive(Clone, Debug)]
 pub(super) struct Read {
-    /// Which process answered: `None` where it could be one or the next.
+    /// The process that answered, or `None` if a restart makes that ambiguous.
     pub(super) life: Option<Life>,
     pub(super) node: String,
     pub(super) kind: ReadKind,
     pub(super) index: u64,
     pub(super) sum: Sum,
-    /// Of a provisional state: the part of it that was committed, up to `told_by_node`, unless that was dropped from it.
+    /// For a provisional state: its committed part, up to `told_by_node`, unless that was dropped.
     pub(super) committed: Option<Sum>,
-    /// The highest place that this process had told when the read began.
+    /// The highest index that this process had reported when the read began.
     pub(super) told_by_node: u64,
-    /// The highest place that anybody had been told when it began.
+    /// The highest index reported to any client when the read began.
     pub(super) told_by_any: u64,
 }
 
-/// What a subscriber heard.
+/// An event that a subscriber observed.
 #[derive(Clone, Debug)]
 pub(super) enum Heard {
-    /// It asked a node for what comes after a place. The first time, it had heard nothing before.
+    /// The subscriber connected to `node` and requested the actions after index `after`.
     Began { node: String, after: u64 },
-    /// An action, at its place.
+    /// An action with its index.
     Change { index: u64, entry: Entry },
-    /// A state, where actions are missing.
+    /// A state that replaces missed actions.
     Reset { index: u64, sum: Sum },
-    /// It went away, before the end.
+    /// The subscriber quit before the end of the run.
     Left,
-    /// What no node may send.
+    /// An invalid event.
     Odd(String),
 }
 
-/// A process that ended by itself.
+/// A process that exited unexpectedly.
 #[derive(Clone, Debug)]
 pub(super) struct Ending {
     pub(super) life: Life,
@@ -303,11 +303,11 @@ pub(super) struct StoreReports {
     pub(super) shown: Vec<(u64, Sum)>,
     /// The `edition` in the last state of each store.
     pub(super) last_editions: Vec<u64>,
-    /// The faults that they found themselves.
+    /// The errors that the stores detected themselves.
     pub(super) broken: Vec<String>,
 }
 
-/// Everything.
+/// All observations of a run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Record {
     pub(super) calls: Vec<Call>,
@@ -317,28 +317,28 @@ pub(super) struct Record {
     /// The number of upgrades.
     pub(super) upgrades: u64,
     pub(super) endings: Vec<Ending>,
-    /// Who led, by term, as nodes told.
+    /// The terms and leaders that nodes reported.
     pub(super) leaders: BTreeSet<(u64, String)>,
-    /// The nodes that hold a snapshot in the end.
+    /// The nodes that have a snapshot at the end.
     pub(super) snapshots: Vec<&'static str>,
-    /// Nodes that said that their state had parted from the others', and how often it had.
+    /// How often each node reported that its state had diverged.
     pub(super) parted: BTreeMap<String, u64>,
-    /// The last place at which the nodes compared their states and found them equal.
+    /// The last index at which the nodes compared their states and found them equal.
     pub(super) agreed: u64,
-    /// Lines of panics in what the nodes wrote.
+    /// Panic messages from the log files.
     pub(super) panics: Vec<String>,
-    /// Answers that no node may give.
+    /// Descriptions of invalid answers.
     pub(super) odd: Vec<String>,
     pub(super) log: Log,
-    /// What each node held in the end.
+    /// The final state of each node.
     pub(super) finals: Vec<(String, State)>,
-    /// Where the digests were asked for, and what each node said.
+    /// The index at which digests were requested, and each node's digest.
     pub(super) digests: (u64, Vec<(String, String)>),
 }
 
 impl Record {
-    /// After an upgrade, a request id from before identifies its call whatever the arguments. So a call that misuses such an id gets the
-    /// outcome of the first call, which the checks then treat as a conflict.
+    /// After an upgrade, an earlier request id identifies its call regardless of the arguments. A call that misuses
+    /// such an id therefore gets the first call's outcome. This rewrites those answers as conflicts for the checks.
     pub(super) fn accept_repeats_across_upgrades(&mut self) {
         let Some(last) = self.log.entries.iter().rev().find(|(_, entry)| entry.tag.caller == UPGRADER) else { return };
         let verdicts = self.calls.iter().filter_map(|call| Some((call.tag, call.verdict()?.claim.clone())));
@@ -352,16 +352,16 @@ impl Record {
     }
 }
 
-/// The log, as it was read bit by bit before it was dropped from the state.
+/// The complete log, assembled from states that were read before their entries were dropped.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     entries: BTreeMap<u64, Entry>,
-    /// Places that were read twice, with different entries.
+    /// Indexes at which two reads returned different entries.
     pub(super) conflicts: Vec<(u64, Entry, Entry)>,
 }
 
 impl Log {
-    /// Takes what a committed state holds.
+    /// Adds the entries of a committed state.
     pub(super) fn take(&mut self, state: &State) {
         for (nth, entry) in state.entries.iter().enumerate() {
             let place = state.dropped + nth as u64 + 1;
@@ -372,7 +372,7 @@ impl Log {
         }
     }
 
-    /// Up to which place it has no hole.
+    /// Returns the last index before the first gap.
     pub(super) fn whole_to(&self) -> u64 {
         let last = self.entries.last_key_value().map_or(0, |(place, _)| *place);
         if self.entries.len() as u64 == last {
@@ -381,7 +381,7 @@ impl Log {
         (1..=last).find(|place| !self.entries.contains_key(place)).map_or(last, |hole| hole - 1)
     }
 
-    /// The entries from place 1 on, as far as there is no hole.
+    /// Returns the entries from index 1 up to the first gap.
     pub(super) fn entries(&self) -> Vec<Entry> {
         (1..=self.whole_to()).map(|place| self.entries[&place]).collect()
     }
@@ -395,13 +395,13 @@ impl Tag {
 }
 
 impl Entry {
-    /// `TAG@SEEN`, as `ledger.js` writes it.
+    /// Parses `TAG@SEEN`, the format that `ledger.js` writes.
     pub(super) fn parse(text: &str) -> Option<Entry> {
         let (tag, seen) = text.split_once('@')?;
         Some(Entry { tag: Tag::parse(tag)?, seen: seen.parse().ok()? })
     }
 
-    /// What an action leaves.
+    /// Returns the entry that an action adds.
     pub(super) fn of_action(action: &Value) -> Option<Entry> {
         Some(Entry { tag: Tag::parse(action["tag"].as_str()?)?, seen: action["seen"].as_u64()? })
     }
@@ -439,7 +439,7 @@ impl fmt::Display for Claim {
     }
 }
 
-/// A time, for people.
+/// Formats a duration in seconds.
 pub(super) fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }

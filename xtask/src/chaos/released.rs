@@ -1,4 +1,4 @@
-//! The programs of releases, built from their commits.
+//! Builds released versions of the program from their commits.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use crate::steps::{Failure, run};
 pub(super) const FIRST: &str = "d724e57d594006e521a7da01641f633ee0bb0aa0";
 pub(super) const LAST: &str = "b5819b3fb102959f2bfc487065734a9be70b0d89";
 
-/// Builds it, unless it is there. None where this copy of the repository does not reach back to it.
+/// Builds a release unless it is cached. Returns `None` if this clone does not have the commit.
 pub(super) fn program(root: &Path, commit: &str) -> Result<Option<PathBuf>, Failure> {
     let place = examples::target(root).join("released");
     let built = place.join(format!("conflux-{}", &commit[..7]));

@@ -1,4 +1,4 @@
-//! What a run tells in the end.
+//! The final report of a run.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use super::options::Options;
 use super::proxy::Counts;
 use super::record::{Call, Claim, Heard, Read, ReadKind, Record, STORES, seconds};
 
-/// The table of faults, and the counts of what was seen.
+/// Formats the table of faults and the counts of observations.
 pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Counts, elapsed: Duration) -> String {
     let mut text = String::from("fault      planned   done  what it did\n");
     for kind in &options.faults {
@@ -50,7 +50,7 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
     text
 }
 
-/// Every call in a line, with all that was said of it: for who looks into a run that failed.
+/// Formats each call and its answers on one line, for debugging a failed run.
 pub(super) fn calls(record: &Record) -> String {
     let mut text = String::from("call  method  begun  told before  answers\n");
     for call in &record.calls {
@@ -64,7 +64,7 @@ pub(super) fn calls(record: &Record) -> String {
     text
 }
 
-/// So many of something, and how often each word is said of them.
+/// Appends a line with a total and the count of each label.
 fn line<'a>(text: &mut String, what: &str, count: usize, words: impl Iterator<Item = &'a str>) {
     let mut parts: BTreeMap<&str, u64> = BTreeMap::new();
     words.for_each(|word| *parts.entry(word).or_default() += 1);
@@ -72,7 +72,7 @@ fn line<'a>(text: &mut String, what: &str, count: usize, words: impl Iterator<It
     writeln!(text, "{count:>6} {what}: {}", parts.join(", ")).expect("it is memory");
 }
 
-/// What was asked for and never happened.
+/// Lists the faults and client activity that were expected but never happened.
 pub(super) fn never_happened(options: &Options, tally: &Tally, record: &Record) -> Vec<String> {
     let never = |kind: &&Kind| tally.done(**kind) == 0;
     let mut missing: Vec<String> =

@@ -1,4 +1,4 @@
-//! One run: the cluster is founded, clients call, the plan is done, everything heals, and what was seen is checked.
+//! One run: founds the cluster, starts the clients, executes the plan, heals all faults and checks the record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,21 +24,21 @@ use crate::steps::Failure;
 const READERS: usize = 2;
 const LISTENERS: usize = 2;
 
-/// How long all nodes may take to hold the same in the end.
+/// How long the nodes may take to converge at the end.
 const FINAL_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The nodes, and what was done to them.
+/// The state of a run.
 pub(super) struct Run<'a> {
     options: &'a Options,
     directory: &'a Path,
     cluster: Cluster,
     world: Arc<World>,
     tally: Tally,
-    /// Sees whether each node serves.
+    /// The client that checks whether each node serves.
     prober: Caller,
 }
 
-/// Clients in threads of their own.
+/// The client threads.
 struct Clients {
     callers: Vec<JoinHandle<Vec<Call>>>,
     archivist: JoinHandle<(Vec<Call>, Log, Vec<String>)>,
@@ -64,7 +64,7 @@ impl<'a> Run<'a> {
         Faults { cluster: &mut self.cluster, tally: &mut self.tally, prober: &mut self.prober }
     }
 
-    /// Everything; what is told when all is well, or what is not.
+    /// Executes the whole run. Returns the report, or a description of what failed.
     pub(super) fn finish(mut self) -> Result<String, Failure> {
         self.cluster.found()?;
         self.faults().settle().map_err(|halt| failure(halt, "the cluster was not founded"))?;
@@ -81,11 +81,11 @@ impl<'a> Run<'a> {
         }
         println!("     {:>7}  heals", seconds(self.world.begun.elapsed()));
         let healed = self.faults().settle();
-        // Without a cluster that serves, the stores would never finish.
+        // The stores would never finish if the cluster does not serve.
         let output = stores.filter(|_| healed.is_ok()).map(Stores::stop).transpose();
         self.world.finish();
         let mut record = clients.stop(&self.world, &mut self.prober, |record| {
-            // Without a cluster that serves there is no log to hold anything against.
+            // If the cluster does not serve, there is no final log to check against.
             if healed.is_ok() { finals(&self.cluster, &self.world, record) } else { Ok(()) }
         })?;
         stores::record(&output?.unwrap_or_default(), &mut record);
@@ -120,13 +120,13 @@ impl<'a> Run<'a> {
             wrong.extend(report::never_happened(options, &tally, &record));
         }
         if !wrong.is_empty() {
-            // What is wrong is told all the same.
+            // Report the failure even if this file cannot be written.
             let _ = std::fs::write(directory.join("calls.txt"), report::calls(&record));
         }
         if wrong.is_empty() { Ok(table) } else { Err(format!("{table}\n{}", wrong.join("\n"))) }
     }
 
-    /// The plan, for as long as there is time, and every kind of fault once.
+    /// Executes the plan until time is up and every kind of fault has been tried.
     fn break_things(&mut self) -> Result<(), Halt> {
         let begun = Instant::now();
         for (nth, step) in Plan::new(self.options).enumerate() {
@@ -166,7 +166,7 @@ impl Clients {
         }
     }
 
-    /// Waits for all of them; those who listen hear the end, which `finals` finds out.
+    /// Waits for all clients. Subscribers continue up to the last index, which `finals` determines.
     fn stop(
         self,
         world: &Arc<World>,
@@ -190,7 +190,7 @@ impl Clients {
         prober.settle(&mut record.calls);
         finals(&mut record)?;
         let end = record.finals.iter().map(|(_, state)| state.index).max();
-        // Where nothing could be found out, nobody waits.
+        // Without a final state, do not keep the subscribers waiting.
         world.set_end(end.unwrap_or(1));
         for listener in self.listeners {
             record.listeners.extend(joined(listener));
@@ -209,7 +209,7 @@ fn joined<T>(thread: JoinHandle<T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// What the nodes told of themselves.
+/// Data collected from the nodes' status reports.
 #[derive(Default)]
 struct Watched {
     leaders: BTreeSet<(u64, String)>,
@@ -234,7 +234,7 @@ fn watch_statuses(world: &World) -> Watched {
     watched
 }
 
-/// What each member holds in the end, and the digest of it.
+/// Records each member's final state and digest.
 fn finals(cluster: &Cluster, world: &World, record: &mut Record) -> Result<(), Failure> {
     let deadline = Instant::now() + FINAL_PATIENCE;
     let members = world.members();
@@ -251,7 +251,7 @@ fn finals(cluster: &Cluster, world: &World, record: &mut Record) -> Result<(), F
     let first = *members.first().ok_or("there is no member")?;
     let end = read(first, "/state?linearizable=true")?.index;
     for at in &members {
-        // A node that stays behind is found by what it holds then.
+        // If a node does not catch up, record its stale state so that the checks report it.
         let state = loop {
             let state = read(*at, "/state")?;
             if state.index >= end || Instant::now() >= deadline || !world.sleep(LOOK_EVERY) {

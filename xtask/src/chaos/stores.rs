@@ -1,4 +1,4 @@
-//! Browser stores among the clients: a process of Node runs `stores.mjs`, and its output goes into the record.
+//! Browser stores as clients: a Node process runs `stores.mjs`, and its output is added to the record.
 
 use std::fs;
 use std::path::{Path, PathBuf};

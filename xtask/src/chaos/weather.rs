@@ -1,26 +1,26 @@
-//! The weather of a run: what the links between the nodes are like from its beginning to its end, whatever else breaks.
+//! The "weather" of a run: network conditions that last for the whole run, in addition to the faults.
 
 use std::time::Duration;
 
-/// The weather that a run has.
+/// The network conditions of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Weather {
-    /// Links are as quick as this machine.
+    /// Links have no added delay or bandwidth limit.
     Calm,
     /// A link takes 45 ms or 75 ms each way, as between the regions of a cloud.
     Far,
-    /// A link carries 1 MB a second, and some actions have 0.9 MB.
+    /// A link carries 1 MB per second, and some actions are 0.9 MB.
     Slow,
-    /// The leader does not hear the other nodes, which hear it.
+    /// The leader can send to the other nodes, but receives nothing from them.
     OneWay,
 }
 
-/// What a link does to everything that it carries.
+/// The latency and bandwidth of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Line {
-    /// How long a byte is under way.
+    /// The one-way latency.
     pub(super) delay: Duration,
-    /// How many of them a second go each way; as many as the machine can, unless told.
+    /// The bandwidth in each direction. `None` is unlimited.
     pub(super) bytes_per_second: Option<u32>,
 }
 
@@ -40,15 +40,15 @@ impl Weather {
         }
     }
 
-    /// The link from a node to another one, or to the server that all of them dial.
+    /// Returns the properties of the link from a node to another node, or to the server if `to` is `None`.
     pub(super) fn line(self, from: usize, to: Option<usize>) -> Line {
         match self {
             Weather::Calm | Weather::OneWay => Line::default(),
             Weather::Slow => Line { delay: Duration::ZERO, bytes_per_second: Some(1_000_000) },
             Weather::Far => {
-                // The first two nodes are near each other, and everybody else is further away.
+                // The first two nodes are close to each other, and the rest are farther away.
                 let whole = if from.max(to.unwrap_or(from)) < 2 { 45 } else { 75 };
-                // By a server, the way between two nodes has two links.
+                // Through a server, the path between two nodes has two links.
                 let delay = Duration::from_millis(if to.is_none() { whole / 2 } else { whole });
                 Line { delay, bytes_per_second: None }
             }

@@ -1,4 +1,4 @@
-//! What all threads of a run share: where the nodes are, who of them is up, and what was told so far.
+//! State shared by all threads of a run: the nodes, which of them are up, and the highest reported indexes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +9,7 @@ use super::random::Random;
 use super::record::Life;
 use super::weather::Weather;
 
-/// How often what cannot be waited on is looked at.
+/// The polling interval.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) struct World {
@@ -17,25 +17,25 @@ pub(super) struct World {
     pub(super) weather: Weather,
     pub(super) begun: Instant,
     pub(super) slots: Vec<Slot>,
-    /// The highest place that anybody was told.
+    /// The highest index reported to any client.
     told: AtomicU64,
-    /// No new calls and reads are to begin.
+    /// Set when clients must stop starting calls and reads.
     over: AtomicBool,
-    /// The place at which everything ended; 0 before it is known.
+    /// The final index, or 0 until it is known.
     end: AtomicU64,
-    /// Somebody wants the run to end now.
+    /// Set by a signal to end the run immediately.
     interrupted: Arc<AtomicBool>,
 }
 
-/// Where a node of one name runs, or does not.
+/// The state of one node across restarts.
 pub(super) struct Slot {
     pub(super) name: String,
     pub(super) client: Client,
     /// Counts starts and ends: odd while a process runs.
     life: AtomicU64,
-    /// The highest place that the process of a life told.
+    /// A value of `life`, and the highest index that its process reported.
     floor: Mutex<(u64, u64)>,
-    /// Whether it is one of the cluster: callers know of no other.
+    /// Whether the node is a member. Clients only use members.
     member: AtomicBool,
 }
 
@@ -49,7 +49,7 @@ impl World {
         self.told.load(Ordering::SeqCst)
     }
 
-    /// Notes that somebody was told a place.
+    /// Records that an index was reported to a client.
     pub(super) fn tell(&self, index: u64) {
         self.told.fetch_max(index, Ordering::SeqCst);
     }
@@ -79,12 +79,12 @@ impl World {
         (0..self.slots.len()).filter(|at| self.slots[*at].is_member()).collect()
     }
 
-    /// One of the members.
+    /// Picks a random member.
     pub(super) fn any(&self, random: &mut Random) -> &Slot {
         &self.slots[*random.pick(&self.members())]
     }
 
-    /// Waits; `false` when everything is to end before that.
+    /// Sleeps. Returns `false` if the run is interrupted first.
     pub(super) fn sleep(&self, duration: Duration) -> bool {
         let until = Instant::now() + duration;
         while !self.is_interrupted() {
@@ -112,33 +112,33 @@ impl Slot {
         self.member.store(is, Ordering::SeqCst);
     }
 
-    /// A process runs from now on.
+    /// Records that a process has started.
     pub(super) fn begin(&self) {
         self.life.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The process is about to end: what is asked from now on may be answered by the next.
+    /// Records that the process is about to end. From now on, its successor may answer requests.
     pub(super) fn finish(&self) {
         self.life.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Which process runs: to be asked before a question and after its answer.
+    /// Identifies the running process. Call this before a request and after its response.
     pub(super) fn life(&self) -> u64 {
         self.life.load(Ordering::SeqCst)
     }
 
-    /// The process that answered, where it is the same that was there before the question.
+    /// Returns the process that answered, if it is the one that was running before the request.
     pub(super) fn same(&self, before: u64) -> Option<Life> {
         (before % 2 == 1 && self.life() == before).then(|| Life { node: self.name.clone(), number: before / 2 + 1 })
     }
 
-    /// The highest place that a process has told.
+    /// Returns the highest index that the process `life` has reported.
     pub(super) fn floor(&self, life: u64) -> u64 {
         let floor = self.floor.lock().unwrap_or_else(PoisonError::into_inner);
         if floor.0 == life { floor.1 } else { 0 }
     }
 
-    /// Notes that the process of a life told a place.
+    /// Records that the process `life` reported an index.
     pub(super) fn raise(&self, life: u64, index: u64) {
         let mut floor = self.floor.lock().unwrap_or_else(PoisonError::into_inner);
         match floor.0.cmp(&life) {

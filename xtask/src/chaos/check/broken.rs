@@ -1,14 +1,14 @@
-//! A promise that did not hold, and where.
+//! Violations of promises.
 
 use std::fmt;
 
 use crate::chaos::record::Entry;
 
-/// A promise that did not hold.
+/// A violation of a promise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(super) promise: &'static str,
-    /// Where.
+    /// The value that was checked.
     pub(super) what: String,
     pub(super) expected: String,
     pub(super) came: String,
@@ -35,7 +35,7 @@ impl fmt::Display for Broken {
 /// The whole log, entry by entry.
 pub(crate) type Log<'a> = &'a [Entry];
 
-/// What is at a place, for people.
+/// Describes the entry at an index.
 pub(crate) fn at(log: Log<'_>, index: u64) -> String {
     let entry = index.checked_sub(1).and_then(|before| log.get(usize::try_from(before).ok()?));
     entry.map_or_else(|| format!("nothing at {index}, the log ends at {}", log.len()), |it| format!("{it} at {index}"))

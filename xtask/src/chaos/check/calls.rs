@@ -1,4 +1,4 @@
-//! Promises 3, 4, 5 and 9: what was told of performs.
+//! Checks the answers to performs: promises 3, 4, 5 and 9.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ const ORDER: &str = "promise 4, in order";
 const HONEST: &str = "promise 5, honest rejections";
 const ANSWERED: &str = "promise 9, nothing to retry by hand";
 
-/// The places that each call took.
+/// Returns the indexes at which each call appears in the log.
 fn places(log: Log<'_>) -> BTreeMap<Tag, Vec<u64>> {
     let mut places: BTreeMap<Tag, Vec<u64>> = BTreeMap::new();
     for (before, entry) in log.iter().enumerate() {
@@ -20,7 +20,7 @@ fn places(log: Log<'_>) -> BTreeMap<Tag, Vec<u64>> {
     places
 }
 
-/// What was told to be committed is at the place that was told.
+/// Checks that every call reported as committed is in the log at the reported index.
 pub(super) fn nothing_lost(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for call in &record.calls {
@@ -43,7 +43,7 @@ pub(super) fn nothing_lost(record: &Record, log: Log<'_>) -> Vec<Broken> {
     broken
 }
 
-/// Nothing twice, one verdict a call, and nothing in the log of what was told to have come to nothing.
+/// Checks that no call took effect twice, has two verdicts, or is in the log after being reported as having no effect.
 pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let places = places(log);
     let mut broken = Vec::new();
@@ -66,7 +66,7 @@ pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
         {
             broken.push(was_told(&format!("no effect, as {} told: {}", answer.node, answer.claim)));
         }
-        // Each try of it was told that it never took effect.
+        // Every attempt was reported as having no effect.
         let never = |claim: &Claim| matches!(claim, Claim::NeverProposed | Claim::Busy | Claim::Unreachable);
         if !call.answers.is_empty() && call.answers.iter().all(|answer| never(&answer.claim)) {
             broken.push(was_told("no effect: it was never proposed"));
@@ -76,7 +76,7 @@ pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
         }
         match call.answers.last().map(|answer| &answer.claim) {
             Some(Claim::Undecided) => broken.push(was_told("no effect: in the end the log did not know it")),
-            // A try that came to nothing says nothing of those before it; the log does.
+            // A failed attempt says nothing about earlier attempts, but a final query of the log does.
             Some(Claim::NeverProposed) if call.asked_in_the_end => {
                 broken.push(was_told("no effect: in the end the log said that it was given up"));
             }
@@ -86,7 +86,7 @@ pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
     broken
 }
 
-/// A call comes after everything that anybody was told before it began: so also after the earlier calls of its caller.
+/// Checks that a call is ordered after everything reported before it began, including its caller's earlier calls.
 pub(super) fn in_order(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let places = places(log);
     let mut broken = Vec::new();
@@ -102,7 +102,7 @@ pub(super) fn in_order(record: &Record, log: Log<'_>) -> Vec<Broken> {
     broken
 }
 
-/// A call that came to nothing says the place where it was judged: there it comes to the same again.
+/// Checks that a call without an action gives the same result when evaluated at its reported index.
 pub(super) fn honest_rejections(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for call in &record.calls {
@@ -140,8 +140,8 @@ fn dishonest(call: &Call, claim: &Claim, end: u64) -> Option<(String, String)> {
     (judged != told).then(|| (format!("{judged:?} at {index}"), format!("{told:?}")))
 }
 
-/// Every answer is one that there may be: no "not the leader", no page of a proxy. Once nothing is broken any more,
-/// somebody knows of each call.
+/// Checks that every answer is a documented one, not a "not the leader" error or a proxy's page, and that every call
+/// can be resolved after the faults are healed.
 pub(super) fn answered(record: &Record, _: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for call in &record.calls {

@@ -1,4 +1,4 @@
-//! Promises 1 and 2: one history, and each action judged on exactly the state before it.
+//! Promises 1 and 2: there is one history, and each action was decided on exactly the state before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::chaos::record::{Heard, Judged, Method, ReadKind, Record, Sum, Tag};
 const ONE: &str = "promise 1, one history";
 const EXACT: &str = "promise 2, exact validation";
 
-/// The log was read without holes, and up to where the nodes ended.
+/// Checks that the archived log has no gaps and reaches the nodes' final index.
 pub(super) fn whole(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let end = record.finals.iter().map(|(_, state)| state.index).max().unwrap_or(0);
     if log.len() as u64 == end {
@@ -22,7 +22,7 @@ pub(super) fn whole(record: &Record, log: Log<'_>) -> Vec<Broken> {
     )]
 }
 
-/// Whoever showed anything of the log showed the same.
+/// Checks that all observed states and actions agree with the log.
 pub(super) fn one_history(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for (place, held, other) in &record.log.conflicts {
@@ -65,7 +65,7 @@ pub(super) fn differs(promise: &'static str, what: &str, log: Log<'_>, index: u6
     Some(Broken::new(promise, format!("{what} at {index}"), expected, format!("{sum:?}")))
 }
 
-/// Each action says which place its method saw, and its method comes to an action there.
+/// Checks that each action's method saw the preceding index and produces an action there.
 pub(super) fn exact_validation(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     let methods: BTreeMap<Tag, Method> = record.calls.iter().map(|call| (call.tag, call.method)).collect();
@@ -95,7 +95,8 @@ fn method_name(method: Method) -> String {
     format!("{method:?}").to_lowercase()
 }
 
-/// No node was found to have another state than most: it goes on with theirs, so that in the end nothing shows it.
+/// Checks that no node reported a divergence. A diverged node adopts the majority's state, so the final states would
+/// not show it.
 pub(super) fn none_parted(record: &Record, _: Log<'_>) -> Vec<Broken> {
     let parted = record.parted.iter().filter(|(_, times)| **times > 0);
     parted.map(|(node, times)| Broken::new(ONE, format!("how often the state of {node} parted"), 0, times)).collect()
@@ -108,7 +109,7 @@ pub(super) fn one_leader(record: &Record, _: Log<'_>) -> Vec<Broken> {
     twice.map(|((term, one), (_, other))| Broken::new(ONE, format!("who led in term {term}"), one, other)).collect()
 }
 
-/// All nodes name one digest for one place.
+/// Checks that all nodes report the same digest for the same index.
 pub(super) fn digests(record: &Record, _: Log<'_>) -> Vec<Broken> {
     let (index, all) = &record.digests;
     let different: BTreeSet<&str> = all.iter().map(|(_, digest)| &**digest).collect();

@@ -1,5 +1,5 @@
-//! The promises, each against all that was seen from outside. What is right is the log: it holds every action that ever
-//! took effect.
+//! Checks the promises against everything that clients observed. The reference is the log, which holds every action
+//! that took effect.
 
 mod broken;
 mod calls;
@@ -15,7 +15,7 @@ use self::broken::Broken;
 use self::broken::Log;
 use crate::chaos::record::Record;
 
-/// All that is broken.
+/// Runs all checks and returns the violations.
 pub(super) fn all(record: &Record) -> Vec<Broken> {
     let log = record.log.entries();
     let checks: [fn(&Record, Log<'_>) -> Vec<Broken>; 15] = [
@@ -38,10 +38,10 @@ pub(super) fn all(record: &Record) -> Vec<Broken> {
     checks.into_iter().flat_map(|check| check(record, &log)).collect()
 }
 
-/// How often a promise that is broken is shown to be.
+/// The maximum number of violations shown per promise.
 const SHOWN_MAX: usize = 3;
 
-/// The first of each promise, and how many more there are.
+/// Formats the first violations of each promise and counts the rest.
 pub(super) fn shown(broken: &[Broken]) -> Vec<String> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut shown = Vec::new();
@@ -57,7 +57,7 @@ pub(super) fn shown(broken: &[Broken]) -> Vec<String> {
     shown
 }
 
-/// Records in which all is well, for tests that then change one thing.
+/// Valid records, for tests that then change one detail.
 #[cfg(test)]
 mod sample {
     use std::time::Duration;
@@ -94,8 +94,8 @@ mod sample {
         State { index: log.len() as u64, dropped, entries }
     }
 
-    /// Calls 0, 1, 2 and 4 take effect at 1 to 4, the second one sent twice; 3 is rejected after 3 of them; 5 is unknown
-    /// and never took effect.
+    /// Calls 0, 1, 2 and 4 take effect at indexes 1 to 4, and call 1 is sent repeatedly. Call 3 is rejected at index 3.
+    /// Call 5 has an unknown outcome and never takes effect.
     pub(super) fn record() -> Record {
         let log: Vec<Entry> = [(0, 1), (1, 2), (2, 3), (4, 4)].map(|(number, place)| entry(number, place)).into();
         let calls = vec![
@@ -146,7 +146,7 @@ mod sample {
         }
     }
 
-    /// The promises that are broken.
+    /// Asserts that the record violates `promise` with a message that contains all `words`.
     #[track_caller]
     pub(super) fn assert_broken(record: &Record, promise: &str, words: &[&str]) {
         let broken: Vec<Broken> = super::all(record);

@@ -1,4 +1,4 @@
-//! Processes end when they are told to, and at no other time.
+//! Checks that processes exit when told to, and at no other time.
 
 use super::broken::{Broken, Log};
 use crate::chaos::record::Record;

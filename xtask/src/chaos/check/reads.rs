@@ -1,4 +1,4 @@
-//! Promises 6 and 8: what reads showed.
+//! Checks the results of reads: promises 6 and 8.
 
 use super::broken::{Broken, Log};
 use super::history::differs;
@@ -8,8 +8,8 @@ const READS: &str = "promise 6, reads";
 const PROVISIONAL: &str = "promise 8, provisional state";
 const ODD: &str = "promise 11, answers";
 
-/// A linearizable read is as new as anything that was told before it; no node shows less than it told. A provisional state
-/// begins with all that is committed, as it is.
+/// Checks that a linearizable read is at least as new as anything reported before it, that no node shows less than it
+/// has reported, and that a provisional state starts with the committed entries.
 pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for read in &record.reads {
@@ -63,7 +63,7 @@ mod tests {
         let mut doctored = record();
         doctored.reads[0].told_by_node = 3;
         assert_broken(&doctored, "reads", &["a committed state of a (process 1)", "3 or later"]);
-        // Another process may be behind.
+        // A different process may be behind.
         doctored.reads[0].life = None;
         assert_eq!(super::super::all(&doctored), []);
     }

@@ -1,4 +1,5 @@
-//! Promise 7: every committed action in order, or a reset with the state and the place, where the actions are gone.
+//! Promise 7: a subscriber receives every committed action in order, or a reset with the state and index if the actions
+//! are no longer available.
 
 use super::broken::{Broken, Log};
 use crate::chaos::record::{Heard, Record};
@@ -27,7 +28,8 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
                     last = *index;
                 }
                 Heard::Reset { index, .. } => {
-                    // Nodes forget actions that a snapshot holds, and those before an upgrade: there are never so many here.
+                    // Only a snapshot or an upgrade can cause a reset: a run never has enough actions to overflow a
+                    // node's history.
                     if record.snapshots.is_empty() && record.upgrades == 0 {
                         let what = format!("the reset of subscriber {listener} at {at}");
                         broken.push(Broken::new(HOLES, what, "none: no node has a snapshot", index));
