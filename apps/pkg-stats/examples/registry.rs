@@ -1,4 +1,4 @@
-//! A registry with some packages, to try the site without the real one:
+//! A mock registry with some packages, for trying the site without the real one:
 //!
 //! ```text
 //! cargo run -p pkg-stats --example registry                 names its address

@@ -1,4 +1,4 @@
-//! What was fetched, and who may fetch it next: a part of the state that all nodes share.
+//! The cache of fetched data, and the claims that decide which node fetches next. Part of the replicated state.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,26 +12,27 @@ use crate::facts::Found;
 use crate::key::Key;
 use crate::moment::{Moment, milliseconds};
 
-/// A node that fetches something has so long, and then another one may try, too.
+/// How long a claim is exclusive. After that, another node may fetch the same key.
 const CLAIM_MS: u64 = 30_000;
 
-/// After a failure, so long nobody tries again.
+/// How long no node retries after a failure.
 const RETRY_MS: u64 = 10_000;
 
-/// About how many bytes are kept. What was fetched first is forgotten first.
+/// The approximate size limit in bytes. The least recently changed entries are evicted first.
 const WEIGHT_MAX: usize = 64 << 20;
 
-/// About how many bytes an entry takes beside its content.
+/// The approximate overhead of an entry, in bytes.
 const ENTRY_WEIGHT: usize = 200;
 
-/// All nodes together send at most this many requests for downloads in this time. One a second is reported to get a site banned.
+/// The cluster-wide limit on download-count requests per `DOWNLOAD_WINDOW`. One request per second reportedly gets a
+/// site banned.
 const DOWNLOAD_REQUESTS_MAX: usize = 3;
 pub(crate) const DOWNLOAD_WINDOW: Duration = Duration::from_secs(6);
 
 /// The name of the entry that blocks all searches. It is not a [`Key`], so its pause does not block packages.
 pub(crate) const SEARCH_PAUSE: &str = "pause:search";
 
-/// Something that is fetched, was, or could not be.
+/// The state of one key: being fetched, fetched or failed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     /// `None` until a fetch has succeeded.
@@ -39,11 +40,11 @@ pub(crate) struct Entry {
     pub(crate) fetched_ms: u64,
     /// Why the last fetch failed, if it did.
     pub(crate) failure: Option<String>,
-    /// The place of the last claim.
+    /// The index of the last claim.
     claim: u64,
-    /// Nobody else fetches it before this moment of the cluster's own time.
+    /// No other node fetches the key before this time, in the cluster's elapsed time.
     blocked_until_ms: u64,
-    /// When it was changed last.
+    /// The time of the last change.
     changed_ms: u64,
     weight: usize,
 }
@@ -53,7 +54,7 @@ impl Entry {
         let is_young = now.time_ms.saturating_sub(self.fetched_ms) < milliseconds(age);
         match &self.found {
             None => false,
-            // Counted once a day: those of yesterday are the newest that there are.
+            // Downloads are counted daily, so yesterday's are the newest available.
             Some(Found::Downloads(counted)) => is_young || counted.last_day + 1 >= now.day(),
             Some(_) => is_young,
         }
@@ -62,12 +63,12 @@ impl Entry {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Cache {
-    /// By their keys, as [`Key`] writes them.
+    /// The entries, by the string form of their [`Key`].
     entries: OrdMap<String, Arc<Entry>>,
-    /// The same by their age.
+    /// The keys, ordered by the time of their last change.
     by_age: OrdSet<(u64, String)>,
     weight: usize,
-    /// The registry, and the server that counts downloads, are left alone until these moments of the cluster's own time.
+    /// When the pauses for the registry and for the downloads server end, in the cluster's elapsed time.
     paused_until_ms: [u64; 2],
 }
 
@@ -76,13 +77,13 @@ impl Cache {
         self.entries.get(&key.to_string()).map(|entry| &**entry)
     }
 
-    /// All packages that are known.
+    /// Iterates over all package entries.
     pub(crate) fn packages(&self) -> impl Iterator<Item = &Entry> {
         let entries = self.entries.range("package:".to_owned().."package;".to_owned());
         entries.map(|(_, entry)| &**entry)
     }
 
-    /// Another number whenever what is known of these has changed.
+    /// Returns a hash that changes whenever the entry of one of these keys is refreshed or fails.
     pub(crate) fn stamp(&self, keys: &[Key]) -> u64 {
         let mut hasher = DefaultHasher::new();
         for entry in keys.iter().map(|key| self.get(key)) {
@@ -91,14 +92,14 @@ impl Cache {
         hasher.finish()
     }
 
-    /// Whether it is old or missing, and nobody else is at it.
+    /// Returns whether the key is stale or missing, and not blocked by a claim, a failure or a pause.
     pub(crate) fn may_fetch(&self, key: &Key, now: Moment) -> bool {
         let is_due =
             |entry: &Entry| now.elapsed_ms >= entry.blocked_until_ms && !entry.is_younger_than(key.age_max(), now);
         self.pause_left(key, now) == 0 && self.get(key).is_none_or(is_due)
     }
 
-    /// For how many seconds its server wants to be left alone.
+    /// Returns the seconds left of the pause that the key's server requested.
     pub(crate) fn pause_left(&self, key: &Key, now: Moment) -> u64 {
         let of_search = self.entries.get(SEARCH_PAUSE).filter(|_| key.is_search()).map_or(0, |it| it.blocked_until_ms);
         self.paused_until_ms[usize::from(key.is_downloads())]
@@ -107,7 +108,7 @@ impl Cache {
             .div_ceil(1000)
     }
 
-    /// Whether another request for downloads may start. Each request has a claim of its own.
+    /// Returns whether another download-count request may start. Each request has its own claim.
     pub(crate) fn may_count(&self, now: Moment) -> bool {
         let is_recent = |(changed_ms, _): &&(u64, String)| changed_ms + milliseconds(DOWNLOAD_WINDOW) > now.time_ms;
         let recent = self.by_age.iter().rev().take_while(is_recent).filter(|(_, key)| key.starts_with("downloads:"));
@@ -115,7 +116,8 @@ impl Cache {
             < DOWNLOAD_REQUESTS_MAX
     }
 
-    /// Whether nobody will change it for a while: it is there, or was tried in vain just now.
+    /// Returns whether a page can stop waiting for the key: it is fresh enough, has just failed, or its server is
+    /// paused.
     pub(crate) fn is_settled(&self, key: &Key, now: Moment) -> bool {
         let is_known = |entry: &Entry| {
             let is_tried = entry.failure.is_some() && now.elapsed_ms < entry.blocked_until_ms;
@@ -124,7 +126,8 @@ impl Cache {
         self.get(key).is_some_and(is_known) || self.pause_left(key, now) > 0
     }
 
-    /// Whether it is still wanted by this claim. A node that took long may come before the one that took its place.
+    /// Returns whether the result of this claim is still needed. A slow node may still finish before the one that took
+    /// over.
     pub(crate) fn is_wanted(&self, claim: u64, key: &str) -> bool {
         self.entries.get(key).is_some_and(|entry| claim <= entry.claim && entry.blocked_until_ms > 0)
     }
@@ -132,14 +135,14 @@ impl Cache {
     pub(crate) fn claim(&mut self, key: &str, claim: u64, now: Moment) {
         self.change(key, now, |entry| {
             (entry.claim, entry.blocked_until_ms) = (claim, now.elapsed_ms + CLAIM_MS);
-            // Who has nothing to look at yet waits for this try.
+            // Without data to show, visitors should wait for this attempt.
             if entry.found.is_none() {
                 entry.failure = None;
             }
         });
     }
 
-    /// Keeps what was found; nothing, if it is as it was.
+    /// Stores a fetch result. `None` means that the data is unchanged.
     pub(crate) fn keep(&mut self, key: &str, found: Option<&Found>, now: Moment) {
         self.change(key, now, |entry| {
             if let Some(found) = found {
@@ -149,7 +152,7 @@ impl Cache {
         });
     }
 
-    /// Notes a failure. The server wants to be left alone for `pause_ms`.
+    /// Records a failure. `pause_ms` is the pause that the server requested.
     pub(crate) fn fail(&mut self, keys: &[String], why: &str, pause_ms: u64, now: Moment) {
         for key in keys {
             if let Ok(key) = key.parse::<Key>() {
@@ -203,12 +206,12 @@ mod tests {
         cache.claim(name, 7, now(0));
         assert!(!cache.may_fetch(&key, now(29)) && !cache.is_settled(&key, now(29)) && cache.may_fetch(&key, now(30)));
         cache.claim(name, 9, now(30));
-        // The first comes after all, and the second is no longer needed.
+        // The first claim finishes after all, so the second is no longer needed.
         assert!(cache.is_wanted(7, name) && cache.is_wanted(9, name));
         cache.keep(name, Some(&package(1)), now(31));
         assert!(!cache.is_wanted(9, name) && cache.is_settled(&key, now(31)));
         assert!(!cache.may_fetch(&key, now(600)) && cache.may_fetch(&key, now(631)));
-        // It is shown while it is fetched again.
+        // Stale data is shown while it is refreshed.
         assert!(cache.is_settled(&key, now(631)));
     }
 
@@ -223,7 +226,7 @@ mod tests {
         assert_eq!((cache.may_fetch(&other, now(1)), cache.pause_left(&other, now(1))), (false, 29));
         assert!(cache.may_fetch(&Key::Package("redux".into()), now(1)));
         assert!(cache.may_fetch(&key, now(30)));
-        // Who comes now waits for the next try, and does not see the old failure.
+        // A new visitor waits for the next attempt instead of seeing the old failure.
         cache.claim(&name, 2, now(30));
         assert!(!cache.is_settled(&key, now(30)));
     }
@@ -240,7 +243,7 @@ mod tests {
         };
         let (yesterday, before) = (counted(19_999), counted(19_998));
         assert!(yesterday.is_settled(&key, moment(23)) && !yesterday.may_fetch(&key, moment(23)));
-        // The next day it is counted again, and who comes first waits for that.
+        // The next day the counts are stale, and the first visitor waits for new ones.
         assert!(!yesterday.is_settled(&key, moment(32)) && yesterday.may_fetch(&key, moment(32)));
         assert!(before.is_settled(&key, moment(1)) && !before.is_settled(&key, moment(2)));
     }

@@ -1,4 +1,4 @@
-//! The node of this program: alone, or one of several.
+//! Sets up this program's node, either standalone or in a cluster.
 
 use std::collections::HashSet;
 
@@ -8,7 +8,7 @@ use conflux::{FileDisk, MemoryChannel, Node};
 use crate::options::Options;
 use crate::site::Site;
 
-/// Opens the node, with what its disk has.
+/// Opens the node from its data directory.
 pub(crate) async fn open(options: &Options) -> Result<Node<Site>, String> {
     let mut disk = FileDisk::new(&options.data).moved(options.moved);
     if let Some(machine) = &options.machine {

@@ -1,4 +1,4 @@
-//! Counts views and searches, each once.
+//! Counts views and searches, and reports each to the cluster exactly once.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,10 +10,10 @@ use tokio::time::sleep;
 
 use crate::site::{Method, Site};
 
-/// What was counted on this node meanwhile is told to all at once.
+/// How long counts are batched on this node before they are reported.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// More names than these are not waited for.
+/// The maximum number of packages per batch. Views of further packages are dropped.
 const NAMES_MAX: usize = 10_000;
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(crate) struct Counter {
 struct Counts {
     views: HashMap<String, u32>,
     searches: u32,
-    /// Nothing more is counted.
+    /// Set on shutdown.
     is_ending: bool,
 }
 
@@ -51,13 +51,13 @@ impl Counter {
         self.news.notify_one();
     }
 
-    /// Has [`run`](Self::run) end once everything is told.
+    /// Makes [`run`](Self::run) return after reporting the remaining counts.
     pub(crate) fn end(&self) {
         self.counts().is_ending = true;
         self.news.notify_one();
     }
 
-    /// Tells the cluster what is counted.
+    /// Reports the counts to the cluster until `end` is called.
     pub(crate) async fn run(&self, node: &Node<Site>) {
         loop {
             self.news.notified().await;
@@ -79,7 +79,7 @@ impl Counter {
     }
 }
 
-/// Tells it once, however often it must be tried.
+/// Performs the call, retrying with the same request id so that it counts only once.
 async fn tell(node: &Node<Site>, method: Method) {
     let request_id = format!("count-{:032x}", rand::random::<u128>());
     while let Err(error) = node.perform(method.clone()).request_id(request_id.clone()).await {

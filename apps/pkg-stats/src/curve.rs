@@ -1,4 +1,4 @@
-//! Curves of downloads, as pictures that need no script.
+//! Download charts as SVG images that need no script.
 
 use std::fmt::Write;
 
@@ -8,7 +8,7 @@ use crate::numbers::grouped;
 
 const DAYS: usize = 7;
 
-/// The sums of whole weeks, the last one up to the last day.
+/// Returns the sums of whole weeks, aligned so that the last week ends on the last day.
 fn weeks(downloads: &Downloads) -> Vec<u64> {
     let mut weeks: Vec<u64> =
         downloads.daily.rchunks_exact(DAYS).map(|week| week.iter().map(|count| u64::from(*count)).sum()).collect();
@@ -16,7 +16,7 @@ fn weeks(downloads: &Downloads) -> Vec<u64> {
     weeks
 }
 
-/// The points of a line, in a box of this size.
+/// Returns an SVG path for the values, scaled to a box of this size.
 fn line(values: &[u64], width: usize, height: usize) -> String {
     let (most, steps) = (values.iter().copied().max().unwrap_or(0).max(1), (values.len() - 1).max(1));
     let mut path = String::new();
@@ -27,14 +27,14 @@ fn line(values: &[u64], width: usize, height: usize) -> String {
     path
 }
 
-/// A small curve of the last twelve weeks. It says nothing that the numbers beside it do not.
+/// Draws a sparkline of the last twelve weeks. It is decorative: the numbers next to it give the same information.
 pub(crate) fn small(downloads: &Downloads) -> String {
     let weeks = weeks(downloads);
     let weeks = &weeks[weeks.len().saturating_sub(12)..];
     if weeks.len() < 2 {
         return String::new();
     }
-    // From half of the least on, so that a trend can be seen.
+    // Start the axis at half the minimum, so that a trend is visible.
     let floor = weeks.iter().min().map_or(0, |least| least / 2);
     let weeks: Vec<u64> = weeks.iter().map(|count| count - floor).collect();
     format!(
@@ -43,7 +43,7 @@ pub(crate) fn small(downloads: &Downloads) -> String {
     )
 }
 
-/// A year's curve. Each week tells its number when the pointer is over it.
+/// Draws the chart for a year. Each week shows its count on hover.
 pub(crate) fn of_year(downloads: &Downloads) -> String {
     let weeks = weeks(downloads);
     if weeks.len() < 2 {
@@ -73,7 +73,7 @@ fn week_name(downloads: &Downloads, weeks_ago: usize, count: u64) -> String {
     format!("Week to {}: {}", day_name(last), grouped(count))
 }
 
-/// What a year's curve shows: its first day, its highest week, and its last day.
+/// Returns the labels of the year's chart: its first day, its highest weekly count and its last day.
 pub(crate) fn axis(downloads: &Downloads) -> Option<[String; 3]> {
     let weeks = weeks(downloads);
     let days = u32::try_from(weeks.len() * DAYS).ok()?;
@@ -82,7 +82,7 @@ pub(crate) fn axis(downloads: &Downloads) -> Option<[String; 3]> {
     Some([first, format!("at most {} a week", grouped(*most)), day_name(downloads.last_day)])
 }
 
-/// The sums of four weeks each, the newest first: the last day, and the number.
+/// Returns the last day and the sum of each four-week period, newest first.
 pub(crate) fn table(downloads: &Downloads) -> Vec<(String, u64)> {
     let weeks = weeks(downloads);
     let months = weeks.rchunks_exact(4).enumerate().map(|(ago, weeks)| {
@@ -92,7 +92,7 @@ pub(crate) fn table(downloads: &Downloads) -> Vec<(String, u64)> {
     months.collect()
 }
 
-/// How the last four weeks compare with the four before, in parts of a hundred.
+/// Returns the change from the previous four weeks to the last four, in percent.
 pub(crate) fn trend(downloads: &Downloads) -> Option<i64> {
     let (last, both) = (downloads.of_last(28), downloads.of_last(56));
     let before = both - last;

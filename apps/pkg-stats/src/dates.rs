@@ -1,11 +1,11 @@
-//! Dates, as the registry writes them and as people read them.
+//! Parses the registry's dates and formats dates for display.
 
 use time::format_description::well_known::Rfc3339;
 use time::{Date, Month, OffsetDateTime};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The moment of a text as 2026-01-31T12:00:00.000Z, in milliseconds since 1970.
+/// Parses a time such as `2026-01-31T12:00:00.000Z` into milliseconds since 1970.
 pub(crate) fn milliseconds_of(text: &str) -> Option<u64> {
     let moment = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     u64::try_from(moment.unix_timestamp_nanos() / 1_000_000).ok()
@@ -15,7 +15,7 @@ fn epoch() -> Date {
     Date::from_calendar_date(1970, Month::January, 1).expect("there was such a day")
 }
 
-/// The day of a text as 2026-01-31, counted from 1970.
+/// Parses a date such as `2026-01-31` into days since 1970.
 pub(crate) fn day_of_date(text: &str) -> Option<u32> {
     let mut parts = text.split('-');
     let (year, month, day) =
@@ -43,25 +43,25 @@ const MONTHS: [&str; 12] = [
     "December",
 ];
 
-/// As in 31 January 2026.
+/// Formats a day like "31 January 2026".
 pub(crate) fn day_name(day: u32) -> String {
     let date = date_of(day);
     format!("{} {} {}", date.day(), MONTHS[date.month() as usize - 1], date.year())
 }
 
-/// The day of a moment in the same form.
+/// Formats the day of a timestamp like "31 January 2026".
 pub(crate) fn date_name(time_ms: u64) -> String {
     day_name(u32::try_from(time_ms / DAY_MS).unwrap_or(u32::MAX))
 }
 
-/// As in 2026-01-31T12:00:00Z, for programs.
+/// Formats a timestamp like `2026-01-31T12:00:00Z`.
 pub(crate) fn timestamp(time_ms: u64) -> String {
     let (date, seconds) = (date_of(u32::try_from(time_ms / DAY_MS).unwrap_or(u32::MAX)), time_ms % DAY_MS / 1000);
     let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     format!("{:04}-{:02}-{:02}T{hours:02}:{minutes:02}:{seconds:02}Z", date.year(), date.month() as u8, date.day())
 }
 
-/// As in 31 January 2026, 12:00 UTC.
+/// Formats a timestamp like "31 January 2026, 12:00 UTC".
 pub(crate) fn moment_name(time_ms: u64) -> String {
     let minutes = time_ms % DAY_MS / 60_000;
     format!("{}, {:02}:{:02} UTC", date_name(time_ms), minutes / 60, minutes % 60)

@@ -1,10 +1,10 @@
-//! What the site knows of packages.
+//! The data that the site stores about packages.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A package, of its newest version unless said otherwise.
+/// A package. Fields describe its latest version unless noted otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Package {
     pub(crate) name: String,
@@ -12,28 +12,28 @@ pub(crate) struct Package {
     pub(crate) version: String,
     pub(crate) description: String,
     pub(crate) published_ms: u64,
-    /// The newest versions, the newest first.
+    /// The most recent versions, newest first.
     pub(crate) versions: Vec<Version>,
-    /// How many there are.
+    /// The total number of versions.
     pub(crate) versions_count: u64,
     pub(crate) license: Option<String>,
-    /// Bytes on a disk, and files.
+    /// The unpacked size in bytes, and the number of files.
     pub(crate) size: Option<(u64, u64)>,
     pub(crate) maintainers: Vec<String>,
-    /// Addresses of pages.
+    /// The URL of the repository's web page.
     pub(crate) repository: Option<String>,
     pub(crate) homepage: Option<String>,
-    /// Where the package lies in its repository.
+    /// The package's directory within its repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) directory: Option<String>,
-    /// What the author says to those who use it still.
+    /// The author's deprecation message.
     pub(crate) deprecated: Option<String>,
-    /// Names, and the versions that are asked for.
+    /// Names and version ranges.
     pub(crate) dependencies: Vec<(String, String)>,
     pub(crate) peer_dependencies: Vec<(String, String)>,
     /// In Markdown.
     pub(crate) readme: Option<String>,
-    /// The registry's mark of this document.
+    /// The ETag of the registry's document.
     pub(crate) etag: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Version {
     pub(crate) published_ms: u64,
 }
 
-/// A package as lists have it.
+/// A package as shown in lists.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) name: String,
@@ -55,25 +55,25 @@ pub(crate) struct Summary {
     pub(crate) weekly: Option<u64>,
 }
 
-/// The packages that fit a search, the best first.
+/// The packages that match a search, best first.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Results {
-    /// How many fit, with those that were not fetched.
+    /// The number of matches, including those not fetched.
     pub(crate) total: u64,
     pub(crate) packages: Vec<Summary>,
 }
 
-/// How often a package was downloaded, day by day.
+/// The daily download counts of a package.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Downloads {
-    /// The last day, counted from 1970.
+    /// The last counted day, in days since 1970.
     pub(crate) last_day: u32,
-    /// Up to that day.
+    /// One count per day, ending with `last_day`.
     pub(crate) daily: Vec<u32>,
 }
 
 impl Downloads {
-    /// Those of several packages together, up to a day that all have: some are counted later than others.
+    /// Sums several packages up to the last day they all have, because some are counted later than others.
     pub(crate) fn sum(all: &[&Downloads]) -> Downloads {
         let counted = || all.iter().filter(|one| !one.daily.is_empty());
         let newest = counted().map(|one| one.last_day).max().unwrap_or(0);
@@ -90,31 +90,31 @@ impl Downloads {
         Downloads { last_day, daily }
     }
 
-    /// Of the last so many days.
+    /// Returns the total of the last `days` days.
     pub(crate) fn of_last(&self, days: usize) -> u64 {
         self.daily.iter().rev().take(days).map(|count| u64::from(*count)).sum()
     }
 }
 
-/// A package whose last day is so much older than that of others is no longer counted.
+/// A package whose counts lag by more than this many days is treated as no longer counted.
 const LATE_MAX: u32 = 3;
 
-/// What a fetch came to.
+/// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Found {
-    /// There is no such thing.
+    /// The registry has no such item.
     Nothing,
     Package(Arc<Package>),
     Downloads(Arc<Downloads>),
-    /// Of a search, or of a user.
+    /// Search results, or the packages of a user.
     Results(Arc<Results>),
 }
 
-/// About how many bytes the parts of a value take beside their texts.
+/// The approximate overhead of each part of a value, in bytes.
 const PART_BYTES: usize = 64;
 
 impl Found {
-    /// About how many bytes it takes.
+    /// Returns the approximate size in bytes.
     pub(crate) fn weight(&self) -> usize {
         match self {
             Found::Nothing => 0,

@@ -1,4 +1,4 @@
-//! Brings what the pages need: once for all nodes, however many visitors wait for it.
+//! Fetches the data that pages need, once for the whole cluster regardless of how many visitors wait for it.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,22 +17,22 @@ use crate::moment::Moment;
 use crate::registry::{DOWNLOADS_MAX, Fetched, Registry, Trouble};
 use crate::site::{Action, Method, Site, State};
 
-/// How long a page waits for what it cannot do without.
+/// How long a page waits for essential data.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// How long it waits for the rest.
+/// How long a page waits for optional data.
 const SHORT_PATIENCE: Duration = Duration::from_millis(1_500);
 
-/// How long a page waits for a majority of the nodes to have a leader.
+/// How long a page waits for the cluster to have a quorum and a leader.
 const ELECTION: Duration = Duration::from_secs(3);
 
-/// How often a page that waits looks whether another node has given up.
+/// How often a waiting page checks whether another node has given up its fetch.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Requests at once for one page.
+/// The maximum number of concurrent requests for one page.
 const REQUESTS_MAX: usize = 4;
 
-/// This many names wait for their downloads at most. Those of the oldest pages are dropped.
+/// The maximum number of packages queued for download counts. Those of the oldest pages are dropped.
 const WAITING_MAX: usize = 2_000;
 
 /// How often a node checks whether the cluster may ask for downloads again.
@@ -41,16 +41,16 @@ const TURN_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct Fetcher {
     node: Node<Site>,
     registry: Registry,
-    /// What this node is about to fetch.
+    /// The keys that this node is fetching or about to fetch.
     here: Mutex<HashSet<Key>>,
-    /// The packages whose downloads are wanted, those of the latest page first.
+    /// The packages queued for download counts, those of the latest page first.
     uncounted: Mutex<VecDeque<String>>,
     has_uncounted: Notify,
-    /// The last request failed.
+    /// Whether the last request failed.
     is_in_trouble: AtomicBool,
 }
 
-/// What one request came to.
+/// The result of one request.
 enum Brought {
     Kept(Vec<(String, Found)>),
     Confirmed,
@@ -71,19 +71,19 @@ impl Fetcher {
         Moment::new(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), self.node.elapsed())
     }
 
-    /// Whether anything can be fetched and kept.
+    /// Returns whether the cluster has a quorum and a leader, which fetching requires.
     pub(crate) fn has_quorum(&self) -> bool {
         let status = self.node.status();
         status.has_quorum && status.leader.is_some()
     }
 
-    /// The state with all of these in it, as far as they can be had in time. What is a little old is there at once, and fetched again
-    /// behind the visitor's back.
+    /// Returns the state once it has all `keys`, or on timeout. Slightly stale data is returned immediately and
+    /// refreshed in the background.
     pub(crate) async fn get(self: &Arc<Self>, keys: &[Key]) -> Snapshot<State> {
         self.get_within(keys, PATIENCE).await
     }
 
-    /// As [`get`](Self::get), of what a page can do without.
+    /// Like [`get`](Self::get), with a shorter timeout for optional data.
     pub(crate) async fn get_soon(self: &Arc<Self>, keys: &[Key]) -> Snapshot<State> {
         self.get_within(keys, SHORT_PATIENCE).await
     }
@@ -115,7 +115,7 @@ impl Fetcher {
         self.here.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins to fetch what is missing or old, unless somebody is at it.
+    /// Starts fetching the keys that are missing or stale, unless they are already being fetched.
     pub(crate) fn begin(self: &Arc<Self>, keys: &[Key]) {
         let (state, now) = (self.node.state(), self.now());
         let wanted = keys.iter().filter(|key| state.cache.may_fetch(key, now)).cloned();
@@ -126,7 +126,7 @@ impl Fetcher {
             return;
         }
         let fetcher = self.clone();
-        // The visitor may leave; others wait for the same.
+        // Use a separate task: this visitor may leave while others wait for the same data.
         tokio::spawn(async move {
             stream::iter(wanted).for_each_concurrent(REQUESTS_MAX, |key| fetcher.fetch(vec![key])).await;
         });
@@ -140,7 +140,7 @@ impl Fetcher {
         if names.is_empty() {
             return;
         }
-        // One request answers for many names without a scope.
+        // Put unscoped names first, because one request can cover many of them.
         names.sort_by_key(|name| name.starts_with('@'));
         let (mut waiting, mut seen) = (self.uncounted(), HashSet::new());
         let all = names.into_iter().chain(std::mem::take(&mut *waiting));
@@ -148,7 +148,7 @@ impl Fetcher {
         self.has_uncounted.notify_one();
     }
 
-    /// Fetches the wanted downloads, one request at a time, as fast as the cluster may. Never returns.
+    /// Fetches the queued download counts, one request at a time, within the cluster's rate limit. Never returns.
     pub(crate) async fn fetch_downloads(self: Arc<Self>) {
         loop {
             let (part, may_count) = {
@@ -195,7 +195,7 @@ impl Fetcher {
         Ok(counted)
     }
 
-    /// Fetches by one request, if no other node is at it, and tells all nodes what it came to.
+    /// Claims the keys, fetches those granted in one request, and stores the result in the cluster.
     async fn fetch(&self, part: Vec<Key>) {
         let claimed = self.node.perform(Method::Claim(part.iter().map(Key::to_string).collect())).await;
         if let Ok(Done { index, action: Some(action) }) = claimed
@@ -224,12 +224,12 @@ impl Fetcher {
         };
         if let Err(error) = self.node.perform(told).await {
             eprintln!("pkg-stats: {} was fetched, and could not be kept: {error}", part[0]);
-            // Those who wait for it are told.
+            // Record a failure so that waiting pages stop waiting.
             let _ = self.node.perform(failed("its answer could not be kept".to_owned().into())).await;
         }
     }
 
-    /// Says when a server fails, and when it is back.
+    /// Logs when requests start failing and when they recover.
     fn log(&self, key: &Key, trouble: Option<&Trouble>) {
         let was_in_trouble = self.is_in_trouble.swap(trouble.is_some(), Ordering::Relaxed);
         match trouble {
@@ -263,7 +263,7 @@ impl Fetcher {
         })
     }
 
-    /// The registry's mark of what is known already.
+    /// Returns the ETag of the cached package, if any.
     fn etag(&self, key: &Key) -> Option<String> {
         match self.node.state().cache.get(key)?.found.as_ref()? {
             Found::Package(package) => package.etag.clone(),

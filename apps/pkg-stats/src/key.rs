@@ -1,16 +1,16 @@
-//! What is fetched from the registry, by name.
+//! Cache keys, which name the data fetched from the registry.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// One thing that is fetched as a whole.
+/// Names one unit of data that is fetched as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Key {
     Package(String),
     /// The downloads of a package on each day of the last year.
     Downloads(String),
-    /// The packages that fit a text, from the nth on.
+    /// The packages that match `text`, starting at offset `from`.
     Search {
         text: String,
         from: u32,
@@ -22,7 +22,7 @@ pub(crate) enum Key {
 const MINUTE: Duration = Duration::from_secs(60);
 
 impl Key {
-    /// Whether it is of the server that counts downloads.
+    /// Returns whether the key is fetched from the downloads server.
     pub(crate) fn is_downloads(&self) -> bool {
         matches!(self, Key::Downloads(_))
     }
@@ -31,7 +31,7 @@ impl Key {
         matches!(self, Key::Search { .. } | Key::User(_))
     }
 
-    /// How old it may be before it is fetched again.
+    /// Returns the age at which the data is fetched again.
     pub(crate) fn age_max(&self) -> Duration {
         match self {
             Key::Package(_) => 10 * MINUTE,
@@ -39,10 +39,10 @@ impl Key {
         }
     }
 
-    /// How old it may be to be shown while it is fetched again.
+    /// Returns the maximum age at which the data is still shown while it is refreshed.
     pub(crate) fn shown_age_max(&self) -> Duration {
         match self {
-            // Who comes in the morning wants the numbers of yesterday.
+            // A visitor in the morning expects yesterday's counts.
             Key::Downloads(_) => self.age_max(),
             _ => 24 * 60 * MINUTE,
         }
@@ -60,7 +60,7 @@ impl fmt::Display for Key {
     }
 }
 
-/// A text that names nothing that can be fetched.
+/// The error for a string that is not a valid key.
 #[derive(Debug)]
 pub(crate) struct NoKey;
 

@@ -1,4 +1,4 @@
-//! Lists of watched packages, each under a secret name: a part of the state that all nodes share.
+//! Watch lists of packages, each under a secret name. Part of the replicated state.
 
 use std::sync::Arc;
 
@@ -12,22 +12,22 @@ const LISTS_MAX: usize = 100_000;
 
 const WATCHED_MAX: usize = 200;
 
-/// About how many bytes all lists have.
+/// The approximate size limit for all lists, in bytes.
 const WEIGHT_MAX: usize = 64 << 20;
 
-/// About how many bytes a name takes beside its text.
+/// The approximate overhead of a package name, in bytes.
 const NAME_WEIGHT: usize = 100;
 
-/// So many can be begun on one day: who wanted to take all would need weeks.
+/// The maximum number of new lists per day, so that an attacker would need weeks to use them all up.
 const NEW_MAX: u64 = 5_000;
 
-/// A list that nobody has looked at for so many days makes room for another one.
+/// A list that was not viewed for this many days may be evicted for a new one.
 const UNUSED_DAYS: u32 = 30;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct List {
     packages: Vec<String>,
-    /// The last day on which somebody looked at it.
+    /// The last day on which the list was viewed or changed.
     used_day: u32,
 }
 
@@ -39,28 +39,28 @@ impl List {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lists {
-    /// Those that have packages.
+    /// The non-empty lists, by name.
     lists: OrdMap<String, Arc<List>>,
     weight: usize,
     new: Week,
 }
 
 impl Lists {
-    /// The packages of a list. One that was never begun has none.
+    /// Returns the packages of a list. An unknown list is empty.
     pub(crate) fn get(&self, name: &str) -> &[String] {
         self.lists.get(name).map_or(&[], |list| &list.packages)
     }
 
-    /// The list that makes room for another one, if there is one.
+    /// Returns the list to evict for a new one, if any has been unused for long enough.
     fn unused(&self, today: u32) -> Option<String> {
         let (name, oldest) = self.lists.iter().min_by_key(|(_, list)| list.used_day)?;
         (oldest.used_day + UNUSED_DAYS < today).then(|| name.clone())
     }
 
-    /// Whether a package is to be put on a list: it may be there.
+    /// Returns whether the package should be added, which is `false` if it is already on the list.
     ///
     /// # Errors
-    /// Why there is no room for it.
+    /// Rejects the package if a limit has been reached.
     pub(crate) fn may_watch(&self, name: &str, package: &str, today: u32) -> Result<bool, Reject> {
         let packages = self.get(name);
         if packages.iter().any(|other| other == package) {
@@ -96,12 +96,12 @@ impl Lists {
         self.change(name, today, |packages| packages.retain(|other| other != package));
     }
 
-    /// Whether nobody has looked at it today.
+    /// Returns whether the list exists and has not been used today.
     pub(crate) fn is_unused_today(&self, name: &str, today: u32) -> bool {
         self.lists.get(name).is_some_and(|list| list.used_day < today)
     }
 
-    /// Somebody looks at it.
+    /// Records that a list was viewed.
     pub(crate) fn note_use(&mut self, name: &str, today: u32) {
         self.change(name, today, |_| {});
     }

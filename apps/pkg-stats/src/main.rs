@@ -1,4 +1,4 @@
-//! Pkg Stats: finds npm packages and shows how they do, on a cluster of conflux.
+//! Pkg Stats: a site that finds npm packages and shows their statistics, built on a conflux cluster.
 //!
 //! ```text
 //! cargo run --release -p pkg-stats        # http://127.0.0.1:3000
@@ -43,14 +43,14 @@ use crate::pages::App;
 use crate::registry::Registry;
 use crate::site::Site;
 
-/// How long a part of the end may take.
+/// The timeout for each step of the shutdown.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let options = Options::parse();
     let runtime = tokio::runtime::Runtime::new().expect("the system has threads to give");
     let ended = runtime.block_on(run(options));
-    // A registry that does not answer must not keep the program from ending.
+    // An unresponsive registry must not block the exit.
     runtime.shutdown_background();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Serves until the program is told to end, or the node cannot go on.
+/// Serves until a shutdown signal arrives or the node stops.
 async fn run(options: Options) -> Result<(), String> {
     let config = NpmConfig::of(&Npmrc::load(), options.registry.as_deref(), options.downloads.as_deref())?;
     if !config.ignored.is_empty() {
@@ -83,7 +83,7 @@ async fn run(options: Options) -> Result<(), String> {
     let fetching = tokio::spawn(app.fetcher.clone().fetch_downloads());
     let noting = tokio::spawn(tell_notices(node.clone()));
 
-    // Anybody may read, and lists have names that nobody guesses.
+    // The site is public. Lists are protected by their unguessable names.
     let serving = conflux_http::Options { access: Access::Application, ..Default::default() };
     let served = tokio::select! {
         biased;
@@ -103,7 +103,7 @@ async fn run(options: Options) -> Result<(), String> {
     served
 }
 
-/// Tells the operator what the node waits for, such as other nodes, and when that is over.
+/// Logs what the node is waiting for, such as other nodes, and when it recovers.
 async fn tell_notices(node: Node<Site>) {
     let (mut statuses, mut last) = (node.watch_status(), None);
     while let Some(status) = statuses.next().await {
@@ -114,7 +114,7 @@ async fn tell_notices(node: Node<Site>) {
     }
 }
 
-/// Ctrl-C, or what a service manager sends.
+/// Waits for Ctrl-C or SIGTERM.
 async fn told_to_end() {
     #[cfg(unix)]
     {

@@ -1,13 +1,13 @@
-//! Now, by both clocks that rules need.
+//! The current time on both clocks that the container uses.
 
 use std::time::Duration;
 
 use conflux::Context;
 
-/// A moment: of the wall clock, and of the cluster's own time, by which claims and pauses end.
+/// A point in time on the wall clock and in the cluster's elapsed time. Claims and pauses expire by the latter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
-    /// Since 1970.
+    /// Milliseconds since 1970.
     pub(crate) time_ms: u64,
     pub(crate) elapsed_ms: u64,
 }
@@ -21,7 +21,7 @@ impl Moment {
         Moment { time_ms, elapsed_ms: milliseconds(elapsed) }
     }
 
-    /// The day, counted from 1970.
+    /// Returns the number of days since 1970.
     pub(crate) fn day(self) -> u32 {
         u32::try_from(self.time_ms / 86_400_000).unwrap_or(u32::MAX)
     }

@@ -1,6 +1,6 @@
 //! Names of packages and users.
 
-/// Whether a package or a user may be called so.
+/// Returns whether `text` is a valid package or user name.
 pub(crate) fn is_name(text: &str) -> bool {
     let is_part = |part: &str| {
         !part.is_empty()

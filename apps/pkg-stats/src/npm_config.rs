@@ -1,4 +1,4 @@
-//! Which registry this machine's npm uses.
+//! Determines the registries that this machine's npm uses.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::npmrc::Npmrc;
 /// Settings that change how npm connects, and that this program does not support.
 const IGNORED: [&str; 8] = ["ca", "ca[]", "cert", "key", "certfile", "keyfile", "local-address", "strict-ssl"];
 
-/// How one server is reached.
+/// How to connect to one server.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Endpoint {
     /// Without a user, a password or a final slash.
@@ -29,17 +29,17 @@ pub(crate) struct NpmConfig {
     /// The registries of scopes, such as `@corp`.
     pub(crate) scopes: BTreeMap<String, Endpoint>,
     pub(crate) downloads: Option<Endpoint>,
-    /// Files of the trusted certificates; none for those of the web.
+    /// Files with trusted certificates. If empty, the default web roots are used.
     pub(crate) authorities: Vec<PathBuf>,
     /// The names of settings that have no effect here.
     pub(crate) ignored: Vec<String>,
 }
 
 impl NpmConfig {
-    /// `registry` and `downloads` are those of the command line.
+    /// Builds the configuration from npm's settings. `registry` and `downloads` are overrides from the command line.
     ///
     /// # Errors
-    /// When nothing names a registry, or an address is invalid.
+    /// Fails if no registry is configured or an address is invalid.
     pub(crate) fn of(settings: &Npmrc, registry: Option<&str>, downloads: Option<&str>) -> Result<NpmConfig, String> {
         let address = registry.or_else(|| settings.get("registry")).map(str::to_owned).or_else(of_npm);
         let address = address.ok_or("no registry is known: install npm, or start with --registry URL")?;
@@ -63,7 +63,7 @@ impl NpmConfig {
     }
 }
 
-/// Only a registry gets the credentials of the settings.
+/// Parses a server's address. Only a registry gets credentials from the settings.
 fn endpoint(settings: &Npmrc, what: &str, address: &str, is_registry: bool) -> Result<Endpoint, String> {
     let (scheme, rest) = address.trim_end_matches('/').split_once("://").unwrap_or(("", address));
     let (login, place) = match rest.split('/').next().and_then(|authority| authority.rfind('@')) {
@@ -110,7 +110,7 @@ fn proxy(settings: &Npmrc, scheme: &str, place: &str) -> Option<String> {
     of_settings.map(str::to_owned).or_else(of_variables)
 }
 
-/// `cafile` stands in place of the usual authorities. What Node takes in addition goes with those of the system.
+/// `cafile` replaces the default authorities. `NODE_EXTRA_CA_CERTS` adds to those of the system.
 fn authorities(cafile: Option<String>) -> Vec<PathBuf> {
     match (cafile, variable("NODE_EXTRA_CA_CERTS")) {
         (Some(file), _) => vec![file.into()],
@@ -126,14 +126,14 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Asks npm itself, which knows its other files and its default.
+/// Asks npm for its registry, which covers its other configuration files and its default.
 fn of_npm() -> Option<String> {
     let output = Command::new("npm").args(["config", "get", "registry"]).output().ok()?;
     let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     (output.status.success() && said.contains("://")).then_some(said)
 }
 
-/// The server that counts the downloads of a registry: it is called `api` where that is called `registry`.
+/// Derives the downloads server by replacing `registry` with `api` in the registry's host name.
 fn downloads_of(registry: &str) -> Option<String> {
     let (scheme, rest) = registry.split_once("://")?;
     let host = rest.split('/').next()?;

@@ -42,7 +42,7 @@ impl Npmrc {
     }
 }
 
-/// Removes the quotes around a text, or else the comment behind it.
+/// Removes the quotes around a value or, if it is unquoted, a trailing comment.
 fn unquoted(text: &str) -> String {
     let text = text.trim();
     if let Some(inner) = ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)) {

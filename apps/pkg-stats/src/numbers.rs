@@ -1,6 +1,6 @@
-//! Numbers for people.
+//! Formats numbers for display.
 
-/// As in 1,234,567.
+/// Formats a number like "1,234,567".
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);
@@ -13,7 +13,7 @@ pub(crate) fn grouped(number: u64) -> String {
     text
 }
 
-/// As in 1.2M: for where there is little room.
+/// Formats a number compactly, like "1.2M".
 pub(crate) fn short(number: u64) -> String {
     let (unit, letter) = match number {
         0..1_000 => return number.to_string(),
@@ -23,14 +23,14 @@ pub(crate) fn short(number: u64) -> String {
     };
     let tenths = number.saturating_mul(10).saturating_add(unit / 2) / unit;
     match tenths {
-        // It would be written with the next letter.
+        // The value rounds up to the next unit.
         9_995.. if unit < 1_000_000_000 => short(unit * 1_000),
         ..100 if !tenths.is_multiple_of(10) => format!("{}.{}{letter}", tenths / 10, tenths % 10),
         _ => format!("{}{letter}", (tenths + 5) / 10),
     }
 }
 
-/// As in 12 kB.
+/// Formats a size like "12 kB".
 pub(crate) fn bytes(number: u64) -> String {
     match number {
         0..1_000 => format!("{number} bytes"),

@@ -1,4 +1,4 @@
-//! The container: what the nodes know together, and the rules by which they change it.
+//! The container: the replicated state and the methods that change it.
 
 use conflux::{Container, Context, Reject};
 use serde::{Deserialize, Serialize};
@@ -10,37 +10,37 @@ use crate::lists::Lists;
 use crate::moment::Moment;
 use crate::views::Views;
 
-/// A server may ask for a pause of this length at most.
+/// The upper limit for a pause that a server requests.
 const PAUSE_MS_MAX: u64 = 60 * 60 * 1000;
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Method {
-    /// A node wants to fetch these.
+    /// Claims these keys for fetching.
     Claim(Vec<String>),
-    /// It has fetched them, by the claim at this place.
+    /// Stores fetched data. `claim` is the index of the claim.
     Keep {
         claim: u64,
         found: Vec<(String, Found)>,
     },
-    /// They are still as they were.
+    /// Confirms that the cached data is unchanged.
     Confirm {
         claim: u64,
         keys: Vec<String>,
     },
-    /// They cannot be had now. `pause_ms` is for how long their server wants to be left alone.
+    /// Records a failed fetch. `pause_ms` is the pause that the server requested.
     Fail {
         claim: u64,
         keys: Vec<String>,
         why: String,
         pause_ms: u64,
     },
-    /// Packages that were viewed, and how often; and how many searches there were.
+    /// Adds view counts per package and a number of searches.
     Count {
         views: Vec<(String, u32)>,
         searches: u32,
     },
-    /// Puts a package on a list, which is made.
+    /// Adds a package to a list, creating the list if necessary.
     Watch {
         list: String,
         package: String,
@@ -49,7 +49,7 @@ pub(crate) enum Method {
         list: String,
         package: String,
     },
-    /// Somebody looks at a list.
+    /// Records that a list was viewed.
     Use(String),
 }
 
@@ -137,7 +137,7 @@ impl Container for Site {
         }
     }
 
-    /// Its parts are shared between copies.
+    /// Clones of the state share their data.
     fn copies_at_once(&self) -> bool {
         true
     }

@@ -1,11 +1,11 @@
-//! How often packages are looked at, and how often something is searched: a part of the state that all nodes share.
+//! Counts of package views and searches. Part of the replicated state.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::week::Week;
 
-/// So many packages are counted by themselves, and for a while twice as many.
+/// The number of packages with individual counts. The map is trimmed to this size when it exceeds twice as many.
 const COUNTED_MAX: usize = 10_000;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -33,14 +33,14 @@ impl Views {
         }
     }
 
-    /// The packages by their views in the seven days up to this one, the most viewed first.
+    /// Returns the packages and their views in the seven days up to `day`, most viewed first.
     pub(crate) fn popular(&self, day: u32) -> Vec<(u64, &String)> {
         let mut totals: Vec<_> = self.packages.iter().map(|(name, week)| (week.total(day), name)).collect();
         totals.sort_unstable_by(|one, other| other.cmp(one));
         totals
     }
 
-    /// Views of all packages, and searches, in the same days.
+    /// Returns the total views and searches in the seven days up to `day`.
     pub(crate) fn totals(&self, day: u32) -> (u64, u64) {
         (self.all.total(day), self.searches.total(day))
     }

@@ -4,18 +4,18 @@ use serde::{Deserialize, Serialize};
 
 const DAYS: u32 = 7;
 
-/// How often something happened on each of seven days, up to one of them.
+/// Daily counts for the seven days up to `last_day`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Week {
-    /// Counted from 1970.
+    /// In days since 1970.
     last_day: u32,
-    /// By the day's number modulo 7.
+    /// Indexed by the day modulo 7.
     counts: [u32; DAYS as usize],
 }
 
 impl Week {
     pub(crate) fn add(&mut self, day: u32, count: u32) {
-        // A day that is over for longer is forgotten.
+        // Clear the days that fall out of the window.
         for gone in (self.last_day + 1..=day).rev().take(DAYS as usize) {
             self.counts[(gone % DAYS) as usize] = 0;
         }
@@ -32,7 +32,7 @@ impl Week {
         if is_known { self.counts[(day % DAYS) as usize].into() } else { 0 }
     }
 
-    /// The sum of the seven days up to this one.
+    /// Returns the sum of the seven days up to `day`.
     pub(crate) fn total(&self, day: u32) -> u64 {
         let is_recent = |of: &u32| *of + DAYS > day;
         let days = (0..DAYS).filter_map(|ago| self.last_day.checked_sub(ago)).filter(is_recent);

@@ -1,4 +1,4 @@
-//! The program as its users meet it, with a stand-in for the registry.
+//! End-to-end tests of the program against a mock registry.
 
 #[allow(missing_docs, unreachable_pub, reason = "it is an example's, too")]
 mod registry;
@@ -79,7 +79,7 @@ impl Site {
         read(request.send_form(fields.iter().copied()))
     }
 
-    /// Waits until a page has a text.
+    /// Waits until a page contains `text`.
     fn shows(&self, path: &str, text: &str) {
         let begun = Instant::now();
         loop {
@@ -189,7 +189,7 @@ fn what_is_known_is_shown_while_the_registry_is_away_and_after_a_restart() {
     let missing = site.get("/pkg:express");
     assert_eq!(missing.status, 503);
     assert!(missing.body.contains("The registry cannot be used: it answered 502 Bad Gateway"), "{}", missing.body);
-    // It is not asked again and again.
+    // The failed request is not repeated immediately.
     let seen = registry.seen("/express");
     assert_eq!(site.get("/pkg:express").status, 503);
     assert_eq!(registry.seen("/express"), seen);
@@ -292,7 +292,7 @@ fn a_list_is_its_owners() {
     };
     let ((own, cookie), (other, _)) = (begin("react"), begin("redux"));
     let list = other.trim_start_matches("/watch/");
-    // Whoever adds to the list of another one keeps the own one.
+    // Adding to another user's list does not replace one's own.
     let added = site.post("/watch", &[("package", " npm install ky "), ("list", list)], &[("cookie", &cookie)]);
     assert_eq!((added.status, added.headers.get("set-cookie")), (303, None));
     assert!(site.get(&other).body.contains("/pkg:ky") && !site.get(&own).body.contains("/pkg:ky"));
@@ -342,7 +342,7 @@ fn three_nodes_share_what_one_has_fetched_and_one_may_die() {
     assert_eq!(registry.seen("/react"), 2, "one for the package, one for its downloads");
     for _ in 0..2 {
         sites.remove(0);
-        // Nobody knows which one led.
+        // The killed node may have been the leader.
         if sites.len() == 2 {
             sites[0].shows("/pkg:redux", "Predictable state container");
         }

@@ -1,4 +1,4 @@
-//! Answers: pages as they go over the wire.
+//! Builds, compresses and caches HTTP responses.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -20,36 +20,36 @@ use tokio::task::block_in_place;
 
 use super::address::encoded;
 
-/// Nothing that a stranger wrote can run or load anything but pictures.
+/// The content security policy: third-party content can run nothing and load only images.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' https: data:; form-action 'self'; \
                       base-uri 'none'; frame-ancestors 'none'";
 
-/// About how many bytes of pages are kept.
+/// The approximate size limit of the page cache, in bytes.
 const CACHE_BYTES_MAX: usize = 64 << 20;
 
 const HTML: &str = "text/html; charset=utf-8";
 
-/// Pages that were made before.
+/// A cache of rendered pages.
 #[derive(Default)]
 pub(super) struct Cache(Mutex<Cached>);
 
 #[derive(Default)]
 struct Cached {
-    /// By their addresses.
+    /// The pages by URL.
     pages: HashMap<String, Page>,
     bytes: usize,
 }
 
-/// A page as it goes over the wire.
+/// A compressed page.
 #[derive(Clone)]
 struct Page {
-    /// Of what it was made of.
+    /// A hash of the data that the page was rendered from.
     stamp: u64,
     gzip: Bytes,
 }
 
 impl Cache {
-    /// The page at an address, made anew if it was made of something else.
+    /// Responds with the cached page for `address`, rendering it again if `stamp` has changed.
     pub(super) fn answer(
         &self,
         headers: &HeaderMap,
@@ -64,7 +64,7 @@ impl Cache {
             return unchanged;
         }
         let gzip = self.get(&address, stamp).unwrap_or_else(|| {
-            // A large README takes its time: meanwhile others are served.
+            // A large README is slow to render, so let other requests run meanwhile.
             let gzip = block_in_place(|| compressed(page().as_bytes()));
             self.keep(address, Page { stamp, gzip: gzip.clone() });
             gzip
@@ -115,7 +115,7 @@ fn zipped(gzip: Bytes) -> Response {
     answer
 }
 
-/// Sets a header. What cannot stand in one is left out.
+/// Sets a header, unless the value is invalid.
 pub(super) fn set(answer: &mut Response, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         answer.headers_mut().insert(name, value);
@@ -141,7 +141,7 @@ pub(super) fn plain(status: StatusCode, text: &str) -> Response {
     answer(status, "text/plain; charset=utf-8", text.to_owned().into())
 }
 
-/// A file that is part of the program.
+/// Responds with a file embedded in the program.
 pub(super) fn asset(kind: &'static str, text: &'static str) -> Response {
     let mut answer = answer(StatusCode::OK, kind, text.into());
     set(&mut answer, CACHE_CONTROL, "max-age=3600");
@@ -154,7 +154,7 @@ pub(super) fn moved(to: &str) -> Response {
     answer
 }
 
-/// A page that is made for this request only.
+/// Renders a page without caching it.
 pub(super) fn page(headers: &HeaderMap, status: StatusCode, page: &impl Template) -> Response {
     let html = rendered(page);
     let mut answer =
@@ -167,7 +167,7 @@ pub(super) fn rendered(page: &impl Template) -> String {
     page.render().expect("a page is written to memory")
 }
 
-/// A page that says why there is no other.
+/// A page with an error or other message.
 #[derive(Template)]
 #[template(path = "message.html")]
 pub(super) struct Message<'a> {
@@ -175,7 +175,7 @@ pub(super) struct Message<'a> {
     status: StatusCode,
     message: &'a str,
     more: &'a str,
-    /// What to search for instead, and the address for that.
+    /// A suggested search text. `address` links to its results.
     search: &'a str,
     address: String,
 }

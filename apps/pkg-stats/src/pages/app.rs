@@ -1,4 +1,4 @@
-//! What all pages share.
+//! The state shared by all page handlers.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl App {
         }
     }
 
-    /// The packages that are known here.
+    /// Returns the lists of cached packages.
     pub(super) fn known(&self) -> Arc<Known> {
         self.known.of(|| self.node.state(), self.fetcher.now().day())
     }

@@ -1,4 +1,4 @@
-//! Downloads of a package, or of several together.
+//! Download statistics of one package, or of several combined.
 
 use super::lookup::downloads;
 use super::row::Trend;
@@ -9,17 +9,17 @@ use crate::numbers::grouped;
 use crate::site::State;
 
 pub(super) struct Counts {
-    /// The last day that is counted, and its number. Empty if no day is counted.
+    /// The date of the last counted day, or empty if there is none. `day` is its count.
     pub(super) last_day: String,
     pub(super) day: String,
     pub(super) week: String,
     pub(super) month: String,
     pub(super) trend: Trend,
-    /// Of the last year.
+    /// The chart of the last year.
     pub(super) curve: String,
-    /// What stands below the curve: where it begins, its highest week, and where it ends.
+    /// The chart's labels: its first day, its highest weekly count and its last day.
     pub(super) axis: Option<[String; 3]>,
-    /// The same in numbers.
+    /// The chart's data as a table.
     pub(super) table: Vec<(String, String)>,
     /// How many packages are not counted yet.
     pub(super) missing: usize,

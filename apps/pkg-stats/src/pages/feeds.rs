@@ -1,4 +1,4 @@
-//! For other programs: feeds, and badges for READMEs.
+//! Feeds, and badges for READMEs.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::facts::Summary;
 use crate::key::Key;
 use crate::numbers::short;
 
-/// Of a random feed.
+/// The number of packages in the random feed.
 const RANDOM: usize = 10;
 
 struct Item {
@@ -52,10 +52,10 @@ pub(super) fn named_feed(app: &Arc<App>, headers: &HeaderMap, (name, kind): (&st
     feed(headers, title, name, packages, kind)
 }
 
-/// A feed at `/NAME.KIND`.
+/// Responds with the feed for `/NAME.KIND`.
 pub(super) fn feed(headers: &HeaderMap, title: &str, name: &str, packages: Vec<Summary>, kind: &str) -> Response {
     let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-    // A proxy in front of the site speaks TLS, and says so.
+    // A reverse proxy that terminates TLS reports that in this header.
     let scheme =
         headers.get("x-forwarded-proto").and_then(|scheme| scheme.to_str().ok()).filter(|scheme| *scheme == "https");
     let site = format!("{}://{host}", scheme.unwrap_or("http"));
@@ -104,7 +104,8 @@ pub(super) async fn badge(app: &Arc<App>, name: &str) -> Response {
     let count = counted.map_or_else(|| "unknown".to_owned(), |known| format!("{}/week", short(known.of_last(7))));
     let badge = Badge { width: 12 + 7 * count.len(), count };
     let mut answer = answer(StatusCode::OK, "image/svg+xml", rendered(&badge).into());
-    // It stands in pages of others, which are read more often than it changes. What is not known may be soon.
+    // Badges are embedded in other sites and requested far more often than they change. An unknown count may arrive
+    // soon.
     set(&mut answer, CACHE_CONTROL, if counted.is_some() { "max-age=3600" } else { "max-age=60" });
     answer
 }

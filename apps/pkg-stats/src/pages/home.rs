@@ -1,4 +1,4 @@
-//! The first page, and what is known here as a whole.
+//! The home page, the about page and the redirect to a random package.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(super) async fn home(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
     page(&headers, StatusCode::OK, &home)
 }
 
-/// `GET /random`: one of the packages that are known here.
+/// `GET /random`: redirects to a random cached package.
 pub(super) async fn random(State(app): State<Arc<App>>) -> Response {
     let known = app.known();
     moved(&known.names.choose(&mut rand::rng()).map_or_else(|| "/".to_owned(), |name| address(name)))

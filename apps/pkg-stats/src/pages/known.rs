@@ -1,4 +1,4 @@
-//! The packages that this site knows, in several orders.
+//! Lists of the cached packages: popular, newest and all.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -10,13 +10,13 @@ use super::lookup::{package, packages};
 use crate::facts::{Package, Summary};
 use crate::site::State;
 
-/// How many packages a list has.
+/// The length of the popular and newest lists.
 const LENGTH: usize = 10;
 
-/// The lists are put together this often at most.
+/// The minimum time between rebuilds of the lists.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// The packages that this site knows, in several orders.
+/// The most recently built lists, with their build time.
 #[derive(Default)]
 pub(super) struct Lists(Mutex<Option<(Instant, Arc<Known>)>>);
 
@@ -43,7 +43,7 @@ impl Known {
 }
 
 impl Lists {
-    /// The lists, put together anew if they are old.
+    /// Returns the lists, rebuilding them if they are stale.
     pub(super) fn of(&self, state: impl FnOnce() -> Snapshot<State>, today: u32) -> Arc<Known> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &*last {

@@ -1,11 +1,11 @@
-//! What the state knows of packages.
+//! Looks up package data in the state.
 
 use crate::cache::Entry;
 use crate::facts::{Downloads, Found, Package, Results, Summary};
 use crate::key::Key;
 use crate::site::State;
 
-/// The packages that are known here, without those that were unpublished.
+/// Iterates over the cached packages, except unpublished ones.
 pub(super) fn packages(state: &State) -> impl Iterator<Item = &Package> {
     state.cache.packages().filter_map(|entry| match entry.found.as_ref()? {
         Found::Package(package) if !package.version.is_empty() => Some(&**package),
@@ -20,7 +20,7 @@ pub(super) fn package<'a>(state: &'a State, name: &str) -> Option<&'a Package> {
     }
 }
 
-/// The packages of a search or a user, if they are known.
+/// Returns the cached results for a search or a user.
 pub(super) fn found<'a>(state: &'a State, key: &Key) -> Option<(&'a Entry, &'a Results)> {
     let entry = state.cache.get(key)?;
     match entry.found.as_ref()? {
@@ -36,7 +36,8 @@ pub(super) fn downloads<'a>(state: &'a State, name: &str) -> Option<&'a Download
     }
 }
 
-/// Returns the downloads of the last week. Those of the search come first: all its results have them, so they can be compared.
+/// Returns last week's downloads. Prefers the count from the search, which all its results have, so that they are
+/// comparable.
 pub(super) fn weekly(state: &State, summary: &Summary) -> Option<u64> {
     summary.weekly.or_else(|| Some(downloads(state, &summary.name)?.of_last(7)))
 }

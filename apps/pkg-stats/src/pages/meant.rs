@@ -1,4 +1,4 @@
-//! What somebody means who types into a search field.
+//! Interprets the text typed into the search field.
 
 use crate::names::is_name;
 
@@ -32,7 +32,7 @@ impl<'a> Meant<'a> {
         if let Some(name) = behind("pkg:").or_else(|| installed(text)) {
             return Meant::Package(name);
         }
-        // An address of the registry's own pages.
+        // The URL of a package's page on the registry's website.
         if text.starts_with("http")
             && let Some((_, name)) = text.split_once("/package/")
         {

@@ -1,4 +1,4 @@
-//! The site's pages, by their addresses.
+//! Routes requests to the site's pages.
 
 mod address;
 mod answer;
@@ -56,7 +56,7 @@ async fn health(State(app): State<Arc<App>>) -> Response {
     }
 }
 
-/// The pages whose addresses have a name in them: `/pkg:NAME`, `/@USER`, feeds and badges.
+/// Handles the paths that contain a name: `/pkg:NAME`, `/@USER`, feeds and badges.
 async fn named(
     State(app): State<Arc<App>>,
     method: Method,

@@ -21,11 +21,11 @@ use crate::numbers::{bytes, grouped};
 use crate::readme;
 use crate::site::State;
 
-/// A package in a list of names.
+/// An item in a list of packages, versions or maintainers.
 struct Link {
     name: String,
     address: String,
-    /// Which versions are asked for, or when this one was published.
+    /// A dependency's version range, or a version's publication date.
     note: String,
 }
 
@@ -45,12 +45,12 @@ struct PackagePage<'a> {
     more_versions: String,
     dependencies: Vec<Link>,
     peer_dependencies: Vec<Link>,
-    /// Those that are known here.
+    /// The cached packages that depend on this one.
     dependents: Vec<Link>,
     maintainers: Vec<Link>,
     size: String,
     as_of: String,
-    /// Why it could not be brought up to date.
+    /// Why the last refresh failed, or empty.
     failure: &'a str,
 }
 
@@ -60,10 +60,10 @@ fn links(dependencies: &[(String, String)]) -> Vec<Link> {
     dependencies.iter().map(link).collect()
 }
 
-/// So many packages are named that depend on one.
+/// The maximum number of dependents shown.
 const DEPENDENTS_MAX: usize = 50;
 
-/// The packages that depend on one, as far as this site knows them.
+/// Returns the cached packages that depend on `name`.
 fn dependents(state: &State, name: &str) -> Vec<Link> {
     let depends = |package: &&Package| package.dependencies.iter().any(|(other, _)| other == name);
     let link =

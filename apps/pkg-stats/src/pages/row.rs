@@ -1,4 +1,4 @@
-//! A package in a list.
+//! One row in a list of packages.
 
 use super::address::address;
 use super::lookup::{downloads, package, weekly};
@@ -16,14 +16,14 @@ pub(super) struct Row {
     pub(super) timestamp: String,
     pub(super) description: String,
     pub(super) is_deprecated: bool,
-    /// Of the last week; empty while they are not known.
+    /// Last week's downloads, or empty if unknown.
     pub(super) downloads: String,
-    /// A picture.
+    /// A sparkline in SVG.
     pub(super) curve: String,
     pub(super) trend: Trend,
 }
 
-/// How the last weeks compare with those before.
+/// The change in downloads compared with the preceding weeks.
 #[derive(Default)]
 pub(super) struct Trend {
     pub(super) text: String,

@@ -23,15 +23,15 @@ use crate::key::Key;
 use crate::names::is_name;
 use crate::numbers::grouped;
 
-/// Packages on a page.
+/// The number of packages per page.
 const PAGE: usize = 25;
 
-/// As many as the registry gives at once. Other orders than its own are of these.
+/// The most results that the registry returns at once. Sorting by downloads or date covers only these.
 const FETCHED: usize = 250;
 
 const PAGES_MAX: usize = 40;
 
-/// The registry refuses a longer text, in UTF-16 code units, and one of a single character.
+/// The maximum query length in UTF-16 code units. The registry also refuses a single character.
 const TEXT_LENGTH_MAX: usize = 64;
 
 #[derive(Deserialize)]
@@ -63,12 +63,12 @@ impl Sort {
     }
 }
 
-/// A search, and where in its results somebody is.
+/// A search and the current page of its results.
 #[derive(Clone, Copy)]
 struct Place<'a> {
     text: &'a str,
     sort: Sort,
-    /// From 1 on.
+    /// Starts at 1.
     page: usize,
 }
 
@@ -79,12 +79,12 @@ impl Place<'_> {
         format!("/search?q={}{sorted}{paged}", encoded(self.text))
     }
 
-    /// The number of the first package on the page.
+    /// Returns the offset of the first package on the page.
     fn first(self) -> usize {
         (self.page - 1) * PAGE
     }
 
-    /// The last page, where so many packages fit.
+    /// Returns the number of the last page for `total` matches.
     fn last(self, total: u64) -> usize {
         let total = usize::try_from(total).unwrap_or(usize::MAX);
         let shown = if self.sort == Sort::Relevance { total } else { total.min(FETCHED) };
@@ -92,7 +92,7 @@ impl Place<'_> {
     }
 }
 
-/// A way to sort.
+/// A link that selects a sort order.
 struct Choice {
     name: &'static str,
     address: String,
@@ -106,7 +106,7 @@ struct SearchPage<'a> {
     total: String,
     rows: Vec<Row>,
     sorts: Vec<Choice>,
-    /// Only some are in this order.
+    /// Whether the sort order covers only some of the matches.
     is_part: bool,
     previous: Option<String>,
     next: Option<String>,
@@ -166,7 +166,8 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Respo
     if place.page > last {
         return moved(&Place { page: last, ..place }.link());
     }
-    // The curves of one page take one request, unless names have scopes. Those get a request only if the search has no count for them.
+    // One request covers the charts of all unscoped packages on a page. Each scoped package needs its own, so fetch
+    // those only if the search gave no count.
     let all = sorted(&state, &results.packages, place.sort);
     let is_shown = |nth| (first - from..first - from + PAGE).contains(&nth);
     let wanted = all.iter().enumerate().filter(|(nth, package)| match package.weekly {
@@ -175,7 +176,7 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Respo
     });
     let keys: Vec<Key> = wanted.map(|(_, package)| Key::Downloads(package.name.clone())).chain([key.clone()]).collect();
     let state = app.fetcher.get_soon(&keys).await;
-    // It may have been fetched again meanwhile.
+    // The results may have been refreshed meanwhile.
     let Some((entry, results)) = found(&state, &key) else {
         return app.unavailable(headers, &state, &key, "The registry does not answer the search");
     };

@@ -1,4 +1,4 @@
-//! Why a page is not there.
+//! Error pages for data that could not be fetched.
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
@@ -8,17 +8,17 @@ use super::app::App;
 use crate::key::Key;
 use crate::site::State;
 
-/// What visitors read where too few nodes are up.
+/// The message for visitors when the cluster has no quorum.
 pub(super) const NO_QUORUM: &str =
     "Too few servers of this site are up. Pages that somebody looked at before are there.";
 
-/// Why something could not be brought up to date; nothing if it could.
+/// Returns why the last fetch of `key` failed, or an empty string.
 pub(super) fn failure<'a>(state: &'a State, key: &Key) -> &'a str {
     state.cache.get(key).and_then(|entry| entry.failure.as_deref()).unwrap_or_default()
 }
 
 impl App {
-    /// Answers that something is not known.
+    /// Responds with status 503 and the reason why `key` is unavailable.
     pub(super) fn unavailable(&self, headers: &HeaderMap, state: &State, key: &Key, message: &str) -> Response {
         if !self.fetcher.has_quorum() {
             let message = "This site cannot fetch anything now";

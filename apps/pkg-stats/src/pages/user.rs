@@ -1,4 +1,4 @@
-//! All packages of a user: the page that their author opens every morning.
+//! The page that lists all packages of a user.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::facts::Summary;
 use crate::key::Key;
 use crate::numbers::grouped;
 
-/// Packages on a page.
+/// The number of packages per page.
 const PAGE: usize = 100;
 
 #[derive(Template)]
@@ -47,7 +47,7 @@ pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, name: &str, query:
     let mut keys: Vec<Key> = results.packages.iter().map(|package| Key::Downloads(package.name.clone())).collect();
     keys.push(key.clone());
     let state = app.fetcher.get_soon(&keys).await;
-    // It may have been fetched again meanwhile.
+    // The results may have been refreshed meanwhile.
     let Some((entry, results)) = found(&state, &key).filter(|(_, results)| !results.packages.is_empty()) else {
         return Message::new(StatusCode::NOT_FOUND, "Nobody of this name has packages")
             .more(name)

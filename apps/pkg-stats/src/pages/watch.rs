@@ -1,4 +1,4 @@
-//! Lists of watched packages, each under a link that only its owner knows.
+//! Pages for watch lists. Each list has a secret URL.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::key::Key;
 use crate::names::is_name;
 use crate::site::Method;
 
-/// The name of a list, in hexadecimal digits.
+/// The length of a list's name, in hexadecimal digits.
 const NAME_LENGTH: usize = 32;
 
 #[derive(Deserialize)]
@@ -45,19 +45,19 @@ fn is_list(name: &str) -> bool {
     name.len() == NAME_LENGTH && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// The list that this browser began.
+/// Returns the name of this browser's list from its cookie.
 pub(super) fn own_list(headers: &HeaderMap) -> Option<String> {
     let cookies =
         headers.get_all(COOKIE).iter().filter_map(|cookies| cookies.to_str().ok()).flat_map(|all| all.split(';'));
     cookies.filter_map(|cookie| cookie.trim().strip_prefix("list=")).find(|name| is_list(name)).map(str::to_owned)
 }
 
-/// Whether a form came from a page of another site.
+/// Returns whether a form was submitted from another site.
 fn is_foreign(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     match (text(SEC_FETCH_SITE), text(ORIGIN), text(HOST)) {
         (Some(site), ..) => site != "same-origin" && site != "none",
-        // An old browser. A proxy in front of the site has to pass the host on.
+        // Older browsers only send `Origin`. A reverse proxy must forward the `Host` header for this to work.
         (None, Some(origin), host) => origin.split_once("://").map(|(_, from)| from) != host,
         (None, None, _) => false,
     }
@@ -65,7 +65,7 @@ fn is_foreign(headers: &HeaderMap) -> bool {
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// `GET /watch`: the list that this browser began.
+/// `GET /watch`: redirects to this browser's list.
 pub(super) async fn own(headers: HeaderMap) -> Response {
     match own_list(&headers) {
         Some(list) => moved(&format!("/watch/{list}")),
@@ -75,7 +75,7 @@ pub(super) async fn own(headers: HeaderMap) -> Response {
     }
 }
 
-/// `POST /watch`: puts a package on a list, which is made if there is none.
+/// `POST /watch`: adds a package to a list, creating the list if necessary.
 pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, change: Sent) -> Response {
     let Ok(Form(change)) = change else { return incomplete(&headers) };
     let (Meant::Package(package) | Meant::Text(package)) = Meant::of(&change.package) else {
@@ -105,7 +105,7 @@ pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, chang
     answer
 }
 
-/// `POST /unwatch`: takes it off again.
+/// `POST /unwatch`: removes a package from a list.
 pub(super) async fn unwatch(State(app): State<Arc<App>>, headers: HeaderMap, change: Sent) -> Response {
     let Ok(Form(Change { package, list })) = change else { return incomplete(&headers) };
     let method = Method::Unwatch { list: list.clone(), package: package.clone() };
@@ -147,7 +147,7 @@ struct WatchPage<'a> {
     failure: &'a str,
 }
 
-/// `GET /watch/LIST`; `/watch/LIST.atom` and `/watch/LIST.json` are feeds of it.
+/// `GET /watch/LIST`, and its feeds `/watch/LIST.atom` and `/watch/LIST.json`.
 pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap, Path(path): Path<String>) -> Response {
     let (list, kind) = path.split_once('.').map_or((&*path, None), |(list, kind)| (list, Some(kind)));
     if !is_list(list) {

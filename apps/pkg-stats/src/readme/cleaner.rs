@@ -1,14 +1,14 @@
-//! What of a README's HTML is let into a page.
+//! Sanitizes the HTML of a README.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
 
 use ammonia::{Builder, UrlRelative};
 
-/// In front of all names in a README, so that they are none of the page's own.
+/// The prefix for ids in a README, so that they cannot collide with those of the page.
 const PREFIX: &str = "readme-";
 
-/// Leaves out all that could do more than be read. Relative links lead into the repository.
+/// Removes all active content, and resolves relative links against the repository.
 pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>, directory: Option<&str>) -> String {
     let directory =
         directory.map(|it| format!("{}/", it.trim_start_matches("./").trim_matches('/'))).unwrap_or_default();
@@ -17,7 +17,7 @@ pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>, directory: Op
     cleaner
         .link_rel(Some("nofollow noopener noreferrer"))
         .url_schemes(HashSet::from(["https", "http", "mailto"]))
-        // The filter below makes them absolute, or leaves them out.
+        // The filter below makes relative URLs absolute or removes them.
         .url_relative(UrlRelative::PassThrough)
         .id_prefix(Some(PREFIX))
         .add_tag_attributes("div", ["aria-level", "id"])
@@ -25,7 +25,7 @@ pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>, directory: Op
         .add_tag_attribute_values("div", "tabindex", ["0"])
         .set_tag_attribute_value("img", "loading", "lazy")
         .set_tag_attribute_value("img", "referrerpolicy", "no-referrer")
-        // It may be wider than the page: then it can be scrolled by keyboard, too.
+        // A code block may be wider than the page, so make it scrollable by keyboard.
         .set_tag_attribute_value("pre", "tabindex", "0")
         .attribute_filter(move |element, attribute, value| match (element, attribute) {
             ("img", "src") => {
@@ -41,9 +41,9 @@ pub(super) fn cleaned(unsafe_html: &str, repository: Option<&str>, directory: Op
     cleaner.clean(unsafe_html).to_string()
 }
 
-/// An address as it is, or within the repository.
+/// Returns an absolute URL unchanged, and resolves a relative one against the repository.
 fn address<'a>(value: &'a str, repository: Option<&(String, String)>, kind: &str) -> Option<Cow<'a, str>> {
-    // Schemes were looked at before.
+    // The sanitizer has already checked the scheme.
     if value.split(['/', '?', '#']).next().is_some_and(|first| first.contains(':')) {
         return Some(value.into());
     }

@@ -1,23 +1,23 @@
-//! Tags in HTML that somebody wrote, as far as a README needs it. What comes of it is cleaned afterwards.
+//! A minimal tokenizer for the HTML in READMEs. The result is sanitized afterwards.
 
 use pulldown_cmark::{Event, HeadingLevel};
 
-/// More tags than these stay open only in a text that wants to hurt.
+/// Only malicious input leaves more tags than this unclosed.
 const UNCLOSED_MAX: usize = 100;
 
-/// These need no end.
+/// The elements that need no end tag.
 const OPEN: [&str; 17] = [
     "br", "img", "hr", "wbr", "source", "input", "col", "p", "li", "dt", "dd", "tr", "td", "th", "thead", "tbody",
     "option",
 ];
 
 pub(super) enum Markup<'a> {
-    /// Between tags; comments, too.
+    /// Text between tags, or a comment.
     Text(&'a str),
     Tag(Written<'a>),
 }
 
-/// A tag as it is written.
+/// The source text of a tag.
 pub(super) struct Written<'a> {
     pub(super) text: &'a str,
 }
@@ -41,7 +41,7 @@ impl<'a> Markup<'a> {
     }
 }
 
-/// How long the tag is that a text begins with. What stands in quotes does not end it.
+/// Returns the length of the tag at the start of `text`. A `>` in quotes does not end it.
 fn tag_length(text: &str) -> usize {
     let mut quote = None;
     for (place, byte) in text.bytes().enumerate() {
@@ -65,7 +65,7 @@ impl<'a> Written<'a> {
         name.chars().take_while(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase()
     }
 
-    /// What stands behind the name.
+    /// Returns the text after the tag's name.
     pub(super) fn rest(&self) -> &'a str {
         let name = self.text.trim_start_matches(['<', '/']);
         name.trim_start_matches(|c: char| c.is_ascii_alphanumeric())
@@ -77,7 +77,7 @@ impl<'a> Written<'a> {
         HeadingLevel::try_from(level.parse::<usize>().ok()?).ok()
     }
 
-    /// Whether it has an attribute.
+    /// Returns whether the tag assigns a value to `attribute`.
     pub(super) fn has(&self, attribute: &str) -> bool {
         let mut quote = None;
         let is_bare = |character: &char| {
@@ -95,7 +95,7 @@ impl<'a> Written<'a> {
     }
 }
 
-/// Whether so many tags are left open that reading them takes long.
+/// Returns whether so many tags are unclosed that parsing would be slow.
 pub(super) fn is_overgrown<'a>(events: impl Iterator<Item = &'a Event<'a>>) -> bool {
     let (mut opened, mut closed) = (0, 0);
     for event in events {

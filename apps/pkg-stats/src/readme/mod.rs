@@ -1,4 +1,4 @@
-//! READMEs of strangers as safe HTML.
+//! Renders untrusted READMEs as safe HTML.
 
 mod cleaner;
 mod markup;
@@ -9,15 +9,16 @@ use pulldown_cmark::{CowStr, Event, HeadingLevel, Options, Parser, Tag, TagEnd, 
 
 use self::markup::{Markup, is_overgrown};
 
-/// The page's own headings stand above those of a README.
+/// The number of heading levels that the page itself uses above the README.
 const LEVELS_ABOVE: usize = 2;
 
-/// What nests deeper is flattened: browsers, and what cleans the text, take long for it.
+/// Deeper nesting is flattened, because it slows down browsers and the sanitizer.
 const DEPTH_MAX: usize = 30;
 
-/// Renders Markdown. `repository` is the page of the package's repository, where relative links lead, and `directory` its place in that.
+/// Renders Markdown. Relative links resolve against `repository`, the URL of the package's repository, and `directory`,
+/// the package's path in it.
 ///
-/// Scripts, styles, forms and frames are left out, as are images without https. Links say that this site does not vouch for them.
+/// Scripts, styles, forms, frames and non-HTTPS images are removed. Links are marked `nofollow`.
 pub(crate) fn rendered(markdown: &str, repository: Option<&str>, directory: Option<&str>) -> String {
     let repository = repository.filter(|page| page.starts_with("https://github.com/"));
     let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
@@ -31,7 +32,7 @@ pub(crate) fn rendered(markdown: &str, repository: Option<&str>, directory: Opti
     cleaner::cleaned(&unsafe_html, repository, directory)
 }
 
-/// The text as it is.
+/// Renders the source as escaped, preformatted text.
 fn plain(markdown: &str) -> String {
     let mut escaped = String::with_capacity(markdown.len());
     let text = Event::Text(markdown.into());
@@ -39,7 +40,7 @@ fn plain(markdown: &str) -> String {
     format!("<pre tabindex=\"0\">{escaped}</pre>")
 }
 
-/// Markdown without lines that begin more than [`DEPTH_MAX`] quotes or lists at once.
+/// Replaces lines that open more than [`DEPTH_MAX`] quotes or lists at once.
 fn shallow(markdown: &str) -> String {
     let is_marker = |word: &str| {
         let number = word.strip_suffix(['.', ')']).unwrap_or("x");
@@ -54,7 +55,7 @@ fn shallow(markdown: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The events, with HTML that comes in several pieces as one.
+/// Merges adjacent HTML events.
 fn joined<'a>(events: impl Iterator<Item = Event<'a>>) -> Vec<Event<'a>> {
     let mut joined: Vec<Event<'a>> = Vec::new();
     for event in events {
@@ -66,13 +67,13 @@ fn joined<'a>(events: impl Iterator<Item = Event<'a>>) -> Vec<Event<'a>> {
     joined
 }
 
-/// Turns the events of a README into those of a part of a page.
+/// Rewrites a README's events for embedding in a page.
 #[derive(Default)]
 struct Writer {
     levels: Levels,
-    /// How often each name of a heading came.
+    /// How often each heading anchor has occurred.
     names: HashMap<String, usize>,
-    /// Whether each open part is written.
+    /// For each open element, whether it is written to the output.
     open: Vec<bool>,
 }
 
@@ -89,7 +90,7 @@ impl Writer {
                 Event::Start(tag) => {
                     let is_written = self.open.len() < DEPTH_MAX;
                     self.open.push(is_written);
-                    // A wide table can be scrolled by itself, by keyboard, too.
+                    // Let a wide table scroll on its own, also by keyboard.
                     if matches!(tag, Tag::Table(_)) && is_written {
                         made.push(Event::Html("<div tabindex=\"0\">".into()));
                     }
@@ -111,7 +112,7 @@ impl Writer {
         made
     }
 
-    /// The name by which links in the README call a heading, as GitHub makes it.
+    /// Returns a heading's anchor, generated the way GitHub does it.
     fn name(&mut self, behind: &[Event<'_>]) -> String {
         let inside = behind.iter().take_while(|event| !matches!(event, Event::End(TagEnd::Heading(_))));
         let text: String = inside
@@ -133,7 +134,7 @@ impl Writer {
         if *count == 1 { name } else { format!("{name}-{}", *count - 1) }
     }
 
-    /// Headings and images that an author wrote as HTML.
+    /// Rewrites the headings and images in raw HTML.
     fn html<'a>(&mut self, text: &str) -> CowStr<'a> {
         let mut made = String::with_capacity(text.len());
         for markup in Markup::of(text) {
@@ -154,7 +155,7 @@ impl Writer {
     }
 }
 
-/// Headings whose level grows by one at most, as screen readers want it.
+/// Renumbers headings so that no level is skipped, as screen readers expect.
 #[derive(Default)]
 struct Levels(Vec<HeadingLevel>);
 
@@ -344,7 +345,8 @@ mod tests {
         for text in texts {
             let begun = Instant::now();
             let html = rendered(&text, None, None);
-            // By hundreds more than it takes, and by as many less than without limits.
+            // The limit is hundreds of times above the normal duration, and as far below the duration without the
+            // nesting limits.
             assert!(begun.elapsed() < Duration::from_secs(5), "{:?} for {}", begun.elapsed(), &text[..40]);
             assert!(html.len() < 20 * text.len().max(1_000), "{} bytes for {}", html.len(), &text[..40]);
         }

@@ -1,4 +1,4 @@
-//! A package's document, as the registry has it. What authors wrote into it can be of any kind.
+//! Parses the registry's document for a package. Fields supplied by authors can have any type.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use serde_json::Value;
 use crate::dates::milliseconds_of;
 use crate::facts::{Package, Version};
 
-/// So many versions are kept; the others are counted.
+/// The maximum number of versions stored. The rest are only counted.
 const VERSIONS_MAX: usize = 50;
 
 const DEPENDENCIES_MAX: usize = 500;
 
-/// Longer READMEs are cut. The registry has the first 64 KiB of most.
+/// Longer READMEs are truncated. For most, the registry only has the first 64 KiB.
 const README_BYTES_MAX: usize = 64 << 10;
 
 const TEXT_BYTES_MAX: usize = 1_000;
@@ -31,7 +31,7 @@ pub(super) struct Document {
     #[serde(rename = "dist-tags")]
     tags: Value,
     versions: Option<BTreeMap<String, Option<OneVersion>>>,
-    /// When each version was published, and more.
+    /// The publication time of each version, among other entries.
     time: Value,
     maintainers: Value,
     license: Value,
@@ -57,7 +57,7 @@ struct OneVersion {
 }
 
 impl Document {
-    /// Whether it tells of a package: a server that is no registry may answer with other objects.
+    /// Returns whether this describes a package. A server that is not a registry may return other objects.
     pub(super) fn is_package(&self) -> bool {
         self.versions.as_ref().is_some_and(|all| !all.is_empty())
             || self.time.as_object().is_some_and(|all| !all.is_empty())
@@ -120,14 +120,14 @@ fn text(value: &Value) -> Option<String> {
     value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
-/// Reads a name, an object with a `type`, or a list of those, from which users may choose.
+/// Reads a license: a name, an object with a `type`, or a list of alternatives in either form.
 fn license(value: &Value) -> Option<String> {
     let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
     let names: Vec<String> = all.iter().filter_map(|one| text(one).or_else(|| text(&one["type"]))).collect();
     (!names.is_empty()).then(|| names.join(" OR "))
 }
 
-/// Replaces escaped halves of characters in JSON. The registry cuts READMEs in the middle of a pair.
+/// Replaces unpaired surrogate escapes in JSON. The registry can truncate a README in the middle of a pair.
 pub(super) fn repair_surrogates(json: &mut [u8]) {
     let unit = |json: &[u8], at: usize| {
         let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
@@ -145,7 +145,7 @@ pub(super) fn repair_surrogates(json: &mut [u8]) {
     }
 }
 
-/// The text up to about so many bytes, without what is no character: feeds would break by it.
+/// Truncates text to about `bytes_max` bytes and removes control characters, which would break feeds.
 pub(super) fn cut(mut text: String, bytes_max: usize) -> String {
     text.retain(|character| !character.is_control() || matches!(character, '\n' | '\t'));
     if text.len() > bytes_max {
@@ -171,7 +171,7 @@ fn pairs(value: &Value) -> Vec<(String, String)> {
     pairs.take(DEPENDENCIES_MAX).collect()
 }
 
-/// Returns the page of a repository, however its address is written.
+/// Converts any form of repository address to the URL of its web page.
 fn page_of(url: &str) -> Option<String> {
     let url = url.trim().split('#').next()?.trim_start_matches("git+").trim_end_matches('/').trim_end_matches(".git");
     let hosts = [("github:", "github.com"), ("gitlab:", "gitlab.com"), ("bitbucket:", "bitbucket.org")];
@@ -180,7 +180,7 @@ fn page_of(url: &str) -> Option<String> {
         format!("https://{host}/{path}")
     } else if let Some(rest) = url.strip_prefix("git@").or_else(|| url.strip_prefix("ssh://git@")) {
         let (host, path) = rest.split_once([':', '/'])?;
-        // The port of SSH is not that of the pages.
+        // Drop an SSH port, which does not apply to the web page.
         let is_port = |first: &str| url.starts_with("ssh:") && rest.contains(':') && first.parse::<u16>().is_ok();
         format!(
             "https://{host}/{}",
@@ -235,7 +235,7 @@ mod tests {
         );
         assert_eq!(full.repository.as_deref(), Some("https://github.com/u/r"));
 
-        // As after the last version was unpublished, and as a careless author writes.
+        // A package whose last version was unpublished, and one with malformed fields.
         let gone = package(json!({"time": {"unpublished": {"time": "2020-01-01T00:00:00.000Z"}}}));
         assert_eq!((&*gone.version, gone.versions_count), ("", 0));
         let odd = package(

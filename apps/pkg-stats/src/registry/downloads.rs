@@ -1,4 +1,4 @@
-//! Counts of downloads: of one package, or of several by their names.
+//! Parses download counts, for one package or for several by name.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::dates::day_of_date;
 use crate::facts::Downloads;
 
-/// So many days at the end may not be counted yet.
+/// The maximum number of trailing days that may not have been counted yet.
 const UNCOUNTED_MAX: usize = 7;
 
 #[derive(Deserialize)]
@@ -43,7 +43,7 @@ impl Answer {
 impl From<Range> for Downloads {
     fn from(range: Range) -> Downloads {
         let mut days = range.downloads;
-        // A day that is not counted yet has 0.
+        // Days that are not counted yet are reported as 0.
         let zeros = days.iter().rev().take_while(|day| day.downloads == 0).count();
         if zeros <= UNCOUNTED_MAX && days.iter().nth_back(zeros).is_some_and(|day| day.downloads > 10) {
             days.truncate(days.len() - zeros);

@@ -1,4 +1,4 @@
-//! The registry's public endpoints, asked as their documentation says.
+//! A client for the registry's public endpoints, following their documentation.
 
 mod document;
 mod downloads;
@@ -27,24 +27,24 @@ use crate::npm_config::NpmConfig;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A package with thousands of versions has a document of some ten megabytes.
+/// The response size limit. The document of a package with thousands of versions has tens of megabytes.
 const BODY_BYTES_MAX: u64 = 128 << 20;
 
-/// When the registry asks for a pause and does not say how long.
+/// The pause when the registry asks for one without giving its length.
 const PAUSE: Duration = Duration::from_secs(60);
 
 /// The shortest pause. The search is reported to answer 429 with `Retry-After: 0`.
 const PAUSE_MIN: Duration = Duration::from_secs(30);
 
-/// What stands in the path or the query of an address as it is.
+/// The characters that are percent-encoded in a path or query.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@');
 
-/// What a request came to.
+/// The result of a request.
 pub(crate) enum Fetched<T> {
     Found(T),
-    /// There is no such thing.
+    /// The item does not exist.
     Nothing,
-    /// It is as it was.
+    /// The item still has the same ETag.
     Unchanged,
 }
 
@@ -52,15 +52,17 @@ pub(crate) enum Fetched<T> {
 pub(crate) struct Registry {
     agent: Agent,
     packages: Server,
-    /// The same server: its search has a limit of its own.
+    /// The same server as `packages`. Search has its own rate limit.
     search: Server,
     scopes: BTreeMap<String, Server>,
     downloads: Option<Server>,
 }
 
 impl Registry {
+    /// Creates a client.
+    ///
     /// # Errors
-    /// When the authorities of npm's configuration cannot be read.
+    /// Fails if a configured certificate file cannot be read or a proxy address is invalid.
     pub(crate) fn new(config: NpmConfig) -> Result<Registry, String> {
         let mut builder = Agent::config_builder()
             .timeout_global(Some(TIMEOUT))
@@ -91,17 +93,17 @@ impl Registry {
         })
     }
 
-    /// The address, for people.
+    /// Returns the registry's address, for display.
     pub(crate) fn address(&self) -> &str {
         &self.packages.address
     }
 
-    /// Returns the registry of a name's scope, if it has its own. No other server may hear of such a name.
+    /// Returns the registry of a name's scope, if it has its own. Such a name must not be sent to any other server.
     fn of_scope(&self, name: &str) -> Option<&Server> {
         self.scopes.get(name.split_once('/')?.0)
     }
 
-    /// Asks a server on a thread for waiting.
+    /// Sends a request on a blocking thread.
     async fn ask<T: DeserializeOwned + Send + 'static>(
         &self,
         server: &Server,
@@ -123,7 +125,7 @@ impl Registry {
         server.ask(waiting).await
     }
 
-    /// A package's document, unless it has this mark still.
+    /// Fetches a package's document, unless it still has this ETag.
     pub(crate) async fn package(&self, name: &str, etag: Option<String>) -> Result<Fetched<Found>, Trouble> {
         let path = utf8_percent_encode(name, PLAIN).to_string();
         let (fetched, etag) = self.ask::<Document>(self.of_scope(name).unwrap_or(&self.packages), &path, etag).await?;
@@ -137,7 +139,7 @@ impl Registry {
         })
     }
 
-    /// The packages that fit a text, from the nth on.
+    /// Fetches the packages that match `text`, starting at offset `from`.
     pub(crate) async fn search(&self, text: &str, from: u32) -> Result<Results, Trouble> {
         let text = utf8_percent_encode(text, PLAIN);
         let path = format!("-/v1/search?text={text}&size={}&from={from}", search::SIZE);
@@ -147,7 +149,7 @@ impl Registry {
         }
     }
 
-    /// All packages of a maintainer.
+    /// Fetches the packages of a maintainer.
     pub(crate) async fn user(&self, name: &str) -> Result<Results, Trouble> {
         let (mut all, mut read, mut names) = (Results::default(), 0, HashSet::new());
         loop {
@@ -155,7 +157,7 @@ impl Registry {
             read += u32::try_from(more.packages.len()).unwrap_or(u32::MAX);
             let is_last = more.packages.is_empty() || read >= search::USER_MAX || u64::from(read) >= more.total;
             all.total = more.total;
-            // The order may change between two answers.
+            // The order may change between responses, so skip duplicates.
             all.packages.extend(more.packages.into_iter().filter(|package| names.insert(package.name.clone())));
             if is_last {
                 break;
@@ -174,7 +176,7 @@ impl Registry {
         Ok(all)
     }
 
-    /// The downloads of some packages in the last year. Those that are not counted have none.
+    /// Fetches last year's downloads of some packages. A package that is not counted gets empty counts.
     pub(crate) async fn downloads(&self, names: &[String]) -> Result<Vec<(String, Downloads)>, Trouble> {
         if let [name] = names
             && self.of_scope(name).is_some()
@@ -197,10 +199,10 @@ impl Registry {
     }
 }
 
-/// How many names a request for downloads may have. Those with a scope go alone.
+/// The maximum number of names in a download-count request. A scoped name needs its own request.
 pub(crate) const DOWNLOADS_MAX: usize = 128;
 
-/// Reads an answer, and its mark.
+/// Parses a response and returns it with its ETag.
 fn read<T: DeserializeOwned>(
     answer: Result<Response<ureq::Body>, ureq::Error>,
 ) -> Result<(Fetched<T>, Option<String>), Trouble> {

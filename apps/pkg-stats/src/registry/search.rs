@@ -1,4 +1,4 @@
-//! The answer to a search.
+//! Parses search responses.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -7,10 +7,10 @@ use super::document::{NAME_BYTES_MAX, cut};
 use crate::dates::milliseconds_of;
 use crate::facts::{Results, Summary};
 
-/// How many packages one answer has: the most that the registry gives.
+/// The number of packages per response, which is the registry's maximum.
 pub(super) const SIZE: usize = 250;
 
-/// So many packages of one user are read.
+/// The maximum number of packages fetched for one user.
 pub(super) const USER_MAX: u32 = 2_000;
 
 #[derive(Deserialize)]

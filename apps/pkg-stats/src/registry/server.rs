@@ -1,4 +1,4 @@
-//! One server of a registry, with the limits that it asks for.
+//! One server of a registry, with its concurrency limit and requested pauses.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,16 +8,16 @@ use ureq::Proxy;
 
 use crate::npm_config::Endpoint;
 
-/// Requests at once, of one node.
+/// The maximum number of concurrent requests per node.
 const REQUESTS_MAX: usize = 4;
 
-/// Why something could not be had.
+/// A failed request.
 #[derive(Debug)]
 pub(crate) struct Trouble {
     pub(crate) why: String,
-    /// The server wants to be left alone for so long.
+    /// The pause that the server requested.
     pub(crate) pause: Duration,
-    /// The server refuses this request, and may answer others.
+    /// Whether the server refused this particular request and may accept others.
     pub(crate) is_refusal: bool,
 }
 
@@ -28,7 +28,7 @@ impl From<String> for Trouble {
 }
 
 pub(super) struct Server {
-    /// Without a slash at the end.
+    /// Without a trailing slash.
     pub(super) address: String,
     pub(super) authorization: Option<String>,
     pub(super) proxy: Option<Proxy>,
@@ -38,7 +38,7 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn new(Endpoint { address, authorization, proxy }: &Endpoint) -> Result<Server, String> {
-        // The proxy's address may hold a password.
+        // The proxy's address may contain a password, so keep it out of the error.
         let proxy = proxy.as_deref().map(Proxy::new).transpose();
         Ok(Server {
             address: address.clone(),
@@ -49,7 +49,7 @@ impl Server {
         })
     }
 
-    /// Asks when there is a place for it, unless the server has asked for a pause meanwhile.
+    /// Waits for a permit and sends the request, unless the server has requested a pause.
     pub(super) async fn ask<T>(&self, request: impl Future<Output = Result<T, Trouble>>) -> Result<T, Trouble> {
         let _place = self.places.acquire().await.expect("it is never closed");
         let paused_until = *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner);

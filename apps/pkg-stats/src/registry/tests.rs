@@ -1,4 +1,4 @@
-//! The client, with a stand-in for the registry.
+//! Tests the client against a mock registry.
 
 use super::*;
 

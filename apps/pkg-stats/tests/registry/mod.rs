@@ -1,7 +1,7 @@
-//! A stand-in for the registry and its server of downloads. It answers as their documentation says: shapes, errors and limits.
+//! A mock of the registry and its downloads server, with their documented formats, errors and limits.
 //!
-//! The packages are real ones, with the facts that `npm view` tells; their READMEs and downloads are made up. Some are not real, and
-//! as odd as packages get.
+//! Some packages are real, with data from `npm view` and invented READMEs and downloads. The others are invented edge
+//! cases.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use axum::http::{HeaderMap, Response, StatusCode, Uri};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-/// What is written where others write markup, to see that it stays text.
+/// An injection payload, for checking that it is rendered as text.
 pub const ATTACK: &str = "\"'><script>alert(1)</script><img src=x onerror=alert(2)>";
 
 const README: &str = "# A package\n\nIt does *one* thing. [Its site](https://example.com/), [a file](docs/more.md).\n\n\
@@ -29,13 +29,13 @@ pub struct Registry(Arc<Shared>);
 struct Shared {
     /// By name.
     packages: HashMap<String, Value>,
-    /// The paths that were asked for.
+    /// The requested paths.
     seen: Mutex<Vec<String>>,
-    /// Answers to paths with this text come so late.
+    /// Responses to paths that contain the text are delayed by the duration.
     slow: Mutex<(String, Duration)>,
-    /// Those who ask for paths with this text are told to come again in so many seconds.
+    /// Requests for paths that contain the text get status 429 with this `Retry-After` in seconds.
     busy: Mutex<Option<(String, u64)>>,
-    /// Everything fails.
+    /// Whether all requests fail.
     pub is_broken: AtomicBool,
 }
 
@@ -70,7 +70,7 @@ impl Registry {
         }))
     }
 
-    /// Serves on a thread of its own until the process ends; gives the address.
+    /// Serves on a separate thread until the process exits, and returns the address.
     pub fn start(&self) -> SocketAddr {
         let (sender, receiver) = std::sync::mpsc::channel();
         let registry = self.clone();
@@ -90,7 +90,7 @@ impl Registry {
         Router::new().fallback(answer).with_state(self.clone())
     }
 
-    /// How many requests had this in their path.
+    /// Returns the number of requests whose path or query contained `part`.
     pub fn seen(&self, part: &str) -> usize {
         self.0.seen.lock().expect("nobody panics with it").iter().filter(|path| path.contains(part)).count()
     }
@@ -229,7 +229,7 @@ impl Registry {
     }
 }
 
-/// The downloads of a year up to yesterday: fewer on Sundays, and more or fewer from month to month.
+/// Generates a year of downloads up to yesterday, with a weekly dip and a trend that depends on the name.
 fn range_of(name: &str) -> Value {
     let seed = name.bytes().fold(7_u64, |seed, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
     let today = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later").as_secs() / 86_400;
