@@ -1,11 +1,12 @@
-//! What every [`Channel`] must keep, as checks to run from its tests.
+//! The contract that every [`Channel`] must satisfy, as checks to call from its tests.
 //!
-//! Each check takes a factory that gives a fresh channel, on which nobody is attached and nothing of another check is
-//! heard, and panics with what went wrong. [`all`] runs every one. They must run inside a tokio runtime.
+//! Each check takes a factory that returns a fresh channel, with no attached nodes and no traffic from other checks. A
+//! check panics with a description of the violation. [`all`] runs every check. The checks must run inside a tokio
+//! runtime.
 //!
-//! A channel may lose anything, so the checks send again until something is heard, and give up after a while. Where a
-//! channel's nodes are separate values (a tcp endpoint each), wrap them in one [`Channel`] that makes an endpoint for
-//! each name.
+//! A channel may lose any frame, so the checks resend until a frame arrives, up to a limit. If a channel needs a
+//! separate value for each node (such as a TCP endpoint), wrap those values in one [`Channel`] that creates an endpoint
+//! for each name.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -24,12 +25,12 @@ use tokio::time::timeout;
 
 use super::{Attachment, Channel, ChannelError, FRAME_BYTES_MIN, Message, NAME_BYTES_MAX, Name, Port};
 
-/// How long to wait for something before it is sent again.
+/// How long to wait for a frame before resending it.
 const AGAIN: Duration = Duration::from_millis(100);
-/// How often to send before the channel counts as broken.
+/// The number of attempts after which the channel is considered broken.
 const ATTEMPTS: usize = 100;
 
-/// Run every check, each on a fresh channel.
+/// Runs every check, each on a fresh channel.
 pub async fn all(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     keeps_order(&fresh).await;
     delivers_to_itself(&fresh).await;
@@ -43,7 +44,7 @@ pub async fn all(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     takes_many_senders(&fresh).await;
 }
 
-/// Makes a module with a test of each check. `$fresh` gives a channel, or none where its server is not installed.
+/// Defines a module with one test per check. `$fresh` returns a channel, or `None` if its server is not installed.
 #[cfg(test)]
 macro_rules! test_each_check {
     ($module:ident, $fresh:ident) => {
@@ -76,7 +77,7 @@ macro_rules! test_each_check {
 #[cfg(test)]
 pub(crate) use test_each_check;
 
-/// First in, first out, or lost: what one node sends to another arrives in order, once, and under the sender's name.
+/// Checks that frames from one node to another, unless lost, arrive in order, once, and under the sender's name.
 pub async fn keeps_order(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let a = attach(&channel, "a").await;
@@ -91,14 +92,14 @@ pub async fn keeps_order(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     assert!(heard.iter().all(|message| message.from == *a.port.name()), "a message came under another node's name");
 }
 
-/// A node can send to itself.
+/// Checks that a node can send to itself.
 pub async fn delivers_to_itself(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let mut a = attach(&channel, "a").await;
     settle(&a.port.clone(), &mut a, "itself").await;
 }
 
-/// A broadcast reaches every other node, in order with what else the sender sends there, and not the sender.
+/// Checks that a broadcast reaches every node except the sender, in order with the sender's other frames.
 pub async fn broadcasts_to_all_others(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let mut a = attach(&channel, "a").await;
@@ -125,12 +126,12 @@ pub async fn broadcasts_to_all_others(fresh: impl AsyncFn() -> Arc<dyn Channel>)
     assert!(heard.is_empty(), "a node heard its own broadcast: {heard:?}");
 }
 
-/// A node gets no message that is for another.
+/// Checks that a node receives no message addressed to another node.
 pub async fn keeps_messages_apart(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let mut a = attach(&channel, "a").await;
     let mut b = attach(&channel, "b").await;
-    // A name that begins like another must not be taken for it.
+    // Two names must not be confused when one is a prefix of the other.
     let mut c = attach(&channel, "bc").await;
     settle(&a.port, &mut b, "before").await;
     settle(&a.port, &mut c, "before").await;
@@ -145,7 +146,7 @@ pub async fn keeps_messages_apart(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     assert!(heard.is_empty(), "the sender heard what was for another: {heard:?}");
 }
 
-/// A name is free once its node has detached, by closing or by dropping, and works again both ways.
+/// Checks that a name can be reused, for sending and receiving, after its node was closed or dropped.
 pub async fn reconnects(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let mut a = attach(&channel, "a").await;
@@ -159,7 +160,7 @@ pub async fn reconnects(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     }
 }
 
-/// After closing, the inbox ends once drained, sends do nothing, and sends to the closed node are harmless.
+/// Checks that a closed node's inbox ends once drained, that its sends do nothing, and that sends to it are harmless.
 pub async fn closes(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let mut a = attach(&channel, "a").await;
@@ -193,7 +194,7 @@ pub async fn closes(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     assert!(b.inbox.try_recv().is_none(), "a closed node heard something");
 }
 
-/// Of two nodes with one name the second is refused, and the first goes on.
+/// Checks that a second node with the same name is refused, and that the first keeps working.
 pub async fn refuses_a_taken_name(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let a = attach(&channel, "a").await;
@@ -207,7 +208,7 @@ pub async fn refuses_a_taken_name(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     settle(&a.port, &mut b, "after").await;
 }
 
-/// Empty and overlong names are refused; the longest allowed one works.
+/// Checks that empty and overlong names are refused, and that the longest allowed name works.
 pub async fn refuses_bad_names(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     for bad in [String::new(), "n".repeat(NAME_BYTES_MAX + 1)] {
@@ -218,13 +219,13 @@ pub async fn refuses_bad_names(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
         }
     }
     let mut a = attach(&channel, "a").await;
-    // Letters, a space, and what often separates: a name is any string.
+    // A name can be any string, so include a non-ASCII letter, a space and common separators.
     let longest = format!("{}é /:*\n", "n".repeat(NAME_BYTES_MAX - 7));
     let b = attach(&channel, &longest).await;
     settle(&b.port, &mut a, "from a long name").await;
 }
 
-/// Frames of any size up to [`FRAME_BYTES_MIN`] arrive whole.
+/// Checks that frames of any size up to [`FRAME_BYTES_MIN`] arrive intact.
 pub async fn carries_large_frames(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
     let a = attach(&channel, "a").await;
@@ -246,7 +247,7 @@ pub async fn carries_large_frames(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     }
 }
 
-/// Many nodes send to one at once: each one's messages arrive in order and under its own name.
+/// Checks that, when many nodes send to one concurrently, each sender's messages arrive in order and under its name.
 #[expect(clippy::disallowed_methods, reason = "the tasks of a test")]
 pub async fn takes_many_senders(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let channel = fresh().await;
@@ -291,8 +292,8 @@ async fn attach(channel: &Arc<dyn Channel>, name: &str) -> Attachment {
     }
 }
 
-/// Send a probe until `to` hears it. Because of the order, everything sent before on this link has by then been heard
-/// or lost. Returns what else `to` heard meanwhile.
+/// Sends a probe until `to` receives it, and returns the other messages that `to` received in the meantime. Links are
+/// ordered, so every earlier frame on this link has then been either received or lost.
 pub(super) async fn settle(from: &Arc<dyn Port>, to: &mut Attachment, mark: &str) -> Vec<Message> {
     let mut heard = Vec::new();
     let probe = Bytes::from(format!("{PROBE}{mark} from {:?}", from.name()));
@@ -310,7 +311,7 @@ pub(super) async fn settle(from: &Arc<dyn Port>, to: &mut Attachment, mark: &str
     panic!("{:?} heard nothing from {:?} in {ATTEMPTS} attempts ({mark})", to.port.name(), from.name());
 }
 
-/// What probes begin with. Earlier ones may still arrive, and are skipped.
+/// The prefix of probe frames. Earlier probes may still arrive, and are skipped.
 const PROBE: &str = "probe: ";
 
 fn is_probe(frame: &Bytes) -> bool {
@@ -326,12 +327,12 @@ fn numbered(number: u32) -> Bytes {
 fn assert_in_order(heard: &[Message]) {
     for pair in heard.windows(2) {
         let [earlier, later] = pair else { unreachable!("windows of two") };
-        // All frames of `numbered` have one length and are big endian, so they compare as their numbers.
+        // Frames from `numbered` have equal length and are big-endian, so they compare like their numbers.
         assert!(earlier.frame < later.frame, "out of order, or twice: {:?} then {:?}", earlier.frame, later.frame);
     }
 }
 
 fn patterned(len: usize) -> Bytes {
-    // A period that is no power of two: a piece that is lost or moved shows.
+    // The period is not a power of two, so a lost or reordered piece changes the pattern.
     (0..len).map(|at| (at % 251) as u8).collect()
 }

@@ -1,23 +1,23 @@
-//! Why a node could not be attached to a channel.
+//! Errors from setting up a channel and attaching a node to it.
 
 #[cfg(feature = "tcp")]
 pub use self::of_tcp::TcpError;
 use super::name::{NAME_BYTES_MAX, Name};
 
-/// Why a node could not be attached.
+/// An error from attaching a node to a channel.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChannelError {
     /// Another attached node has this name.
     #[error("the name {name:?} is already attached to this channel: close the node that holds it, or use another name")]
     NameTaken {
-        /// The name asked for.
+        /// The requested name.
         name: Name,
     },
     /// The name is empty or too long.
     #[error("a node's name has 1 to {NAME_BYTES_MAX} bytes, but {len} bytes came: choose another name")]
     BadName {
-        /// The length of the name asked for.
+        /// The length of the requested name, in bytes.
         len: usize,
     },
     /// The channel was closed.
@@ -27,15 +27,15 @@ pub enum ChannelError {
     #[cfg(feature = "tcp")]
     #[error(transparent)]
     Tcp(#[from] TcpError),
-    /// What lies under the channel (a socket, a server) did not work.
+    /// The underlying transport, such as a socket or a server, failed.
     #[error("the channel cannot be reached: {reason}")]
     Unreachable {
-        /// What went wrong and what to do about it, in the channel's own words.
+        /// The channel's description of the failure and how to fix it.
         reason: String,
     },
 }
 
-/// Check a name as [`Channel::attach`](crate::Channel::attach) must: not empty, at most [`NAME_BYTES_MAX`] bytes.
+/// Validates a name as [`Channel::attach`](crate::Channel::attach) must: not empty, at most [`NAME_BYTES_MAX`] bytes.
 pub fn check_name(name: &str) -> Result<(), ChannelError> {
     match name.len() {
         1..=NAME_BYTES_MAX => Ok(()),
@@ -43,7 +43,7 @@ pub fn check_name(name: &str) -> Result<(), ChannelError> {
     }
 }
 
-/// The errors of TCP. In this file, as either kind of error can hold the other.
+/// TCP errors. They are defined in this file because `TcpError` and `ChannelError` can each contain the other.
 #[cfg(feature = "tcp")]
 mod of_tcp {
     use std::io;
@@ -55,7 +55,7 @@ mod of_tcp {
     use crate::channel::tcp::layout::{ADDRESS_BYTES_MAX, SCHEME};
     use crate::channel::tcp::{QueueLimits, TlsError};
 
-    /// What is wrong with an address that was refused.
+    /// Describes why an address was rejected.
     fn address_problem(came: &str) -> String {
         match advertised(came, SCHEME) {
             Err(error) => error.to_string(),
@@ -63,68 +63,68 @@ mod of_tcp {
         }
     }
 
-    /// Why there is no TCP channel, or why it does not take what it was told.
+    /// An error from creating or configuring a TCP channel.
     #[derive(Debug, thiserror::Error)]
     #[non_exhaustive]
     pub enum TcpError {
-        /// An address is none.
+        /// An address is invalid.
         #[error("{what} is {:?}: {}", shown(.came), address_problem(.came))]
         BadAddress {
-            /// Which address.
+            /// The setting that holds the address.
             what: String,
-            /// What it was set to.
+            /// The rejected value.
             came: String,
         },
-        /// A peer's name is none.
+        /// A peer's name is invalid.
         #[error("the name of a peer cannot be: {error}")]
         BadPeer {
-            /// What is wrong with it.
+            /// Why the name is invalid.
             error: Box<ChannelError>,
         },
-        /// The queue of a peer has no room.
+        /// A limit of the per-peer queue is zero.
         #[error("a peer's queue is {came:?}: it must have room for at least one frame and one byte")]
         BadQueue {
-            /// What it was set to.
+            /// The rejected limits.
             came: QueueLimits,
         },
-        /// The times of the keep-alive do not go together.
+        /// The keep-alive interval is below 1 ms, or the silence timeout is less than twice the interval.
         #[error(
             "the keep-alive interval is {interval:?} and the longest silence {silence_max:?}: the interval must be at least \
              1 ms, the silence at least twice the interval"
         )]
         BadKeepAlive {
-            /// How often a sign of life is given.
+            /// The interval between keep-alive records.
             interval: Duration,
-            /// How long there may be none.
+            /// The silence timeout.
             silence_max: Duration,
         },
-        /// Others than this machine could connect, and nothing says who they are.
+        /// Other machines could connect to the listen address, and there is no TLS to authenticate them.
         #[error(
             "{address} can be reached from other machines, and without TLS anyone who reaches it can pose as a node: give \
              certificates (TcpOptions::tls; --tls-cert, --tls-key and --tls-ca; `conflux tls init` makes some), or say that \
              the network is safe (TcpOptions::insecure; --insecure), or listen at 127.0.0.1"
         )]
         Insecure {
-            /// Where it was to listen.
+            /// The listen address.
             address: SocketAddr,
         },
-        /// A host name leads to no address.
+        /// A host name could not be resolved.
         #[error("{address} cannot be resolved: {error}; check the host's name")]
         Resolve {
-            /// What was looked up.
+            /// The address that was looked up.
             address: String,
-            /// What the system says.
+            /// The operating system's error.
             error: io::Error,
         },
-        /// The system does not let us listen there.
+        /// Binding the listen address failed.
         #[error("cannot listen at {address}: {error}; {}", listen_hint(.error))]
         Listen {
-            /// Where.
+            /// The listen address.
             address: String,
-            /// What the system says.
+            /// The operating system's error.
             error: io::Error,
         },
-        /// A certificate, a key or what they say cannot be used.
+        /// A certificate or key cannot be used.
         #[error(transparent)]
         Tls(#[from] TlsError),
     }

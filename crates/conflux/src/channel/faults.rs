@@ -1,7 +1,7 @@
-//! What goes wrong between nodes: partitions, cuts, loss, duplication, delay.
+//! Network fault injection: partitions, cuts, loss, duplication and delay.
 //!
-//! [`Weather`] is the part of the memory channel that decides. It is told the time and draws its chance from a seed, so
-//! the same sends under the same seed meet the same fate.
+//! [`Weather`] decides which faults the memory channel applies. The caller passes in the time, and all randomness comes
+//! from a seed, so the same sends with the same seed produce the same faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,25 +13,25 @@ use tokio::time::Instant;
 
 use super::Name;
 
-/// What happens by chance to each message between two different nodes.
+/// Random faults applied to each message between two different nodes.
 ///
-/// The order on a link is kept whatever happens: a duplicate comes right behind its original, and a message with a short
-/// delay waits for the one before it.
+/// A link always preserves order: a duplicate directly follows its original, and a message with a short delay waits for
+/// the previous message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Faults {
     /// The probability, 0 to 1, that a message is lost.
     pub loss: f64,
-    /// The probability, 0 to 1, that a message which is not lost comes twice.
+    /// The probability, 0 to 1, that a message that is not lost is delivered twice.
     pub duplicate: f64,
-    /// The probability, 0 to 1, that one bit of a message comes as another: no channel may do that, and whoever takes
-    /// messages in must see it.
+    /// The probability, 0 to 1, that one bit of a message is flipped. This violates the channel contract, and the
+    /// receiver must detect it.
     pub corrupt: f64,
-    /// How long a message takes, drawn evenly. An empty range means always its start.
+    /// The delay of a message, drawn uniformly from this range. An empty range means a fixed delay of its start.
     pub delay: Range<Duration>,
 }
 
 impl Default for Faults {
-    /// Nothing goes wrong.
+    /// No faults.
     fn default() -> Self {
         Faults { loss: 0.0, duplicate: 0.0, corrupt: 0.0, delay: Duration::ZERO..Duration::ZERO }
     }
@@ -53,28 +53,28 @@ impl Faults {
         if spread.is_zero() {
             return self.delay.start;
         }
-        // Microseconds are finer than any timer here, and fit 64 bits for longer than any test.
+        // Microseconds are finer than any timer used here, and 64 bits of them outlast any test.
         let micros = u64::try_from(spread.as_micros()).unwrap_or(u64::MAX).max(1);
         self.delay.start + Duration::from_micros(chance.below(micros))
     }
 }
 
-/// How many messages met which fault so far: a fault that was set has happened once its number grows.
+/// The number of messages affected by each fault so far. Shows whether a configured fault has actually occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
     /// Lost to a partition or a cut.
     pub blocked: u64,
-    /// Lost by chance.
+    /// Lost at random.
     pub lost: u64,
     /// Delivered twice.
     pub duplicated: u64,
     /// Delivered with a bit flipped.
     pub corrupted: u64,
-    /// Put on their way to arrive later.
+    /// Scheduled for later delivery.
     pub delayed: u64,
-    /// Of those, on a link that was made slow.
+    /// Delayed on a link that was slowed down.
     pub slowed: u64,
-    /// Lost under way by a reset.
+    /// Lost in flight because of a reset.
     pub reset: u64,
 }
 
@@ -92,30 +92,30 @@ impl FaultCounts {
     }
 }
 
-/// The state of all links, and the messages that are on their way.
+/// The state of all links, and the messages in flight.
 pub(super) struct Weather {
     seed: u64,
     pub(super) faults: Faults,
-    /// The groups each name was listed in; a name that is not here is in the group of the unlisted.
+    /// The partition groups of each name. Unlisted names form one implicit group.
     groups: BTreeMap<Name, BTreeSet<usize>>,
     /// One-way cuts, as (from, to).
     pub(super) cuts: BTreeSet<(Name, Name)>,
-    /// What messages take longer by, by (from, to).
+    /// Extra delay, keyed by (from, to).
     pub(super) slow: BTreeMap<(Name, Name), Duration>,
-    /// How many bytes a second go through, by (from, to).
+    /// Bandwidth limits in bytes per second, keyed by (from, to).
     pub(super) narrow: BTreeMap<(Name, Name), u64>,
-    /// By (from, to), from the first message under faults on.
+    /// Keyed by (from, to). An entry is created by the first message that goes through `send`.
     links: BTreeMap<(Name, Name), Link>,
-    /// By due time, then in the order of sending.
+    /// Ordered by due time, then by send order.
     flights: BTreeMap<(Instant, u64), Flight>,
     flights_begun: u64,
 }
 
 struct Link {
     chance: Random,
-    /// When the last message put on its way is due. A later one is never due before it.
+    /// The due time of the latest message put in flight. No later message is due before it.
     last_due: Option<Instant>,
-    /// When the last one has left, where only so much goes through.
+    /// On a bandwidth-limited link, the time at which the latest message finishes transmitting.
     free_at: Option<Instant>,
     /// How many of this link's messages are in `Weather::flights`.
     flying: usize,
@@ -126,21 +126,21 @@ struct Link {
 pub(super) struct Flight {
     pub(super) from: Name,
     pub(super) to: Name,
-    /// Which attachment of `to` it was sent to; a later one under the same name does not get it.
+    /// The attachment of `to` that the message was sent to. A later attachment with the same name does not receive it.
     pub(super) attachment: u64,
     pub(super) frame: Bytes,
 }
 
-/// What becomes of a message as it is sent: neither is where it is lost.
+/// The outcome of a send. Both counts are zero if the message is lost.
 pub(super) struct Sent {
     pub(super) frame: Bytes,
-    /// How many copies are to be delivered now.
+    /// The number of copies to deliver now.
     pub(super) at_once: usize,
-    /// How many come later.
+    /// The number of copies that arrive later.
     pub(super) under_way: usize,
 }
 
-/// The counts of the link that a flight was on, which it is on no longer.
+/// Removes a flight from its link's in-flight count, and returns the link's fault counts.
 fn landed<'a>(links: &'a mut BTreeMap<(Name, Name), Link>, flight: &Flight) -> &'a mut FaultCounts {
     let link = links.get_mut(&(flight.from.clone(), flight.to.clone()));
     let link = link.expect("a flight's link was made when it was sent");
@@ -163,7 +163,7 @@ impl Weather {
         }
     }
 
-    /// Whether every message can be delivered at once, with no question asked.
+    /// Whether no fault is active and nothing is in flight, so that every message can be delivered immediately.
     pub(super) fn is_calm(&self) -> bool {
         self.faults == Faults::default()
             && self.groups.is_empty()
@@ -202,7 +202,7 @@ impl Weather {
             }
             !lost
         });
-        // What is lost takes no time.
+        // Lost messages must not delay later ones.
         for between in [(one.clone(), other.clone()), (other.clone(), one.clone())] {
             if let Some(link) = self.links.get_mut(&between) {
                 link.free_at = None;
@@ -218,7 +218,7 @@ impl Weather {
         self.narrow.clear();
     }
 
-    /// Whether a partition or a cut lies between two nodes. A node always hears itself.
+    /// Whether a partition or a cut separates two nodes. A node can always reach itself.
     pub(super) fn blocks(&self, from: &Name, to: &Name) -> bool {
         if from == to {
             return false;
@@ -231,7 +231,7 @@ impl Weather {
         parted || self.cuts.contains(&(from.clone(), to.clone()))
     }
 
-    /// Decide a message's fate at its sending.
+    /// Applies the faults to a message as it is sent.
     pub(super) fn send(&mut self, mut flight: Flight, now: Instant) -> Sent {
         if flight.from == flight.to {
             return Sent { frame: flight.frame, at_once: 1, under_way: 0 };
@@ -291,7 +291,7 @@ impl Weather {
         Sent { frame: flight.frame, at_once, under_way }
     }
 
-    /// Take the next message that is due, unless a partition or a cut has come between since.
+    /// Takes the next message that is due, dropping those that a partition or a cut now blocks.
     pub(super) fn land(&mut self, now: Instant) -> Option<Flight> {
         loop {
             let next = self.flights.first_entry().filter(|next| next.key().0 <= now)?;
@@ -310,17 +310,17 @@ impl Weather {
     }
 }
 
-/// The chance of one link. Each has its own, so that what befalls one does not depend on how the traffic of others
-/// interleaves with it.
+/// Creates the random number generator of one link. Each link has its own, so that its faults do not depend on how its
+/// traffic interleaves with that of other links.
 fn chance_of(seed: u64, from: &str, to: &str) -> Random {
-    // FNV-1a over "from 0xff to": the byte is not in UTF-8, so no two pairs read alike.
+    // FNV-1a over "from 0xff to". The byte 0xff never occurs in UTF-8, so different pairs give different inputs.
     let bytes = from.bytes().chain([0xff]).chain(to.bytes());
     let hash = bytes
         .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
     Random::new(Random::new(seed).next_u64() ^ hash)
 }
 
-/// What cannot happen takes no chance: a fault that is off changes nothing of the others.
+/// A probability of zero draws no random number, so a disabled fault does not affect the other faults.
 fn happens(chance: &mut Random, probability: f64) -> bool {
     probability > 0.0 && chance.unit() < probability
 }

@@ -14,33 +14,33 @@ use tokio::task::coop;
 use super::lock::lock;
 use super::name::Name;
 
-/// One frame that arrived.
+/// A received frame and its sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The node that sent it.
     pub from: Name,
-    /// What it sent.
+    /// The frame's contents.
     pub frame: Bytes,
 }
 
-/// How much an [`Inbox`] holds. A message over either bound is lost.
+/// The capacity of an [`Inbox`]. A message that would exceed either limit is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InboxLimits {
-    /// The most messages waiting.
+    /// The maximum number of queued messages.
     pub messages_max: usize,
-    /// The most bytes waiting, counted over the frames.
+    /// The maximum total size of the queued frames, in bytes.
     pub bytes_max: usize,
 }
 
 impl Default for InboxLimits {
-    /// 65 536 messages and 320 MiB: one message of the largest size that [`wire`](crate::wire) sends by default fits,
-    /// although its chunks are all sent at once.
+    /// 65,536 messages and 320 MiB. This holds the largest message that [`wire`](crate::wire) sends by default, even
+    /// though all of its chunks are sent at once.
     fn default() -> Self {
         InboxLimits { messages_max: 65_536, bytes_max: 320 * 1024 * 1024 }
     }
 }
 
-/// What several inboxes share: how many bytes may wait in all of them together.
+/// A limit on the total number of bytes queued in several inboxes.
 #[derive(Debug)]
 pub(crate) struct Budget {
     left: AtomicUsize,
@@ -67,31 +67,31 @@ pub struct Inbox {
     queue: Arc<Queue>,
 }
 
-/// The half of an [`Inbox`] that the channel keeps. Once every clone is dropped, or one is closed, the inbox ends.
+/// The sending half of an [`Inbox`], kept by the channel. The inbox ends when all clones are dropped or one is closed.
 #[derive(Clone, Debug)]
 pub struct Deliver {
     end: Arc<DeliverEnd>,
 }
 
 impl Inbox {
-    /// Make a queue. The channel keeps the [`Deliver`] and hands out the [`Inbox`].
+    /// Creates a queue. The channel keeps the [`Deliver`] and hands out the [`Inbox`].
     pub fn new(limits: InboxLimits) -> (Deliver, Inbox) {
         Inbox::within(limits, None)
     }
 
-    /// The same, with what several of them share.
+    /// Like `new`, with an optional byte budget shared with other inboxes.
     pub(crate) fn within(limits: InboxLimits, budget: Option<Arc<Budget>>) -> (Deliver, Inbox) {
         let queue = Arc::new(Queue { limits, budget, door: OnceLock::new(), waiting: Mutex::default() });
         (Deliver { end: Arc::new(DeliverEnd { queue: queue.clone() }) }, Inbox { queue })
     }
 
-    /// The next message, waiting for it; nothing once the node is detached and the queue is drained. Dropping the future
-    /// loses no message.
+    /// Waits for the next message. Returns `None` once the node is detached and the queue is drained. Dropping the
+    /// future does not lose a message.
     pub async fn recv(&mut self) -> Option<Message> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// As [`recv`](Self::recv), for hand-written futures.
+    /// Like [`recv`](Self::recv), for hand-written futures.
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {
         // A busy inbox must not starve the other tasks of its thread.
         let turn = ready!(coop::poll_proceed(cx));
@@ -110,18 +110,18 @@ impl Inbox {
         Poll::Pending
     }
 
-    /// The next message, if one is waiting.
+    /// Returns the next message, if one is queued.
     pub fn try_recv(&mut self) -> Option<Message> {
         self.queue.pop(&mut lock(&self.queue.waiting))
     }
 
-    /// How many messages were lost because the queue was full.
+    /// The number of messages dropped because the queue was full.
     pub fn lost(&self) -> u64 {
         lock(&self.queue.waiting).lost
     }
 
-    /// Has messages shown to `door` where they arrive, by whoever delivers them: those that it gives back are queued. It must
-    /// not wait for anything. Set once.
+    /// Installs `door`, which the delivering task calls for each message. Only the messages that it returns are queued.
+    /// It must not block. Only the first call has an effect.
     pub(crate) fn handle_inline(&self, door: impl Fn(Message) -> Option<Message> + Send + Sync + 'static) {
         let _ = self.queue.door.set(Box::new(door));
     }
@@ -142,23 +142,23 @@ impl Drop for Inbox {
 }
 
 impl Deliver {
-    /// How many messages were lost because the queue was full.
+    /// The number of messages dropped because the queue was full.
     pub(crate) fn lost(&self) -> u64 {
         lock(&self.end.queue.waiting).lost
     }
 
-    /// Queue a message. False when it was lost: the queue is full, or nobody reads it any more.
+    /// Queues a message. Returns `false` if it was dropped because the queue is full or closed.
     pub fn deliver(&self, message: Message) -> bool {
         self.end.queue.push(message)
     }
 
-    /// End the inbox: the reader still gets what is queued, then nothing.
+    /// Ends the inbox. The reader still receives the queued messages, then `None`.
     pub fn close(&self) {
         self.end.queue.close();
     }
 }
 
-/// Closes the queue when the last [`Deliver`] goes.
+/// Closes the queue when the last [`Deliver`] is dropped.
 #[derive(Debug)]
 struct DeliverEnd {
     queue: Arc<Queue>,
@@ -170,7 +170,7 @@ impl Drop for DeliverEnd {
     }
 }
 
-/// Takes a message where it arrives, or gives it back.
+/// Handles a message on the delivering task, or returns it to be queued.
 type Door = Box<dyn Fn(Message) -> Option<Message> + Send + Sync>;
 
 struct Queue {
@@ -205,7 +205,7 @@ impl Queue {
         }
         let fits = message.frame.len() <= self.limits.bytes_max - waiting.bytes;
         let fits = fits && waiting.messages.len() < self.limits.messages_max;
-        // Asked last: what it gives has to be given back.
+        // Check the budget last: bytes taken from it would have to be returned if another check failed.
         if !fits || !self.budget.as_ref().is_none_or(|budget| budget.take(message.frame.len())) {
             waiting.lost += 1;
             return false;

@@ -1,8 +1,8 @@
-//! How this folder and those above it lock.
+//! Mutex locking that ignores poisoning, for this module and the layers above it.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks, also after a panic: no step under these locks leaves a value half changed.
+/// Locks the mutex even if it is poisoned. No code under these locks leaves a value partially updated.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

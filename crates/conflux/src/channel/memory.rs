@@ -1,4 +1,4 @@
-//! A channel between nodes of one process, with faults to test against.
+//! A channel between nodes in one process, with fault injection for tests.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,11 +17,11 @@ use super::inbox::{Deliver, Inbox, InboxLimits};
 use super::{Attachment, Channel, ChannelError, Message, Name, Port, check_name};
 use crate::channel::ChannelMetrics;
 
-/// A channel in memory: a hub that nodes of one process attach to. Clones are the same hub.
+/// An in-memory channel: a hub that the nodes of one process attach to. Clones share the hub.
 ///
-/// A send is one look-up and one push onto the other node's queue. Faults can be set, changed and lifted at any time;
-/// they never touch what a node sends to itself. All chance comes from the seed, per link: the same seed and the same
-/// sends on a link give the same losses, duplicates and delays.
+/// A send is one lookup and one push onto the receiver's queue. Faults can be set, changed and removed at any time.
+/// They never affect frames that a node sends to itself. Each link derives its randomness from the seed, so the same
+/// seed and the same sends on a link produce the same losses, duplicates and delays.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -47,12 +47,12 @@ pub struct MemoryChannel {
 }
 
 impl MemoryChannel {
-    /// A hub with the seed 0.
+    /// Creates a hub with seed 0.
     pub fn new() -> Self {
         Self::seeded(0)
     }
 
-    /// A hub that draws its faults from this seed.
+    /// Creates a hub whose random faults are derived from `seed`.
     pub fn seeded(seed: u64) -> Self {
         let state = State {
             nodes: LiteMap::new(),
@@ -66,24 +66,25 @@ impl MemoryChannel {
         MemoryChannel { hub: Arc::new(Hub { state: RwLock::new(state), bell: Arc::new(Notify::new()) }) }
     }
 
-    /// Part the nodes, in place of any earlier partition. Two nodes hear each other if some group lists both, so a node
-    /// in two groups bridges them. Nodes in no group form one more group among themselves. Delayed messages that would
-    /// cross while it holds are lost.
+    /// Partitions the nodes, replacing any earlier partition.
+    ///
+    /// Two nodes can communicate if some group lists both, so a node in two groups bridges them. Unlisted nodes form
+    /// one additional group. Delayed messages that become due across the partition while it lasts are lost.
     pub fn partition<N: AsRef<str>>(&self, groups: &[&[N]]) {
         self.hub.change(|weather| weather.partition(groups));
     }
 
-    /// Lose everything that `from` sends to `to`, and nothing the other way. Cuts add up until [`heal`](Self::heal).
+    /// Drops all frames from `from` to `to`, in that direction only. Cuts accumulate until [`heal`](Self::heal).
     pub fn cut(&self, from: &str, to: &str) {
         self.hub.change(|weather| {
             weather.cuts.insert((from.into(), to.into()));
         });
     }
 
-    /// Let all that `from` sends to `to` take so much longer.
+    /// Adds a delay of `by` to every frame from `from` to `to`.
     ///
     /// # Panics
-    /// As [`set_faults`](Self::set_faults) with a delay.
+    /// Outside a tokio runtime, like [`set_faults`](Self::set_faults) with a delay.
     pub fn slow(&self, from: &str, to: &str, by: Duration) {
         self.hub.pump();
         self.hub.change(|weather| {
@@ -91,10 +92,11 @@ impl MemoryChannel {
         });
     }
 
-    /// Let only so many bytes a second go from `from` to `to`. What is sent waits for what was sent before.
+    /// Limits the bandwidth from `from` to `to`. Each frame waits for the frames sent before it.
     ///
     /// # Panics
-    /// When none go through: that is a [cut](Self::cut). As [`set_faults`](Self::set_faults) with a delay.
+    /// If `bytes_per_second` is zero (use [cut](Self::cut) instead). Also outside a tokio runtime, like
+    /// [`set_faults`](Self::set_faults) with a delay.
     pub fn narrow(&self, from: &str, to: &str, bytes_per_second: u64) {
         assert!(bytes_per_second > 0, "a link that lets nothing through is cut");
         self.hub.pump();
@@ -103,12 +105,12 @@ impl MemoryChannel {
         });
     }
 
-    /// Lose what is under way between two nodes, as when their connection breaks.
+    /// Drops the frames in flight between two nodes, as if their connection had broken.
     pub fn reset(&self, one: &str, other: &str) {
         self.hub.change(|weather| weather.reset(&one.into(), &other.into()));
     }
 
-    /// Detach a node whose port nobody closes: it was killed. Nothing that is left of it is heard any more.
+    /// Detaches a node as if it had been killed without closing its port. Later sends from that port are ignored.
     pub fn detach(&self, name: &str) {
         let mut state = self.hub.write();
         let node = state.nodes.remove(name);
@@ -121,24 +123,24 @@ impl MemoryChannel {
         }
     }
 
-    /// Have every message told of, from one node to another: as it is sent, and those that take time as they arrive. For
-    /// simulations: everything takes the longer way from here on.
+    /// Calls `hear` for every message between two different nodes: when it is sent and, if it is delayed, again when it
+    /// arrives. Intended for simulations: it permanently disables the fast path.
     pub fn tap(&self, hear: impl Fn(&Name, &Name, &Bytes, Fate) + Send + Sync + 'static) {
         let mut state = self.hub.write();
         state.tap = Some(Arc::new(hear));
         state.calm = false;
     }
 
-    /// Lift the partition, all cuts, and what was made slow or narrow. The [`Faults`] stay as they are.
+    /// Removes the partition, all cuts, and all per-link delays and bandwidth limits. The [`Faults`] are unchanged.
     pub fn heal(&self) {
         self.hub.change(Weather::heal);
     }
 
-    /// Set what happens by chance from now on. Messages already on their way keep their time.
+    /// Sets the random faults for future messages. Messages already in flight keep their due time.
     ///
     /// # Panics
-    /// When a probability is not 0 to 1, or when a delay is set outside of a tokio runtime: one task there delivers
-    /// what is delayed.
+    /// If a probability is not between 0 and 1, or if a delay is set outside a tokio runtime (a spawned task delivers
+    /// delayed messages).
     pub fn set_faults(&self, faults: Faults) {
         faults.assert_valid();
         if faults.delays() {
@@ -147,17 +149,17 @@ impl MemoryChannel {
         self.hub.change(|weather| weather.faults = faults);
     }
 
-    /// How many messages met which fault so far.
+    /// The number of messages affected by each fault so far.
     pub fn fault_counts(&self) -> FaultCounts {
         self.hub.read().weather.counts()
     }
 
-    /// The same of those that one node sent to another.
+    /// Like `fault_counts`, for the messages from `from` to `to` only.
     pub fn fault_counts_between(&self, from: &str, to: &str) -> FaultCounts {
         self.hub.read().weather.counts_between(&from.into(), &to.into())
     }
 
-    /// Detach every node and let none attach again.
+    /// Detaches every node and refuses further attachments.
     pub fn close(&self) {
         let mut state = self.hub.write();
         state.closed = true;
@@ -265,7 +267,7 @@ impl Port for MemoryPort {
 
 impl MemoryPort {
     fn is_open(&self) -> bool {
-        // The hub's lock, which the caller holds, orders this.
+        // The caller holds the hub's lock, which provides the ordering.
         !self.closed.load(Ordering::Relaxed)
     }
 }
@@ -278,15 +280,15 @@ impl Drop for MemoryPort {
 
 struct Hub {
     state: RwLock<State>,
-    /// Rung when the pump should look again: something flies earlier than before, or the hub is gone.
+    /// Wakes the pump when the next due time changes or the hub is dropped.
     bell: Arc<Notify>,
 }
 
 struct State {
     nodes: LiteMap<Name, Node>,
-    /// How many attachments there have been; numbers them.
+    /// The number of attachments so far, used to assign their IDs.
     attached: u64,
-    /// Whether nothing can go wrong and nobody listens: kept here to be cheap to ask.
+    /// Whether no fault is active and no tap is set. Cached for the fast path.
     calm: bool,
     closed: bool,
     pumped: bool,
@@ -296,24 +298,24 @@ struct State {
 
 type Tap = dyn Fn(&Name, &Name, &Bytes, Fate) + Send + Sync;
 
-/// What becomes of a message: see [`MemoryChannel::tap`].
+/// The outcome of a message, as reported by [`MemoryChannel::tap`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
-    /// It is there.
+    /// Delivered immediately.
     Delivered,
-    /// It will be, unless something comes between.
+    /// Delayed. It will arrive unless a later fault drops it.
     UnderWay,
-    /// It is lost.
+    /// Lost when it was sent.
     Lost,
-    /// It was under way, and is there.
+    /// Delivered after a delay.
     Arrived,
-    /// It was under way, and whom it was sent to is not there any more.
+    /// Delayed, and the recipient detached before it arrived.
     Missed,
 }
 
 impl Fate {
-    /// Whether it is told as the message is sent: of one that is under way it is told once more.
+    /// Whether this outcome is reported at send time. A delayed message is reported again when it arrives.
     #[must_use]
     pub fn is_sending(self) -> bool {
         matches!(self, Fate::Delivered | Fate::UnderWay | Fate::Lost)
@@ -323,7 +325,7 @@ impl Fate {
 struct Node {
     attachment: u64,
     deliver: Deliver,
-    /// Nothing more is taken from its port. Set under the hub's write lock; read under its read lock.
+    /// Whether sends from the node's port are ignored. Set under the hub's write lock; read under its read lock.
     closed: Arc<AtomicBool>,
 }
 
@@ -347,7 +349,7 @@ impl Hub {
         Ok(Attachment { port: Arc::new(port), inbox })
     }
 
-    /// Starts the task that delivers what takes time, unless it runs.
+    /// Starts the task that delivers delayed messages, unless it is already running.
     fn pump(self: &Arc<Self>) {
         let runtime = Handle::current();
         if !std::mem::replace(&mut self.write().pumped, true) {
@@ -361,7 +363,7 @@ impl Hub {
         state.see();
     }
 
-    /// Send with the faults in force, and tell the pump if it has to look earlier than it meant to.
+    /// Sends with faults applied, and wakes the pump if the next due time changed.
     fn weathered(&self, send: impl FnOnce(&mut State)) {
         let mut state = self.write();
         let before = state.weather.next_due();
@@ -373,7 +375,7 @@ impl Hub {
         }
     }
 
-    /// Deliver what is due; returns when to look again.
+    /// Delivers the messages that are due, and returns the next due time.
     fn land(&self, now: Instant) -> Option<Instant> {
         let mut state = self.write();
         while let Some(Flight { from, to, attachment, frame }) = state.weather.land(now) {
@@ -435,7 +437,7 @@ impl State {
     }
 }
 
-/// Delivers what is delayed, for as long as the hub lives. One task for all messages.
+/// Delivers delayed messages until the hub is dropped. One task serves all messages.
 async fn pump(hub: Weak<Hub>, bell: Arc<Notify>) {
     loop {
         let Some(next_due) = hub.upgrade().map(|hub| hub.land(Instant::now())) else {

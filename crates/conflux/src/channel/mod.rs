@@ -1,15 +1,15 @@
-//! How nodes talk: best-effort, framed messages between names.
+//! Transports between nodes: best-effort delivery of frames, addressed by name.
 //!
-//! A channel carries whole frames from one attached node to another, or to all others. It promises little, so that
-//! anything can be one (memory, tcp, redis, a relay, a simulator):
+//! A channel carries whole frames from one attached node to another, or to all others. Its guarantees are weak, so that
+//! many transports can implement it (memory, TCP, Redis, a relay, a simulator):
 //!
-//! - **FIFO or lost.** Of the frames that one node sends to another, any may be lost; those that arrive do so unchanged
-//!   and in the order of sending.
-//! - **Addressed.** A frame reaches only the node it names; a broadcast reaches every other node and not its sender.
-//! - **Never blocking.** Sending returns at once. What does not fit is lost.
+//! - **FIFO or lost.** Any frame from one node to another may be lost. The frames that arrive are unchanged and in the
+//!   order in which they were sent.
+//! - **Addressed.** A frame reaches only the node it names. A broadcast reaches every node except its sender.
+//! - **Never blocking.** Sending returns immediately. A frame that does not fit in a queue is dropped.
 //!
-//! Requests and responses, large messages, checksums and limits lie above, once for all channels: see
-//! [`wire`](crate::wire). What every channel has to pass is [`contract`].
+//! The [`wire`](crate::wire) layer adds requests and responses, large messages, checksums and limits on top of any
+//! channel. Every channel must pass the checks in [`contract`].
 
 use std::sync::Arc;
 
@@ -53,83 +53,84 @@ pub use tcp::TcpChannel;
 #[cfg(feature = "websocket")]
 pub use websocket::WebsocketChannel;
 
-/// What the connections of one node count.
+/// Counters for the connections of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChannelMetrics {
-    /// Connections that are there now.
+    /// The number of open connections.
     pub connected: usize,
-    /// Connections that were made again, after the first one with the same node.
+    /// Connections established after the first one to the same node.
     pub reconnects: u64,
-    /// Frames handed to the system. Some may have been lost with a connection.
+    /// Frames handed to the operating system. Some may have been lost when a connection broke.
     pub frames_sent: u64,
-    /// Frames that are known to be lost on their way out.
+    /// Outgoing frames that are known to be lost.
     pub frames_lost: u64,
-    /// Frames that wait on their way out.
+    /// Frames queued for sending.
     pub frames_waiting: usize,
-    /// Frames that came and were lost, because the node did not take them fast enough.
+    /// Incoming frames dropped because the node did not read them fast enough.
     pub inbox_lost: u64,
 }
 
-/// How nodes talk. One value serves every node that is attached through it.
+/// A transport between nodes. One value serves every node that is attached through it.
 pub trait Channel: Send + Sync + 'static {
-    /// Attach a node. A name is free again as soon as its earlier holder has detached; where the far side takes time to
-    /// see that, this waits for it.
+    /// Attaches a node. A name can be reused as soon as its previous holder has detached. If the remote side needs time
+    /// to notice the detachment, this method waits for it.
     fn attach(&self, name: Name) -> BoxFuture<'_, Result<Attachment, ChannelError>>;
 }
 
-/// What a node holds while it is attached.
+/// A node's connection to a channel.
 ///
-/// It detaches when every clone of `port` is dropped, or by [`Port::close`]. Dropping only the inbox does not detach:
-/// the node then hears nothing, and its name stays taken.
+/// The node detaches when every clone of `port` is dropped, or on [`Port::close`]. Dropping only the inbox does not
+/// detach it: the node then receives nothing, and its name stays taken.
 pub struct Attachment {
-    /// The way out.
+    /// The sending half.
     pub port: Arc<dyn Port>,
-    /// The way in.
+    /// The receiving half.
     pub inbox: Inbox,
 }
 
-/// The sending half of an [`Attachment`]. Nothing here blocks or fails: what cannot be delivered is lost.
+/// The sending half of an [`Attachment`]. No method blocks or fails; a frame that cannot be delivered is dropped.
 pub trait Port: Send + Sync + 'static {
     /// The name under which the node is attached.
     fn name(&self) -> &Name;
 
-    /// Send a frame to one node, which may be this one.
+    /// Sends a frame to one node, which may be this one.
     fn send(&self, to: &Name, frame: Bytes);
 
-    /// Send a frame to every other attached node.
+    /// Sends a frame to every other attached node.
     fn broadcast(&self, frame: Bytes);
 
-    /// Whether frames can go to that node now, as far as the channel knows. One that cannot tell says yes.
+    /// Whether that node is currently reachable, as far as the channel knows. Returns `true` if it has no way to know.
     fn reaches(&self, _to: &Name) -> bool {
         true
     }
 
-    /// Why frames cannot go or come, where the channel knows.
+    /// The known reasons why frames cannot be sent or received.
     fn troubles(&self) -> Vec<Trouble> {
         Vec::new()
     }
 
-    /// What its connections count. What carries frames without any counts nothing.
+    /// The counters of this node's connections. All are zero by default, for channels without connections.
     fn metrics(&self) -> ChannelMetrics {
         ChannelMetrics::default()
     }
 
-    /// Detach: the name is free, the inbox ends once drained, and later sends do nothing. Closing twice is harmless.
+    /// Detaches the node: its name is released, its inbox ends once drained, and later sends do nothing. Closing twice
+    /// is harmless.
     fn close(&self);
 }
 
-/// Why frames do not get through, for people.
+/// A human-readable reason why frames do not get through.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Trouble {
-    /// The node that is not reached; none where it is the channel as a whole that does not work.
+    /// The unreachable node, or `None` if the whole channel is affected.
     pub peer: Option<Name>,
     /// The address and the cause.
     pub why: String,
 }
 
 impl Trouble {
-    /// A trouble with one node, or with the whole channel.
+    /// Creates a report about one node or, if `peer` is `None`, about the whole channel.
     pub fn new(peer: Option<Name>, why: impl Into<String>) -> Trouble {
         Trouble { peer, why: why.into() }
     }

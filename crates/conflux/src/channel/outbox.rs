@@ -1,4 +1,5 @@
-//! What waits to be sent over a connection. All nodes are sent to in turn: what is large for one does not hold up the others.
+//! The send queue of a connection. Recipients are served round-robin, so a large backlog for one does not delay the
+//! others.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -11,16 +12,16 @@ use super::inbox::InboxLimits;
 use super::lock::lock;
 use super::name::{FRAME_BYTES_MIN, Name};
 
-/// The most notes that wait. One more drops the oldest: it is asked again.
+/// The maximum number of queued notes. On overflow the oldest is dropped; the request behind it will be repeated.
 const NOTES_MAX: usize = 256;
 
-/// How many bytes are taken at once, about: notes get in between two batches.
+/// The approximate size of a batch, in bytes. Notes are sent between batches.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Frames that wait for one reader, and notes: what nodes say to each other about the connection.
+/// A single-consumer queue of frames and notes. Notes are control messages about the connection.
 ///
-/// When it is full the newest frame is lost: what was begun is finished, and nothing that has waited is thrown away for
-/// something that has not.
+/// When the queue is full, the newest frame is dropped. A message whose first frames are queued can thus be finished,
+/// and a new frame never displaces one that has already waited.
 pub(super) struct Outbox<N> {
     limits: InboxLimits,
     waiting: Mutex<Waiting<N>>,
@@ -29,11 +30,11 @@ pub(super) struct Outbox<N> {
 
 struct Waiting<N> {
     notes: VecDeque<N>,
-    /// None is empty. The one whose turn it is comes first.
+    /// One non-empty lane per recipient, in round-robin order.
     lanes: VecDeque<Lane>,
-    /// Those for all, with their place among all frames.
+    /// Broadcast frames, with their sequence numbers.
     for_all: VecDeque<(u64, Bytes)>,
-    /// How many frames wait, and the sum of their lengths; at most `bytes_max`.
+    /// The number of queued frames, and their total length (at most `bytes_max`).
     frames: usize,
     bytes: usize,
     next: u64,
@@ -42,7 +43,7 @@ struct Waiting<N> {
     lost: u64,
 }
 
-/// The frames for one node, each with its place among all.
+/// The frames for one recipient, with their outbox-wide sequence numbers.
 struct Lane {
     to: Name,
     frames: VecDeque<(u64, Bytes)>,
@@ -50,11 +51,11 @@ struct Lane {
 
 pub(super) enum Next<N> {
     Note(N),
-    /// For one node, or for all others.
+    /// A frame for one node, or a broadcast if the name is `None`.
     Frame(Option<Name>, Bytes),
 }
 
-/// Frames between the outbox and the system: sent, or lost with the connection.
+/// Frames taken from the outbox and being written. They count as sent after `landed`, and otherwise as lost.
 pub(super) struct Flight<'a, N> {
     outbox: &'a Outbox<N>,
     frames: u64,
@@ -76,7 +77,7 @@ impl<N> Outbox<N> {
         Outbox { limits, waiting: Mutex::new(waiting), ring: Notify::new() }
     }
 
-    /// Has a frame sent to one node, or to all others.
+    /// Queues a frame for one node, or a broadcast if `to` is `None`.
     pub(super) fn push(&self, to: Option<&Name>, frame: Bytes) {
         let mut waiting = lock(&self.waiting);
         let fits = frame.len() <= self.limits.bytes_max - waiting.bytes;
@@ -85,7 +86,7 @@ impl<N> Outbox<N> {
             return;
         }
         waiting.push(to, frame);
-        // The one reader looks again before it waits, so only the first frame has to ring.
+        // The single consumer rechecks the queue before it waits, so only the first frame needs to notify it.
         let first = waiting.frames == 1;
         drop(waiting);
         if first {
@@ -93,7 +94,7 @@ impl<N> Outbox<N> {
         }
     }
 
-    /// Has a note sent, ahead of all frames.
+    /// Queues a note, ahead of all frames.
     pub(super) fn push_note(&self, note: N) {
         let mut waiting = lock(&self.waiting);
         if waiting.closed {
@@ -107,14 +108,14 @@ impl<N> Outbox<N> {
         self.ring.notify_one();
     }
 
-    /// Waits until there is something to send, or it is closed.
+    /// Waits until there is something to send or the outbox is closed.
     pub(super) async fn ready(&self) {
         while !lock(&self.waiting).has_news() {
             self.ring.notified().await;
         }
     }
 
-    /// Hands out what is to be sent next: all notes, then frames for one batch.
+    /// Passes all notes, then one batch of frames, to `send`.
     pub(super) fn take(&self, mut send: impl FnMut(Next<N>)) -> Flight<'_, N> {
         let mut waiting = lock(&self.waiting);
         for note in waiting.notes.drain(..) {
@@ -131,7 +132,7 @@ impl<N> Outbox<N> {
         Flight { outbox: self, frames }
     }
 
-    /// Loses what waits.
+    /// Drops everything that is queued, and counts the frames as lost.
     pub(super) fn clear(&self) {
         let mut waiting = lock(&self.waiting);
         waiting.lost += waiting.frames as u64;
@@ -142,19 +143,19 @@ impl<N> Outbox<N> {
         drop(frames);
     }
 
-    /// Takes no more. What waits can still be sent.
+    /// Stops accepting frames and notes. Those already queued can still be sent.
     pub(super) fn close(&self) {
         lock(&self.waiting).closed = true;
         self.ring.notify_one();
     }
 
-    /// Whether it is closed and everything was taken out.
+    /// Whether the outbox is closed and empty.
     pub(super) fn is_done(&self) -> bool {
         let waiting = lock(&self.waiting);
         waiting.closed && waiting.frames == 0 && waiting.notes.is_empty()
     }
 
-    /// How many frames were sent and lost, and how many wait.
+    /// The numbers of sent, lost and queued frames.
     pub(super) fn counts(&self) -> (u64, u64, usize) {
         let waiting = lock(&self.waiting);
         (waiting.sent, waiting.lost, waiting.frames)
@@ -178,7 +179,8 @@ impl<N> Waiting<N> {
         }
     }
 
-    /// Each node hears all in order: so one frame for all waits for those before it, and those behind wait for it.
+    /// Takes the next frame. A broadcast is a barrier, to keep the order at each recipient: it waits for all earlier
+    /// frames, and later frames wait for it.
     fn pop(&mut self) -> Option<(Option<Name>, Bytes)> {
         let until = self.for_all.front().map_or(u64::MAX, |(place, _)| *place);
         let turn = self.lanes.iter().position(|lane| lane.frames.front().is_some_and(|(place, _)| *place < until));
@@ -211,7 +213,7 @@ impl<N> Drop for Flight<'_, N> {
     }
 }
 
-/// Keeps frames back that are longer than those which every channel carries. Only the first is logged.
+/// Rejects frames longer than `FRAME_BYTES_MIN`. Only the first rejection is logged.
 #[derive(Default)]
 pub(super) struct FrameLimit {
     exceeded: AtomicBool,
@@ -235,7 +237,7 @@ mod tests {
         vec![0; len].into()
     }
 
-    /// Sends a batch. Returns its notes, for whom its frames were, and their lengths.
+    /// Sends a batch. Returns its notes, and the recipient and length of each frame.
     fn send(outbox: &Outbox<usize>) -> (Vec<usize>, Vec<(Option<Name>, usize)>) {
         let (mut notes, mut frames) = (Vec::new(), Vec::new());
         let flight = outbox.take(|next| match next {

@@ -1,4 +1,4 @@
-//! TLS with a server that is no node: a proxy in front of a relay, a Redis server.
+//! TLS to a server that is not a node: a proxy in front of a relay, or a Redis server.
 
 use std::fmt::Display;
 use std::io;
@@ -16,15 +16,15 @@ use super::stream::Stream;
 use crate::base::text_file::{self, CERTIFICATES_BYTES_MAX};
 use crate::base::{pem, secret};
 
-/// How to connect to one server.
+/// The TLS client configuration for one server.
 pub(super) struct ServerTls {
     connector: TlsConnector,
     name: ServerName<'static>,
 }
 
 impl ServerTls {
-    /// `ca`: the authorities that sign its certificate, those of the web unless given. `identity`: the files of a client
-    /// certificate and its key.
+    /// `ca` is the file of trusted CA certificates; the default is the web PKI roots. `identity` holds the files of a
+    /// client certificate and its key.
     pub(super) fn new(
         ca: Option<&PathBuf>,
         identity: Option<&(PathBuf, PathBuf)>,
@@ -61,7 +61,7 @@ impl ServerTls {
         Ok(ServerTls { connector: Arc::new(config).into(), name })
     }
 
-    /// Begins TLS on a connection. An error is in words for people.
+    /// Performs the TLS handshake. The error is a human-readable message.
     pub(super) async fn connect(&self, stream: TcpStream) -> Result<Box<dyn Stream>, String> {
         let connected = self.connector.connect(self.name.clone(), stream).await;
         Ok(Box::new(connected.map_err(|error| problem(&error))?))
@@ -72,7 +72,7 @@ fn bad_file(file: &Path, error: &dyn Display) -> SharedError {
     SharedError::File { file: secret::shown(file), reason: error.to_string() }
 }
 
-/// Why there is no TLS with a server, in words for people.
+/// Describes a failed TLS handshake in human-readable form.
 fn problem(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {

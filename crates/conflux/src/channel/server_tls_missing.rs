@@ -1,4 +1,4 @@
-//! In the place of TLS with servers, where this library is built without it.
+//! A stub that replaces `server_tls` in builds without the `tls` feature.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use super::shared::SharedError;
 use super::stream::Stream;
 
-/// There is none.
+/// Uninhabited: `new` always fails.
 pub(super) enum ServerTls {}
 
 impl ServerTls {

@@ -1,4 +1,4 @@
-//! What bytes go over, encrypted or not, and how it is opened.
+//! Plain and encrypted byte streams, and connecting to a server.
 
 #[cfg(any(feature = "websocket", feature = "redis"))]
 use std::time::Duration;
@@ -10,16 +10,16 @@ use tokio::{
     time::timeout,
 };
 
-/// What bytes go over.
+/// A bidirectional byte stream, plain or encrypted.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// How long one of several addresses of a server may take to answer. One that says nothing must not use up the time of all.
+/// The connect timeout for each address of a server, so that one unresponsive address cannot use up all the time.
 #[cfg(any(feature = "websocket", feature = "redis"))]
 const ADDRESS_TIME: Duration = Duration::from_secs(3);
 
-/// Connects to the first address of `HOST:PORT` that answers. An error is in words for people.
+/// Connects to the first address of `HOST:PORT` that accepts. The error is a human-readable message.
 #[cfg(any(feature = "websocket", feature = "redis"))]
 pub(super) async fn connect(address: &str) -> Result<TcpStream, String> {
     let found = lookup_host(address).await.map_err(|error| format!("{address} cannot be resolved: {error}"))?;

@@ -1,4 +1,4 @@
-//! What the tests of channels between processes share.
+//! Test helpers for the channels that connect processes.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,21 +9,21 @@ use tokio::time::{Instant, sleep};
 
 use super::{Attachment, Channel, contract};
 
-/// Longer than anything here takes on a slow machine.
+/// A timeout long enough for any of these tests on a slow machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) async fn attach(channel: &impl Channel, name: &str) -> Attachment {
     channel.attach(name.into()).await.expect("the name is free")
 }
 
-/// Sends until it is heard. Returns what else was heard meanwhile.
+/// Sends probes until one arrives. Returns the other frames received in the meantime.
 pub(super) async fn reach(from: &Attachment, to: &mut Attachment) -> Vec<Bytes> {
     static PROBES: AtomicU64 = AtomicU64::new(0);
     let mark = PROBES.fetch_add(1, Ordering::Relaxed).to_string();
     contract::settle(&from.port, to, &mark).await.into_iter().map(|message| message.frame).collect()
 }
 
-/// Looks again and again until something is as wanted.
+/// Polls `look` until its result satisfies `wanted`.
 pub(super) async fn until<T: Debug>(look: impl Fn() -> T, wanted: impl Fn(&T) -> bool) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {

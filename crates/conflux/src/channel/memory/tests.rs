@@ -75,11 +75,11 @@ async fn a_partition_parts_its_groups_and_the_unlisted_are_one_more() {
     nodes[1].port.broadcast(text("heard"));
     assert_eq!(nodes.each_mut().map(drain), [vec![], vec![], vec!["b: heard".to_string()]]);
 
-    // In place of the one before; b and c are not listed.
+    // Replaces the previous partition; b and c are not listed.
     channel.partition(&[&["a"]]);
     assert_eq!(chatter(&mut nodes), [vec!["a: x"], vec!["b: x", "c: x"], vec!["b: x", "c: x"]]);
 
-    // b bridges.
+    // b bridges the two groups.
     channel.partition(&[&["a", "b"], &["b", "c"]]);
     assert_eq!(chatter(&mut nodes), [vec!["a: x", "b: x"], vec!["a: x", "b: x", "c: x"], vec!["b: x", "c: x"]]);
 
@@ -103,7 +103,7 @@ async fn a_cut_is_one_way_and_cuts_add_up() {
     assert_eq!(chatter(&mut nodes), [["a: x"], ["b: x"], ["c: x"]], "a node always hears itself");
 }
 
-/// Which of 200 numbered messages from a to b arrive, while c makes `noise` messages in between.
+/// Returns which of 200 numbered messages from a to b arrive, while c sends `noise` messages in between.
 async fn lost_and_doubled(seed: u64, noise: usize) -> Vec<u8> {
     let channel = MemoryChannel::seeded(seed);
     let [a, mut b, c] = three(&channel).await;
@@ -147,7 +147,7 @@ async fn a_delay_holds_a_message_back_for_its_time() {
     assert!((millis(30)..=millis(31)).contains(&took), "{took:?}");
 }
 
-/// When each of 100 messages came, from the first sending on.
+/// Returns the arrival time of each of 100 messages, relative to the first send.
 async fn delays(seed: u64) -> Vec<(Duration, u8)> {
     let channel = MemoryChannel::seeded(seed);
     let [a, mut b, _c] = three(&channel).await;
@@ -233,7 +233,7 @@ async fn what_is_on_its_way_to_an_earlier_attachment_is_lost() {
     let mut again = channel.attach("b".into()).await.unwrap();
     a.port.send(b.port.name(), text("to the later b"));
     assert_eq!(again.inbox.recv().await.unwrap().frame, "to the later b");
-    // The earlier port is without effect, also on its name.
+    // Closing the old port has no effect on the new holder of its name.
     b.port.close();
     drop(b);
     a.port.send(again.port.name(), text("still there"));

@@ -1,7 +1,7 @@
-//! A channel by the publish and subscribe of a Redis server that is there anyway.
+//! A channel over the publish/subscribe feature of an existing Redis server.
 //!
-//! The server is trusted with nothing but its work: nodes sign what they send with the [cluster's key](ClusterKey), and
-//! take nothing that was recorded and is sent again. Nothing is stored there.
+//! The server is trusted only to deliver messages: nodes sign them with the [cluster's key](ClusterKey) and reject
+//! replays. Nothing is stored on the server.
 //!
 //! ```no_run
 //! # async fn f() -> Result<(), Box<dyn std::error::Error>> {
@@ -13,17 +13,17 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Clusters are told apart by the channel's name and, as with all that Redis keeps, by the number of the database:
-//! `redis://10.0.0.9/2?channel=words` is another place than `/?channel=words`. Redis itself publishes to all databases, so
-//! the number is a part of the name there (`words@2`). `rediss://` is the same over TLS.
+//! Clusters are separated by channel name and, like other Redis data, by database number:
+//! `redis://10.0.0.9/2?channel=words` is separate from `/?channel=words`. Redis itself publishes across all databases,
+//! so the number is made part of the name on the server (`words@2`). `rediss://` is the same over TLS.
 //!
-//! Redis ends the connection of a subscriber that has 32 MiB waiting. Where snapshots are larger, raise its
+//! Redis disconnects a subscriber that has 32 MiB of pending output. If snapshots are larger, raise the server's
 //! `client-output-buffer-limit pubsub`.
 //!
-//! Let nobody publish there who should not: what comes is measured only after the client library has read it whole, and it
-//! holds what the node has not taken yet. A value can have the server's `proto-max-bulk-len`, 512 MiB unless set: set it to
-//! `16mb`, which is more than any frame has, and give nodes a user of their own who alone may use the channel (`ACL SETUSER
-//! … resetchannels &words*`).
+//! Restrict who can publish on the channel. The client library reads each message completely before its size can be
+//! checked, and buffers the messages that the node has not yet consumed. A message can be as large as the server's
+//! `proto-max-bulk-len`, 512 MiB by default. Set that to `16mb`, which exceeds any frame, and give the nodes a
+//! dedicated user with exclusive access to the channel (`ACL SETUSER … resetchannels &words*`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -57,17 +57,17 @@ use crate::base::address::shown;
 
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// What a node publishes to itself, to hear whether it still hears. No envelope begins like this.
+/// A node publishes this to itself to check that its subscription still works. No envelope begins with these bytes.
 const BEAT: &[u8] = b"beat";
 
-/// What an address must look like whose parts do not fit together.
+/// The expected form, shown when the Redis library cannot parse an address.
 const ESCAPED_FORM: &str = "redis://[USER:PASSWORD@]HOST[:PORT]/[DB]?channel=NAME, where PORT is a number from 1 to 65535, and \
                             #, /, ?, @, : and % in a password are written %23, %2F, %3F, %40, %3A and %25";
 
 const FORM: &str = "redis://[USER:PASSWORD@]HOST[:PORT]/[DB]?channel=NAME, as in redis://127.0.0.1/?channel=words, or \
                     rediss:// for TLS; the name of letters, digits and -_.:/";
 
-/// Describes a [`RedisChannel`].
+/// Options for a [`RedisChannel`].
 #[derive(Clone)]
 pub struct RedisOptions {
     address: String,
@@ -78,31 +78,33 @@ pub struct RedisOptions {
 }
 
 impl RedisOptions {
-    /// The server and the channel there: `redis://HOST:PORT/?channel=NAME`, or `rediss://` for TLS. Clusters are told apart
-    /// by the channel's name and the number of the database.
+    /// Creates options for a server and a channel on it: `redis://HOST:PORT/?channel=NAME`, or `rediss://` for TLS.
+    /// Clusters are separated by channel name and database number.
     pub fn new(address: impl Into<String>) -> RedisOptions {
         RedisOptions { address: address.into(), key: None, ca: None, identity: None, insecure: false }
     }
 
-    /// What the nodes sign with.
+    /// Sets the key with which the nodes sign their messages.
     pub fn key(mut self, key: ClusterKey) -> Self {
         self.key = Some(key);
         self
     }
 
-    /// The authorities that sign the server's certificate, in a PEM file, for `rediss://`. Those of the web unless given.
+    /// For `rediss://`: sets the PEM file of the CAs that may sign the server's certificate. The default is the web PKI
+    /// roots.
     pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
         self.ca = Some(file.into());
         self
     }
 
-    /// For `rediss://`: the files of a client certificate and its key, in PEM. Redis requires one unless `tls-auth-clients` is off.
+    /// For `rediss://`: sets the PEM files of a client certificate and its key. Redis requires one unless
+    /// `tls-auth-clients` is off.
     pub fn client_certificate(mut self, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.identity = Some((cert.into(), key.into()));
         self
     }
 
-    /// Go without a key although the server is on another machine: whoever can publish there can be any node.
+    /// Allows a server on another machine without a key. Anyone who can publish there can then impersonate any node.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
@@ -116,8 +118,8 @@ impl fmt::Debug for RedisOptions {
     }
 }
 
-/// A channel by a Redis server. It serves every node that is attached through it, each with connections of its own. Clones
-/// are the same channel. See the [module](self).
+/// A channel through a Redis server. It serves any number of nodes, each with its own connections. Clones share the
+/// same channel. See the [module](self).
 #[derive(Clone)]
 pub struct RedisChannel {
     server: Arc<Server>,
@@ -125,39 +127,40 @@ pub struct RedisChannel {
     stations: Arc<Stations>,
 }
 
-/// A server, and a channel there.
+/// A Redis server and a channel on it.
 struct Server {
     /// `HOST:PORT`.
     address: String,
     tls: Option<ServerTls>,
-    /// As whom, and into which database.
+    /// The credentials and the database number.
     login: RedisConnectionInfo,
-    /// As in the options.
+    /// The channel name from the options.
     channel: String,
-    /// Where all hear: see [`place`].
+    /// The Redis channel for broadcasts: see [`place`].
     place: String,
 }
 
-/// What a channel is called on the server. Redis publishes to all databases, so the number is a part of the name. Database 0
-/// has none, so that nodes hear those of earlier releases, which never wrote one. No channel's name has an `@` in it.
+/// The name of a channel on the server. Redis publishes across all databases, so the name includes the database number.
+/// Database 0 has no suffix, for compatibility with earlier releases, which never wrote one. A channel name cannot
+/// contain `@`.
 fn place(channel: &str, database: i64) -> String {
     if database == 0 { channel.to_owned() } else { format!("{channel}@{database}") }
 }
 
 impl RedisChannel {
-    /// A channel by a server, which is not connected before a node is attached.
+    /// Creates the channel. It does not connect until a node is attached.
     ///
     /// # Errors
-    /// When the address is none, when the server is on another machine and there is no key, and when the authorities' file
+    /// Fails if the address is invalid, if the server is on another machine and there is no key, or if the CA file
     /// cannot be used.
     pub fn new(options: RedisOptions) -> Result<RedisChannel, SharedError> {
-        // Not as it came: there may be a password in it.
+        // Never show the whole address: it may contain a password.
         let bad = |came: &str| SharedError::BadAddress { came: came.into(), form: FORM };
         let (url, query) = options.address.split_once('?').ok_or_else(|| bad("without ?channel="))?;
         let channel = query.strip_prefix("channel=").ok_or_else(|| bad("without ?channel="))?;
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
         if channel.is_empty() || channel.len() > 256 || !channel.chars().all(plain) {
-            // Others have a password behind the name.
+            // Some address formats put a password after the channel name.
             return Err(bad(&query.split_once('&').map_or_else(|| shown(query), |(name, _)| format!("{name}&..."))));
         }
         let (secure, rest) = match url.split_once("://") {
@@ -166,8 +169,8 @@ impl RedisChannel {
             Some((scheme, _)) => return Err(bad(scheme)),
             None => return Err(bad("without redis://")),
         };
-        // TLS is not the library's: it would look for the process's provider of cryptography, of which an application may
-        // have two, or none.
+        // TLS is not left to the Redis library, which would use the process-wide crypto provider. An application may
+        // have two providers, or none.
         let info = format!("redis://{rest}").into_connection_info().map_err(|_| SharedError::BadAddress {
             came: format!("{}://...", if secure { "rediss" } else { "redis" }),
             form: ESCAPED_FORM,
@@ -192,7 +195,7 @@ impl RedisChannel {
         Ok(RedisChannel { server: Arc::new(server), signer, stations: Arc::default() })
     }
 
-    /// The server and the channel there, for people: without a password.
+    /// Returns the server and the channel for display, without the password.
     pub fn address(&self) -> String {
         let Server { address, tls, login, channel, .. } = &*self.server;
         let scheme = if tls.is_some() { "rediss" } else { "redis" };
@@ -200,12 +203,13 @@ impl RedisChannel {
         format!("{scheme}://{address}/{}?channel={channel}", database.unwrap_or_default())
     }
 
-    /// How the nodes that are attached through this channel are connected.
+    /// Returns the connection status of each node attached through this channel.
     pub fn status(&self) -> Vec<SharedStatus> {
         self.stations.status()
     }
 
-    /// Detach every node, for good: who attaches afterwards gets [`ChannelError::Closed`]. Returns when what waited was sent, or a moment has passed.
+    /// Permanently detaches every node. Later attempts to attach fail with [`ChannelError::Closed`]. Returns once the
+    /// queued frames are sent or a short timeout has passed.
     pub async fn close(&self) {
         self.stations.close().await;
     }
@@ -217,7 +221,7 @@ impl Channel for RedisChannel {
     }
 }
 
-// What it holds is never changed, so a panic leaves nothing half done. Its TLS options do not say so of themselves.
+// The TLS options are not marked unwind-safe, but they are never modified, so a panic cannot leave them inconsistent.
 impl std::panic::UnwindSafe for RedisChannel {}
 impl std::panic::RefUnwindSafe for RedisChannel {}
 
@@ -232,7 +236,7 @@ impl fmt::Debug for RedisChannel {
 }
 
 impl Server {
-    /// What is published for one node only. No channel's name has a line break in it.
+    /// The Redis channel for messages to one node. A configured channel name cannot contain a line break.
     fn channel_of(&self, name: &Name) -> String {
         format!("{}\n{name}", self.place)
     }
@@ -249,7 +253,7 @@ impl Server {
         }
     }
 
-    /// What one step of connecting comes to.
+    /// Runs one step of connecting with a timeout, and turns a failure into a message.
     async fn answered<T>(&self, step: impl Future<Output = RedisResult<T>>) -> Result<T, String> {
         match timeout(ANSWER_TIME, step).await {
             Ok(done) => done.map_err(|error| format!("{}: {}", self.address, told(&error))),
@@ -274,7 +278,7 @@ impl Server {
                  one; give all nodes the address of the primary"
             )
         });
-        // Without the sink the subscription would end.
+        // Keep the sink alive: dropping it would end the subscription.
         let receiver = stream::unfold((stream, sink, address.clone()), |(mut stream, sink, address)| async move {
             Some((receive(&mut stream, &address).await, (stream, sink, address)))
         });
@@ -286,7 +290,8 @@ impl Server {
     }
 }
 
-/// Whether the server copies another one. What is published at a replica stays there. Servers before Redis 6 do not say.
+/// Whether the server is a replica. Messages published on a replica do not leave it. Servers before Redis 6 do not
+/// report their role, and count as primaries.
 async fn is_replica(publish: &mut MultiplexedConnection) -> bool {
     let said = ::redis::cmd("HELLO").query_async::<BTreeMap<String, Value>>(publish).await;
     said.is_ok_and(|said| said.get("role") == Some(&Value::BulkString(b"replica".to_vec())))
@@ -298,7 +303,8 @@ impl Medium for Server {
     }
 }
 
-/// An error on one line; of what is no Redis server, the library shows where its answer begins to be none.
+/// Formats an error on one line. A parse error is replaced, because the library would show the bytes it could not
+/// parse.
 fn told(error: &RedisError) -> String {
     match error.kind() {
         ErrorKind::Parse => "something answers there that is no Redis server".to_owned(),
@@ -308,11 +314,11 @@ fn told(error: &RedisError) -> String {
 
 struct Sender {
     publish: MultiplexedConnection,
-    /// Drives the connection, until this is dropped.
+    /// Drives the connection until the sender is dropped.
     _task: JoinSet<()>,
-    /// Where this node hears what is for it alone.
+    /// The Redis channel for messages to this node only.
     own: String,
-    /// Where all hear.
+    /// The Redis channel for broadcasts.
     all: String,
     is_replica: bool,
     address: String,
@@ -334,7 +340,7 @@ impl LinkSender for Sender {
         Box::pin(async move {
             publish.query_async::<()>(&mut self.publish).await.map_err(|error| told(&error))?;
             match (self.is_replica, is_replica(&mut self.publish).await) {
-                // Another one took its place: the address may lead there by now.
+                // A failover has happened. Reconnect, because the address may now lead to the new primary.
                 (false, true) => Err(format!("{} became a replica", self.address)),
                 (true, false) => Err(format!("{} became a primary", self.address)),
                 _ => Ok(()),
@@ -343,7 +349,7 @@ impl LinkSender for Sender {
     }
 
     fn close(&mut self) -> BoxFuture<'_, ()> {
-        // What was sent was answered; the connections end when they are dropped.
+        // Every publish was already acknowledged. The connections close when they are dropped.
         Box::pin(std::future::ready(()))
     }
 }
@@ -356,7 +362,7 @@ async fn receive(stream: &mut PubSubStream, address: &str) -> Result<Bytes, Stri
             Ok(Some(message)) => message,
         };
         let bytes = message.get_payload_bytes();
-        // What is too long is none of ours, and not copied.
+        // An oversized message cannot be an envelope, so it is not copied.
         if bytes != BEAT && bytes.len() <= ENVELOPE_BYTES_MAX {
             return Ok(Bytes::copy_from_slice(bytes));
         }

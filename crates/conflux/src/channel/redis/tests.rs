@@ -1,4 +1,4 @@
-//! Against a real server, where there is one: `redis-server` on the path.
+//! Tests against a real Redis server. They are skipped unless `redis-server` is on the `PATH`.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -15,14 +15,14 @@ fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").expect("a port is free").local_addr().expect("it is bound").port()
 }
 
-/// A server on a port of its own, ended when dropped.
+/// A server on its own port, stopped when dropped.
 struct RunningServer {
     child: Child,
     port: u16,
 }
 
 impl RunningServer {
-    /// None where Redis is not installed: `cargo xtask test` installs it where it may, and says so where not.
+    /// Returns `None` if Redis is not installed. `cargo xtask test` installs it if it may, and reports it otherwise.
     async fn start() -> Option<RunningServer> {
         Self::start_at(free_port()).await
     }
@@ -31,7 +31,7 @@ impl RunningServer {
         Self::start_with(port, &["--port", &port.to_string()]).await
     }
 
-    /// With more options than those that keep it quiet.
+    /// Starts a server with additional command-line options.
     async fn start_with(port: u16, options: &[&str]) -> Option<RunningServer> {
         let started = Command::new("redis-server")
             .args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
@@ -58,7 +58,7 @@ impl RunningServer {
         Some(running)
     }
 
-    /// A channel in a database, which is 0 where none is named.
+    /// A channel in the given database; an empty string means database 0.
     fn channel_in(&self, database: &str, channel: &str) -> RedisChannel {
         let address = format!("redis://127.0.0.1:{}/{database}?channel={channel}", self.port);
         RedisChannel::new(RedisOptions::new(address).key(key())).expect("the options are good")
@@ -128,7 +128,7 @@ async fn clusters_in_other_databases_are_apart() {
     let (production, staging) = (server.channel("words"), server.channel_in("2", "words"));
     assert_eq!(staging.address(), format!("redis://127.0.0.1:{}/2?channel=words", server.port));
     let (a, mut b) = (attach(&production, "a").await, attach(&production, "b").await);
-    // The same name is free there.
+    // The same name is free in the other database.
     let (staged_a, mut staged_b) = (attach(&staging, "a").await, attach(&staging, "b").await);
     reach(&a, &mut b).await;
     reach(&staged_a, &mut staged_b).await;
@@ -139,7 +139,7 @@ async fn clusters_in_other_databases_are_apart() {
     assert!(production.status().iter().chain(&staging.status()).all(|status| status.refused == 0), "{staging:?}");
 }
 
-/// What a node writes in database 0 is what nodes of earlier releases read.
+/// Messages in database 0 stay compatible with nodes of earlier releases.
 #[tokio::test]
 async fn database_0_keeps_its_names_and_signatures() {
     let Some(server) = RunningServer::start().await else { return };

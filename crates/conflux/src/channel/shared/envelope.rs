@@ -1,18 +1,18 @@
-//! The layout of what goes over a medium that several share, and how it is signed. No I/O here.
+//! The layout and signing of messages on a shared medium. This module does no I/O.
 //!
-//! Little endian:
+//! Numbers are little-endian:
 //!
-//! | bytes | what |
+//! | bytes | field |
 //! |---:|---|
 //! | 1 | [`VERSION`] |
-//! | 1 | what it is: 0 frame, 1 challenge, 2 proof, 3 claim, 4 taken |
-//! | 2 + n | to whom; empty for all others |
-//! | 2 + n | from whom |
-//! | 16 | the sender's life |
-//! | 8 | its number in that life, from 1 |
-//! | 16 | what a challenge asks and a proof answers, or the life whose claim is refused; else zero |
+//! | 1 | kind: 0 frame, 1 challenge, 2 proof, 3 claim, 4 taken |
+//! | 2 + n | the recipient's name; empty for a broadcast |
+//! | 2 + n | the sender's name |
+//! | 16 | the sender's life (a random ID of its attachment) |
+//! | 8 | the sequence number within that life, from 1 |
+//! | 16 | the nonce of a challenge or proof, or the life whose claim is refused; otherwise zero |
 //! | rest | the frame |
-//! | 32 | HMAC-SHA256 of all before, by the key of the cluster and the place |
+//! | 32 | HMAC-SHA256 of all preceding bytes, with a key derived from the cluster key and the place |
 
 use std::sync::Arc;
 
@@ -24,29 +24,29 @@ use crate::channel::{FRAME_BYTES_MIN, NAME_BYTES_MAX, Name};
 /// The version of the layout that this code writes, and the only one that it reads.
 pub const VERSION: u8 = 1;
 
-/// The largest frame that is sent and taken.
+/// The maximum length of a frame, for both sending and receiving.
 pub const FRAME_BYTES_MAX: usize = FRAME_BYTES_MIN;
 
-/// The largest envelope.
+/// The maximum length of an encoded envelope.
 pub const ENVELOPE_BYTES_MAX: usize = 2 + 2 * (2 + NAME_BYTES_MAX) + 16 + 8 + 16 + FRAME_BYTES_MAX + TAG_BYTES;
 
 const TAG_BYTES: usize = 32;
 
-/// Tells a node from another one of the same name: drawn at each attachment.
+/// A random ID of one attachment. Distinguishes two nodes with the same name.
 pub type Life = u128;
 
-/// What an envelope is. The numbers stand in its layout.
+/// The kind of an envelope. The discriminants are the values used in the layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A frame of the channel.
+    /// A channel frame.
     Frame = 0,
-    /// You say to be of this cluster: answer this, which was never asked before.
+    /// Asks the recipient to prove that it is a live node of this cluster, by signing a fresh nonce.
     Challenge = 1,
-    /// I am alive, and answer.
+    /// The answer to a challenge.
     Proof = 2,
-    /// I want to be the node of this name.
+    /// Announces that the sender wants to use its name.
     Claim = 3,
-    /// Another node has the name that you claimed.
+    /// Rejects a claim because another node has the name.
     Taken = 4,
 }
 
@@ -55,17 +55,17 @@ const KINDS: [Kind; 5] = [Kind::Frame, Kind::Challenge, Kind::Proof, Kind::Claim
 /// One message on a shared medium.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
-    /// What it is.
+    /// The kind of envelope.
     pub kind: Kind,
-    /// For whom; none is for all others.
+    /// The recipient, or `None` for a broadcast.
     pub to: Option<Name>,
     /// The sender.
     pub from: Name,
     /// The sender's life.
     pub life: Life,
-    /// Its number in that life.
+    /// The sequence number within that life.
     pub number: u64,
-    /// What a challenge asks and a proof answers, or the life whose claim is refused.
+    /// The nonce of a challenge or proof, or the life whose claim is refused.
     pub about: u128,
     /// The frame; empty for all other kinds.
     pub frame: Bytes,
@@ -75,29 +75,29 @@ pub struct Envelope {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnvelopeError {
-    /// It is of another version, or none of ours.
+    /// The version is not supported, or the bytes are not an envelope.
     #[error("envelopes of version {VERSION} are understood, but {came} came: run the same release on all nodes")]
     Version {
-        /// Its first byte.
+        /// The first byte received.
         came: u8,
     },
-    /// It is not laid out as it should be.
+    /// The envelope is malformed.
     #[error("an envelope is malformed: {why}")]
     Malformed {
-        /// What is wrong with it.
+        /// Why it is malformed.
         why: &'static str,
     },
-    /// It was signed with another key, or changed on the way.
+    /// The envelope was signed with another key, or modified in transit.
     #[error(
         "what says to be from {from:?} is not signed with this cluster's key: give all nodes the same key and place"
     )]
     Signature {
-        /// Who is said to have sent it.
+        /// The claimed sender, which is not verified.
         from: Name,
     },
 }
 
-/// What the nodes of a cluster sign with.
+/// The key with which the nodes of a cluster sign envelopes.
 #[derive(Clone)]
 pub struct Signer {
     key: hmac::Key,
@@ -105,8 +105,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// A signer for a place (a room, a channel) from the cluster's key: what was signed for one place is worth nothing at
-    /// another.
+    /// Derives a signer from the cluster key and a place (a relay room or a Redis channel). A signature for one place
+    /// is invalid at any other.
     pub fn new(cluster_key: &[u8], place: &str) -> Signer {
         let cluster = hmac::Key::new(hmac::HMAC_SHA256, cluster_key);
         let mut context = hmac::Context::with_key(&cluster);
@@ -115,12 +115,12 @@ impl Signer {
         Signer { key: hmac::Key::new(hmac::HMAC_SHA256, context.sign().as_ref()), place: place.into() }
     }
 
-    /// The place that it signs for.
+    /// The place that this signer signs for.
     pub(super) fn place(&self) -> &str {
         &self.place
     }
 
-    /// Bytes of any content, with their signature behind them.
+    /// Returns `bytes` followed by their signature.
     pub fn seal(&self, bytes: impl Into<BytesMut>) -> Bytes {
         let mut bytes = bytes.into();
         let tag = hmac::sign(&self.key, &bytes);
@@ -130,10 +130,10 @@ impl Signer {
 }
 
 impl Envelope {
-    /// The bytes, signed.
+    /// Encodes and signs the envelope.
     ///
     /// # Panics
-    /// When a name or the frame is too long.
+    /// If a name or the frame is too long.
     pub fn encode(&self, signer: &Signer) -> Bytes {
         assert!(self.frame.len() <= FRAME_BYTES_MAX, "a frame of {} bytes", self.frame.len());
         let mut bytes = BytesMut::with_capacity(128 + self.from.len() + self.frame.len());
@@ -151,7 +151,7 @@ impl Envelope {
         signer.seal(bytes)
     }
 
-    /// Reads an envelope. Nothing of what it says is returned unless it is signed.
+    /// Decodes an envelope. Succeeds only if the signature is valid.
     pub fn decode(bytes: Bytes, signer: &Signer) -> Result<Envelope, EnvelopeError> {
         const TOO_SHORT: EnvelopeError = EnvelopeError::Malformed { why: "it ends too early" };
         if bytes.len() > ENVELOPE_BYTES_MAX {
@@ -182,7 +182,8 @@ impl Envelope {
     }
 }
 
-/// For whom an envelope is, and what follows; empty is for all others. Anybody can read it, also a relay without the key.
+/// Returns an envelope's recipient (empty for a broadcast) and the bytes after it. Does not check the signature, so a
+/// relay can use it without the key.
 pub fn addressee(bytes: &[u8]) -> Result<(&str, &[u8]), EnvelopeError> {
     match bytes {
         [VERSION, _, rest @ ..] => {

@@ -12,19 +12,19 @@ use crate::base::secret::{self, Comments};
 /// The shortest key.
 const KEY_BYTES_MIN: usize = 16;
 
-/// The longest file that is taken for a key.
+/// The maximum size of a key file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The secret with which the nodes of a cluster sign what they send where others could send, too. Whoever has it can be
-/// any of the nodes.
+/// The secret with which the nodes of a cluster sign their messages on a medium that others can also write to. Anyone
+/// who has the key can impersonate any node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey(Vec<u8>);
 
 impl ClusterKey {
-    /// A key of these bytes, at least 16. They should be random: `openssl rand -hex 32` makes good ones.
+    /// Creates a key from at least 16 bytes. They should be random, such as the output of `openssl rand -hex 32`.
     ///
     /// # Errors
-    /// When there are too few.
+    /// Fails if there are fewer than 16 bytes.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Result<ClusterKey, KeyError> {
         let bytes = bytes.into();
         if bytes.len() < KEY_BYTES_MIN {
@@ -33,11 +33,11 @@ impl ClusterKey {
         Ok(ClusterKey(bytes))
     }
 
-    /// The key in a file: all its bytes, without white space around them. A text with a byte-order mark is the same key as
-    /// the one without it. Warns in the log when others than its owner may read it.
+    /// Reads a key from a file: its whole contents, without surrounding whitespace. Text with a byte-order mark gives
+    /// the same key as without one. Logs a warning if users other than the owner can read the file.
     ///
     /// # Errors
-    /// When the file cannot be read, or is too short or too long for a key.
+    /// Fails if the file cannot be read, or is too short or too long for a key.
     pub fn from_file(path: impl AsRef<Path>) -> Result<ClusterKey, KeyError> {
         let path = path.as_ref();
         let in_file = |error| KeyError::File { file: path.into(), error: Box::new(error) };
@@ -57,7 +57,8 @@ impl ClusterKey {
     }
 }
 
-/// What a file holds, whatever editor saved it. Random bytes are a key, too, and may begin as a mark does.
+/// Decodes text and removes its byte-order mark, so that the key does not depend on the editor that saved it. Binary
+/// keys may start like a mark by chance, so contents that are not mostly ASCII are left unchanged.
 fn without_mark(bytes: &[u8]) -> Cow<'_, [u8]> {
     let is_text = |text: &str| text.chars().filter(char::is_ascii).count() * 2 > text.chars().count();
     match text::decode(bytes) {
@@ -72,31 +73,31 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-/// Why there is no key.
+/// An error from creating or reading a cluster key.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// It could be guessed.
+    /// The key is short enough to be guessed.
     #[error(
         "a cluster key has at least {KEY_BYTES_MIN} bytes, but {len} came: make one with `openssl rand -hex 32`, the same \
          for all nodes"
     )]
     TooShort {
-        /// How many came.
+        /// The key's length in bytes.
         len: usize,
     },
-    /// It is no key, by its length.
+    /// The file is too long to be a key.
     #[error("it is longer than {FILE_BYTES_MAX} bytes: is it the right file?")]
     TooLong,
-    /// The system does not let us read it.
+    /// The file cannot be read.
     #[error(transparent)]
     Read(io::Error),
-    /// The file is no good.
+    /// A key file cannot be used.
     #[error("{}: {error}", secret::shown(.file))]
     File {
-        /// Which.
+        /// The file's path.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         error: Box<KeyError>,
     },
 }

@@ -1,7 +1,8 @@
-//! What channels have in common on which everybody hears everybody: a relay's room, a channel of Redis.
+//! Common code for channels on a shared medium, where every participant can hear every other: a relay room or a Redis
+//! channel.
 //!
-//! Others may be there, too. So everything is signed with the key of the cluster, and nothing is taken that was recorded
-//! and is sent again: see [`ClusterKey`] and [`envelope`]. It is not encrypted: who is there can read it.
+//! Outsiders may have access to the medium, so every message is signed with the cluster key, and replayed messages are
+//! rejected: see [`ClusterKey`] and [`envelope`]. Messages are not encrypted: anyone on the medium can read them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -28,8 +29,8 @@ use crate::channel::outbox::{FrameLimit, Next, Outbox};
 use envelope::{Envelope, EnvelopeError, Kind, Life, Signer};
 use trust::{Trust, Verdict};
 
-/// What a node of that name delivers of envelopes that come one after another, when each of its challenges is the same: for
-/// fuzzing.
+/// Fuzzing hook: feeds envelopes to a node called `name` and returns the accepted messages. The challenge nonce is
+/// fixed.
 #[doc(hidden)]
 pub fn delivered(name: Name, envelopes: impl IntoIterator<Item = Envelope>) -> Vec<Message> {
     let mut trust = Trust::new(name, 1, || 7);
@@ -40,44 +41,44 @@ pub fn delivered(name: Name, envelopes: impl IntoIterator<Item = Envelope>) -> V
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
 
-/// How long a node that has a name already has to say so. It is asked twice.
+/// How long to wait for the current holder of a name to reject a claim. The claim is sent twice.
 const CLAIM_TIME: Duration = Duration::from_millis(250);
 
 pub(super) const BEAT: Duration = Duration::from_secs(5);
 
-/// After what silence a connection is given up.
+/// A connection is closed after this much silence.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// How long what waits is still sent when a node detaches.
+/// How long queued frames are still sent after a node detaches.
 const FLUSH_TIME: Duration = Duration::from_secs(1);
 
-/// How long the log hears nothing more of what was refused, whatever comes.
+/// The minimum interval between warnings about refused envelopes.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
-/// A connection that lasted this long was good: the next attempt is made at once.
+/// A connection that lasted this long was healthy, so the next attempt is made immediately.
 const GOOD_TIME: Duration = Duration::from_secs(1);
 
-/// The pauses between attempts: each is twice as long as the one before.
+/// The bounds of the backoff between attempts, which doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Where all nodes hear each other.
+/// A transport on which all nodes hear each other.
 pub(super) trait Medium: Send + Sync + 'static {
-    /// Connects for a node of this name. An error says what to do.
+    /// Connects on behalf of the named node. The error message tells the user what to do.
     fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>>;
 }
 
 pub(super) struct Link {
     pub(super) sender: Box<dyn LinkSender>,
-    /// What comes: it may be for others, or from this node itself. An error says that the connection is over, also when
-    /// nothing at all came for [`SILENCE_MAX`].
+    /// Incoming envelopes, which may be for other nodes or from this node. An error means that the connection has
+    /// ended, which includes silence for [`SILENCE_MAX`].
     pub(super) receiver: BoxStream<'static, Result<Bytes, String>>,
-    /// Why not all may hear this node, although it is connected.
+    /// A reason why some nodes may not hear this one although it is connected.
     pub(super) caution: Option<String>,
 }
 
 pub(super) trait LinkSender: Send {
-    /// Sends these, in this order: to the node named, or to all.
+    /// Sends the envelopes in order, each to the named node or, for `None`, to all.
     fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>>;
 
     fn beat(&mut self) -> BoxFuture<'_, Result<(), String>>;
@@ -85,35 +86,35 @@ pub(super) trait LinkSender: Send {
     fn close(&mut self) -> BoxFuture<'_, ()>;
 }
 
-/// How a node is connected, for people and metrics.
+/// The connection status of a node, for display and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedStatus {
-    /// The node.
+    /// The node's name.
     pub name: Name,
-    /// Frames can go and come now.
+    /// Whether frames can currently be sent and received.
     pub connected: bool,
-    /// Why they cannot, or last could not.
+    /// Why the connection ended or the latest attempt failed. Cleared when the node reconnects.
     pub trouble: Option<String>,
-    /// How often a connection was made.
+    /// The number of connections made.
     pub connections: u64,
-    /// Frames handed to the system. Some may have been lost with a connection.
+    /// Frames handed to the operating system. Some may have been lost when a connection broke.
     pub frames_sent: u64,
     /// Frames that are known to be lost.
     pub frames_lost: u64,
-    /// What came and was not signed as it should be, or was none of ours.
+    /// The number of received messages that had a bad signature or were not valid envelopes.
     pub refused: u64,
-    /// The latest reason for that.
+    /// The reason for the latest refusal.
     pub refusal: Option<String>,
 }
 
-/// What a node says to others about the medium, or to one.
+/// A control envelope to send, to one node or to all.
 struct Note {
     kind: Kind,
     to: Option<Name>,
     about: u128,
 }
 
-/// A node that is attached by a shared medium.
+/// A node attached to a shared medium.
 struct Station {
     name: Name,
     life: Life,
@@ -123,7 +124,7 @@ struct Station {
     frame_limit: FrameLimit,
     deliver: Deliver,
     trust: Mutex<Trust>,
-    /// Of the latest envelope.
+    /// The sequence number of the latest envelope sent.
     number: AtomicU64,
     closing: watch::Sender<bool>,
     state: Mutex<State>,
@@ -137,14 +138,14 @@ struct State {
     caution: Option<String>,
     refused: u64,
     refusal: Option<String>,
-    /// When the log was told last, and how many were refused since.
+    /// The time of the last warning, and the number of refusals since then.
     warned: Option<Instant>,
     untold: u64,
 }
 
 impl State {
-    /// Counts what was refused. When the log is to be told, how often it was not since the last time: by the clock, for who
-    /// forges may say another thing each time.
+    /// Counts a refusal. If a warning is due, returns the number of refusals not logged since the last one. Warnings
+    /// are limited by time, not by content, because a forger can vary the content.
     fn refuse(&mut self, why: &str, now: Instant) -> Option<u64> {
         self.refused += 1;
         self.refusal = Some(why.to_owned());
@@ -166,7 +167,7 @@ pub(super) struct Stations {
 #[derive(Default)]
 struct Attached {
     stations: Vec<(Weak<Station>, JoinHandle<()>)>,
-    /// Nobody can be attached any more, also who had begun to.
+    /// Once set, no node can attach, even one whose `attach` is in progress.
     closed: bool,
 }
 
@@ -198,7 +199,7 @@ impl Stations {
         stations.filter(|station| !station.is_closed()).map(|station| station.status()).collect()
     }
 
-    /// Detaches every node, for good. Returns when what waited was sent, or a moment has passed.
+    /// Permanently detaches every node. Returns once the queued frames are sent or a short timeout has passed.
     pub(super) async fn close(&self) {
         let attached = {
             let mut attached = lock(&self.attached);
@@ -211,13 +212,13 @@ impl Stations {
             }
         }
         for (_, task) in attached {
-            // It ends by itself; an error would say that it panicked, which it told already.
+            // The task ends by itself. An error means that it panicked, which was already reported.
             let _ = task.await;
         }
     }
 }
 
-/// Connects a node, and sees to it that it is the only one of its name.
+/// Connects a node, and checks that no other node has its name.
 #[expect(clippy::disallowed_methods, reason = "a channel between processes, which no simulation has")]
 async fn enter(
     medium: Arc<dyn Medium>,
@@ -265,7 +266,7 @@ impl Station {
     }
 
     async fn closed(&self) {
-        // An error says that the sender is gone, and it is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
@@ -275,7 +276,7 @@ impl Station {
         self.deliver.close();
     }
 
-    /// Connects, and makes sure that nobody else has the name.
+    /// Connects, and checks that no other node has the name.
     async fn open(&self) -> Result<Link, ChannelError> {
         let mut link = match timeout(CONNECT_TIME, self.medium.connect(&self.name)).await {
             Ok(connected) => connected.map_err(unreachable)?,
@@ -287,14 +288,14 @@ impl Station {
             while let Ok(Some(came)) = timeout_at(deadline, link.receiver.next()).await {
                 match self.judge(came.map_err(unreachable)?) {
                     Verdict::Taken => return Err(ChannelError::NameTaken { name: self.name.clone() }),
-                    // Of two that come together the one with the smaller life goes on, and says so. The other one does not
-                    // give way to a claim, which may be an old one that somebody sent again: only to this answer, which
-                    // names its life.
+                    // If two nodes claim a name at once, the one with the smaller life wins and answers `Taken`. The
+                    // other does not yield to a claim, which could be a replay, but only to this answer, which names
+                    // its life.
                     Verdict::Claimed(other) if other > self.life => {
                         let to = Some(self.name.clone());
                         self.send(&mut *link.sender, Note { kind: Kind::Taken, to, about: other }).await?;
                     }
-                    // It is lost, and what is asked will be asked again.
+                    // Drop these: frames may be lost, and challenges are repeated.
                     Verdict::Deliver(_) | Verdict::Reply(..) | Verdict::Claimed(_) | Verdict::Nothing => {}
                 }
             }
@@ -330,7 +331,7 @@ impl Station {
 
     fn refuse(&self, error: &EnvelopeError) {
         let error = match error {
-            // Whoever reads it looks for what differs.
+            // Include the place, so that the user can compare it between nodes.
             EnvelopeError::Signature { .. } => format!("{error} (this node's place is {:?})", self.signer.place()),
             error => error.to_string(),
         };
@@ -384,7 +385,7 @@ async fn keep(station: Arc<Station>, first: Link) {
                 }
             }
             Err(error) => {
-                // What waited for this attempt is stale when the next one is made.
+                // The frames queued for this attempt would be stale by the next one.
                 station.outbox.clear();
                 station.note(match error {
                     ChannelError::Unreachable { reason } => reason,
@@ -406,7 +407,7 @@ async fn keep(station: Arc<Station>, first: Link) {
     }
 }
 
-/// Sends and receives for as long as a link lasts. Returns why it ended.
+/// Sends and receives until the link ends. Returns the reason why it ended.
 async fn converse(station: &Station, link: Link) -> String {
     let Link { sender, receiver, .. } = link;
     let ended = tokio::select! {
@@ -443,12 +444,12 @@ async fn talk(station: &Station, mut sender: Box<dyn LinkSender>) -> Result<(), 
 async fn listen(station: &Station, mut receiver: BoxStream<'static, Result<Bytes, String>>) -> Result<(), String> {
     while let Some(came) = receiver.next().await {
         match station.judge(came?) {
-            // What does not fit is lost, and counted in the inbox.
+            // A frame that does not fit is dropped, and the inbox counts it.
             Verdict::Deliver(message) => {
                 station.deliver.deliver(message);
             }
             Verdict::Reply(kind, to, about) => station.outbox.push_note(Note { kind, to: Some(to), about }),
-            // Once closed, the outbox takes no more: the name is free.
+            // A closed outbox drops this note, so a closed node no longer defends its name.
             Verdict::Claimed(life) => {
                 let to = Some(station.name.clone());
                 station.outbox.push_note(Note { kind: Kind::Taken, to, about: life });
@@ -459,7 +460,7 @@ async fn listen(station: &Station, mut receiver: BoxStream<'static, Result<Bytes
     Ok(())
 }
 
-/// The sending half of an attachment. The task holds the station, so it detaches when this goes.
+/// The sending half of an attachment. The task keeps the station alive, so dropping this port is what detaches it.
 struct SharedPort(Arc<Station>);
 
 impl Port for SharedPort {
@@ -515,51 +516,51 @@ impl Drop for SharedPort {
     }
 }
 
-/// A channel that is told something that cannot be.
+/// An invalid configuration of a websocket or Redis channel.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SharedError {
-    /// The address is none.
+    /// The address is invalid.
     #[error("the address is {came:?}: it must be {form}")]
     BadAddress {
-        /// What it was set to.
+        /// The rejected value.
         came: String,
-        /// How it must look.
+        /// The expected form.
         form: &'static str,
     },
-    /// Others than this machine could send, and nothing tells the nodes from them.
+    /// Other machines could send on the medium, and there is no cluster key to authenticate the nodes.
     #[error(
         "{host} is not this machine, and without a cluster key anyone there can pose as a node: give all nodes one \
          (--cluster-key-file; `openssl rand -hex 32` makes one), or say that you trust everyone there (--insecure)"
     )]
     NoKey {
-        /// Where the medium is.
+        /// The host of the medium.
         host: String,
     },
     /// A file cannot be used.
     #[error("{file}: {reason}")]
     File {
-        /// Which.
+        /// The file's path.
         file: String,
-        /// What is wrong with it.
+        /// Why the file cannot be used.
         reason: String,
     },
-    /// An address that begins with `wss` or `rediss`, and no TLS.
+    /// The address begins with `wss` or `rediss`, but the library was built without the `tls` feature.
     #[error("this program was built without TLS: build `conflux` with its feature `tls`")]
     WithoutTls,
 }
 
-/// Whether a host, as it stands in an address, can only be this machine.
+/// Whether a host, as written in an address, is `localhost` or a loopback address.
 pub(super) fn is_loopback(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     bare == "localhost" || bare.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// What the nodes sign with at this place.
+/// Creates the signer for a place. A key is required unless the host is loopback or `insecure` is set.
 pub(super) fn signer(key: Option<&ClusterKey>, host: &str, place: &str, insecure: bool) -> Result<Signer, SharedError> {
     match key {
         None if !insecure && !is_loopback(host) => Err(SharedError::NoKey { host: host.into() }),
-        // Without one it is a checksum only.
+        // Without a key, the signature is only a checksum.
         key => Ok(Signer::new(key.map(ClusterKey::bytes).unwrap_or_default(), place)),
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 use crate::channel::Channel;
 use crate::channel::testing::PATIENCE;
 
-/// A channel, and the server without which it is nothing.
+/// A channel together with the server that it needs.
 pub(in crate::channel) struct WithServer<C, S> {
     pub(in crate::channel) channel: C,
     pub(in crate::channel) _server: S,
@@ -21,13 +21,13 @@ pub(in crate::channel) fn key() -> ClusterKey {
     ClusterKey::new(*b"the key of all our nodes").expect("it is long enough")
 }
 
-/// Waits until a frame comes, and passes over others.
+/// Waits for the given frame, skipping others.
 pub(in crate::channel) async fn hear(node: &mut Attachment, frame: &str) {
     let heard = async { while node.inbox.recv().await.expect("it is attached").frame != frame {} };
     timeout(PATIENCE, heard).await.expect("it comes");
 }
 
-/// A medium in memory: everybody hears everybody.
+/// An in-memory medium on which every node hears every other.
 struct Air(broadcast::Sender<Bytes>);
 
 impl Air {
@@ -55,7 +55,7 @@ struct Mouth(broadcast::Sender<Bytes>);
 impl LinkSender for Mouth {
     fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>> {
         for (_, bytes) in batch {
-            // An error says that nobody listens.
+            // An error means that there are no receivers.
             let _ = self.0.send(bytes);
         }
         Box::pin(async { Ok(()) })
@@ -100,7 +100,7 @@ async fn an_old_claim_that_is_sent_again_keeps_nobody_out() {
     first.attach(air.clone(), signer(), "a".into()).await.expect("nobody has the name");
     first.close().await;
     let claim = ear.recv().await.expect("it claimed its name");
-    // Its life is as likely to be the smaller one as not.
+    // Repeat, because either life is equally likely to be the smaller one.
     for _ in 0..16 {
         let stations = Stations::default();
         let again = async {

@@ -1,8 +1,10 @@
-//! Whose frames are taken: signed, fresh, and of the one who is alive. No I/O and no clock here.
+//! Replay protection: decides which signed frames are fresh and come from a live node. This module does no I/O and
+//! reads no clock.
 //!
-//! A signature says that a node of the cluster made an envelope, not when. What was recorded could be sent again: to one
-//! who has forgotten it, or never heard it. So a node takes frames of another one's *life* only after that life has
-//! answered a challenge with a number drawn for it; and from then on only with rising numbers.
+//! A signature proves that a node of the cluster made an envelope, but not when. A recorded envelope could be replayed
+//! to a node that has forgotten it or never received it. A node therefore accepts frames from a *life* (one attachment
+//! of another node) only after that life has answered a challenge with a fresh nonce, and then only with increasing
+//! sequence numbers.
 
 use std::time::Duration;
 
@@ -12,24 +14,24 @@ use tokio::time::Instant;
 use super::envelope::{Envelope, Kind, Life};
 use crate::channel::{Message, Name};
 
-/// How long to wait for a proof before it is asked for again.
+/// How long to wait for a proof before repeating the challenge.
 const CHALLENGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The most nodes that are kept in mind.
+/// The maximum number of nodes tracked.
 const NODES_MAX: usize = 1024;
 
-/// What an envelope leads to.
+/// The action to take for an envelope.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Deliver this.
+    /// Deliver this message.
     Deliver(Message),
-    /// Send this kind of envelope to that node, about this.
+    /// Send an envelope of this kind to this node, with this nonce.
     Reply(Kind, Name, u128),
-    /// Another node has this node's name, and says so.
+    /// Another node has this node's name, and rejected its claim.
     Taken,
-    /// Another node of this life wants this node's name.
+    /// Another node, with the given life, claims this node's name.
     Claimed(Life),
-    /// Nothing to do: it is no good, for another, was heard before, or is not to be trusted yet.
+    /// Nothing to do: the envelope is invalid, for another node, a replay, or not yet trusted.
     Nothing,
 }
 
@@ -38,15 +40,15 @@ pub(super) struct Trust {
     name: Name,
     life: Life,
     nodes: LiteMap<Name, Known>,
-    /// Where challenges come from.
+    /// Generates challenge nonces.
     draw: fn() -> u128,
 }
 
 #[derive(Default)]
 struct Known {
-    /// The life that answered last, and the number of its latest envelope.
+    /// The life that most recently answered a challenge, and the sequence number of its latest envelope.
     proven: Option<(Life, u64)>,
-    /// The challenge that is not answered yet, and when it was sent last.
+    /// The nonce of the pending challenge, and when it was last sent.
     challenge: Option<(u128, Instant)>,
 }
 
@@ -55,14 +57,14 @@ impl Trust {
         Trust { name, life, nodes: LiteMap::new(), draw }
     }
 
-    /// Judges an envelope that is signed.
+    /// Decides what to do with an envelope whose signature is already verified.
     pub(super) fn judge(&mut self, envelope: Envelope, now: Instant) -> Verdict {
         let Envelope { kind, to, from, life, number, about, frame } = envelope;
         if to.as_ref().is_some_and(|to| *to != self.name) {
             return Verdict::Nothing;
         }
         if from == self.name {
-            // Its own, on a medium that has an echo; or those of a namesake.
+            // This node's own envelope, echoed by the medium, or one from another node with the same name.
             return match kind {
                 Kind::Claim if life != self.life => Verdict::Claimed(life),
                 Kind::Taken if about == self.life && life != self.life => Verdict::Taken,
@@ -99,7 +101,7 @@ impl Trust {
 
     fn known(&mut self, name: &Name) -> &mut Known {
         if self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(name) {
-            // One that was never proven, if there is one. It is asked anew when it is heard again.
+            // Evict an unproven node if there is one. An evicted node is challenged again when it next sends.
             let stale = self.nodes.iter().find(|(_, known)| known.proven.is_none()).or(self.nodes.iter().next());
             let stale = stale.map(|(name, _)| name.clone()).expect("the table is full");
             self.nodes.remove(&stale);
@@ -144,7 +146,7 @@ mod tests {
         envelope(Kind::Proof, Some("b"), "a", life, number, challenge)
     }
 
-    /// A node b that draws 1, and then whatever it is told.
+    /// A node b whose nonce is 1 until the test replaces `draw`.
     fn trust() -> (Trust, Instant) {
         (Trust::new("b".into(), B, || 1), Instant::now())
     }
@@ -178,18 +180,18 @@ mod tests {
         assert_eq!(trust.judge(frame(A, 4), now), asks(1));
         trust.judge(proof(A, 5, 1), now);
         assert_eq!(trust.judge(frame(A, 6), now), delivered("a 6"));
-        // It came back.
+        // The sender restarts with a new life.
         trust.draw = || 2;
         assert_eq!(trust.judge(frame(0xa1, 1), now), asks(2));
         trust.judge(proof(0xa1, 2, 2), now);
         assert_eq!(trust.judge(frame(0xa1, 3), now), delivered("a1 3"));
-        // What its earlier life sent is sent again, the proof included, before and after a challenge.
+        // Replay the earlier life's envelopes, including its proof, before and after a challenge.
         trust.draw = || 3;
         trust.judge(proof(A, 5, 1), now);
         assert_eq!(trust.judge(frame(A, 6), now), asks(3));
         trust.judge(proof(A, 5, 1), now);
         assert_eq!(trust.judge(frame(A, 7), now), Verdict::Nothing);
-        // Who is alive answers instead.
+        // The live sender answers the challenge instead.
         trust.judge(proof(0xa1, 5, 3), now);
         assert_eq!(trust.judge(frame(0xa1, 4), now), Verdict::Nothing, "from before the proof");
         assert_eq!(trust.judge(frame(0xa1, 6), now), delivered("a1 6"));

@@ -1,4 +1,4 @@
-//! The connections that others dial: they are only read.
+//! Incoming connections. A node receives frames on these, and never sends any.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,11 +20,11 @@ use super::peer::{Claim, Claimant, Peer};
 use super::tls::explain;
 use crate::channel::stream::Stream;
 
-/// The most connections that are in their handshake. One more ends the oldest: a node's takes milliseconds, so the oldest
-/// is the one that means no good.
+/// The maximum number of connections in their handshake. On overflow the oldest is aborted: a node's handshake takes
+/// milliseconds, so the oldest is the most likely to be hostile.
 const OPENING_MAX: usize = 256;
 
-/// How long to wait when the system gives no more sockets.
+/// The pause after a failed `accept`, such as when the system has run out of sockets.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn accept(endpoint: Arc<Endpoint>, listener: Arc<TcpListener>, _alive: Alive) {
@@ -86,9 +86,9 @@ async fn serve(endpoint: Arc<Endpoint>, stream: TcpStream, from: SocketAddr, ope
 }
 
 enum Unwanted {
-    /// The other side went, or is no node.
+    /// The other side disconnected, or is not a node.
     Stranger(String),
-    /// It said who it is, and one of the two does not want the other.
+    /// The other side is a node, and one of the two sides refused the other.
     Refused { about: String, why: String, stale: bool },
 }
 
@@ -101,7 +101,7 @@ impl Unwanted {
                     tracing::warn!(node, "a connection from {from} was not taken: {why}");
                 }
             }
-            // The process that dials has moved on by itself.
+            // The dialling process has already opened a newer connection.
             Unwanted::Refused { why, stale: true, .. } => {
                 tracing::debug!(node, "a connection from {from} was not taken: {why}");
             }
@@ -134,7 +134,7 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
                 LayoutError::Version { .. } => RefusalKind::Version,
                 _ => RefusalKind::Malformed,
             };
-            // Said also to what is no conflux node: a person may read it there.
+            // Send the reason even if the other side is not a conflux node: a person may read it there.
             let reason = format!("{:?} says: {error}", endpoint.name);
             refuse(&mut *stream, Refusal { kind, reason }).await;
             return Err(Unwanted::Stranger(error.to_string()));
@@ -191,12 +191,12 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
     };
     welcomed.await.map_err(|error| Unwanted::Stranger(explain(&error)))?;
     endpoint.forgive(&format!("node {}", peer.name));
-    // Whoever dials can be dialled.
+    // The peer just connected, so it is up: dial it now.
     peer.wake.notify_one();
     Ok((stream, peer, claim))
 }
 
-/// Delivers what comes, for as long as the connection lasts. Returns why it ended.
+/// Delivers incoming frames until the connection ends. Returns the reason why it ended.
 async fn receive(
     endpoint: &Endpoint,
     peer: &Peer,
@@ -208,7 +208,7 @@ async fn receive(
     let mut beat = interval_at(Instant::now() + every, every);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut records = Records::new();
-    // Counted in beats and not by the clock: if this process was held for a while, what came meanwhile is read first.
+    // Count silence in ticks, not clock time, so that after a pause of this process the pending data is read first.
     let mut silent_beats = 0;
     let mut asked: Vec<(u64, oneshot::Sender<()>)> = Vec::new();
     let mut nonce = 0;
@@ -255,7 +255,7 @@ async fn receive(
     }
 }
 
-/// Delivers every record that is whole. The caller holds the peer's lane.
+/// Processes every complete record in the buffer. The caller holds the peer's lane.
 fn take_in(
     endpoint: &Endpoint,
     peer: &Peer,
@@ -268,7 +268,7 @@ fn take_in(
             Record::Beat => {}
             Record::Answer(nonce) => {
                 for (_, answer) in asked.extract_if(.., |(earlier, _)| *earlier <= nonce) {
-                    // Who asked may have gone.
+                    // The asker may have given up.
                     let _ = answer.send(());
                 }
             }

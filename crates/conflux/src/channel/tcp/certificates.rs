@@ -1,4 +1,4 @@
-//! The files of a node's certificates, how a certificate names a node, and what can be wrong with them.
+//! A node's certificate files, how a certificate names a node, and the related errors.
 
 use std::fmt::Write as _;
 use std::io;
@@ -6,42 +6,42 @@ use std::path::PathBuf;
 
 use crate::base::secret;
 
-/// Where a node's certificate is, its key, and the authority that signs those of all nodes. PEM files.
+/// Paths of the PEM files with a node's certificate, its key, and the CA that signs the certificates of all nodes.
 ///
-/// The certificate must be for the node's name: see [`certificate_name`]. It must allow both ends of a connection
-/// (`serverAuth` and `clientAuth`, where it says what it allows). `conflux tls init` makes such files.
+/// The certificate must be issued for the node's name: see [`certificate_name`]. If it has an extended key usage, that
+/// must include both `serverAuth` and `clientAuth`. `conflux tls init` creates such files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The node's certificate, and behind it those between it and the authority, if any.
+    /// The node's certificate, followed by any intermediate certificates.
     pub cert: PathBuf,
-    /// The key of the certificate.
+    /// The certificate's private key.
     pub key: PathBuf,
-    /// The certificates of the authorities whose nodes are taken. Several, while one is replaced by another.
+    /// The certificates of the trusted CAs. List several while one CA replaces another.
     pub ca: PathBuf,
 }
 
 impl TlsFiles {
-    /// The three files.
+    /// Creates the set from the three paths.
     pub fn new(cert: impl Into<PathBuf>, key: impl Into<PathBuf>, ca: impl Into<PathBuf>) -> TlsFiles {
         TlsFiles { cert: cert.into(), key: key.into(), ca: ca.into() }
     }
 }
 
-/// The subject alternative name by which a certificate is for a node.
+/// The subject alternative name that identifies a node in its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateName {
-    /// A DNS name, which is the node's name as it is.
+    /// A DNS name: the node's name, unchanged.
     Dns(String),
-    /// A URI: `conflux:` and the node's name, with every byte but letters, digits, `-`, `.`, `_` and `~` written as `%`
-    /// and two capital hexadecimal digits.
+    /// A URI: `conflux:` followed by the node's name. Every byte except letters, digits, `-`, `.`, `_` and `~` is
+    /// written as `%` and two upper-case hexadecimal digits.
     Uri(String),
 }
 
-/// How a certificate must name a node.
+/// Returns the subject alternative name that a node's certificate must contain.
 ///
-/// A node's name can be any string, and a certificate's cannot. A name that could be one of the DNS (lower-case letters,
-/// digits, hyphens, and dots between them) is a DNS name, so that certificates of usual authorities fit. Any other is
-/// a URI. A DNS name has to be equal: a wildcard is for no node.
+/// A node's name can be any string, but a name in a certificate cannot. A node name that is a valid DNS name
+/// (lower-case letters, digits and hyphens, with dots between labels) is used as one, so that certificates from
+/// ordinary CAs work. Any other name becomes a URI. A DNS name must match in full: a wildcard matches no node.
 ///
 /// ```
 /// use conflux::channel::tcp::{CertificateName, certificate_name};
@@ -54,7 +54,7 @@ pub fn certificate_name(node: &str) -> CertificateName {
         let good = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         (1..=63).contains(&label.len()) && label.bytes().all(good) && !label.starts_with('-') && !label.ends_with('-')
     };
-    // The last label must not be a number: that is how addresses look.
+    // A numeric last label would look like an IP address.
     let is_address = node.rsplit('.').next().is_some_and(|label| label.bytes().all(|byte| byte.is_ascii_digit()));
     if node.len() <= 253 && node.split('.').all(is_label) && !is_address {
         return CertificateName::Dns(node.into());
@@ -69,7 +69,7 @@ pub fn certificate_name(node: &str) -> CertificateName {
     CertificateName::Uri(uri)
 }
 
-/// Why certificates cannot be used.
+/// An error from loading or validating certificates.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
@@ -78,22 +78,22 @@ pub enum TlsError {
     Read {
         /// The file.
         file: PathBuf,
-        /// What it should hold.
+        /// The expected contents.
         what: &'static str,
-        /// What the system says.
+        /// The I/O error.
         error: io::Error,
     },
-    /// A file holds something else.
+    /// A file does not have the expected contents.
     #[error("{}: cannot be used as {what}: {error}", .file.display())]
     Pem {
         /// The file.
         file: PathBuf,
-        /// What it should hold.
+        /// The expected contents.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why the contents cannot be used.
         error: String,
     },
-    /// The key is not the certificate's.
+    /// The key does not match the certificate.
     #[error("{}: not the key of the certificate in {}: give the two that were made together", .key.display(), .cert.display())]
     KeyMismatch {
         /// The key's file.
@@ -101,14 +101,14 @@ pub enum TlsError {
         /// The certificate's file.
         cert: PathBuf,
     },
-    /// The other nodes would not take the certificate.
+    /// The other nodes would reject the certificate.
     #[error("{}: {reason} (the authority is that in {})", .cert.display(), .ca.display())]
     NotAccepted {
         /// The certificate's file.
         cert: PathBuf,
-        /// The authority's file.
+        /// The CA's file.
         ca: PathBuf,
-        /// Why.
+        /// Why the certificate would be rejected.
         reason: String,
     },
     /// The certificate is for another node.
@@ -116,13 +116,13 @@ pub enum TlsError {
     WrongName {
         /// The certificate's file.
         cert: PathBuf,
-        /// What it is for, and what it should be for.
+        /// The names in the certificate, and the required name.
         reason: String,
     },
-    /// There is nothing to load anew.
+    /// A reload was requested, but the channel was opened without certificates.
     #[error("the channel was opened without certificates, and cannot begin with them: restart the node with them")]
     NotConfigured,
-    /// There are certificates, and no TLS.
+    /// Certificates were given, but the library was built without the `tls` feature.
     #[error("this program was built without TLS: build `conflux` with its feature `tls`")]
     WithoutTls,
 }

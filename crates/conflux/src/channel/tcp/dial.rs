@@ -1,4 +1,4 @@
-//! The connections that a node dials, one to each peer: only on these it sends.
+//! Outgoing connections, one to each peer. A node sends frames only on these.
 
 use std::io;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use super::tls::explain;
 use crate::channel::outbox::Next;
 use crate::channel::stream::Stream;
 
-/// How long the system may take to look up a name, and to connect to one address.
+/// The timeout for resolving a host name, and for connecting to one address.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
-/// How long a peer that is let go is still sent what waits.
+/// How long queued frames are still sent to a peer after it is stopped.
 const FLUSH_TIME: Duration = Duration::from_secs(1);
 
-/// A connection that lasted this long was good: the next attempt is made at once.
+/// A connection that lasted this long was healthy, so the next attempt is made immediately.
 const GOOD_TIME: Duration = Duration::from_secs(1);
 
-/// The first pause after an attempt that failed. Each further one is twice as long.
+/// The initial backoff after a failed attempt. It doubles with each further failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// The longest pause while something waits to be sent.
+/// The maximum backoff while frames are queued.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ pub(super) async fn keep(endpoint: Arc<Endpoint>, peer: Arc<Peer>, _alive: Alive
                 }
             }
             Err(trouble) => {
-                // What waited for this attempt is stale when the next one is made.
+                // The frames queued for this attempt would be stale by the next one.
                 peer.outbox.clear();
                 trouble.log(&endpoint, &peer);
             }
@@ -72,7 +72,7 @@ pub(super) async fn keep(endpoint: Arc<Endpoint>, peer: Arc<Peer>, _alive: Alive
 
 struct Trouble {
     why: String,
-    /// One of the two does not want the other. Else nothing may be wrong: the other node is not up.
+    /// Whether one side refused the other. If not, the peer may simply not be running.
     refused: bool,
 }
 
@@ -85,7 +85,7 @@ impl Trouble {
         Trouble { why, refused: true }
     }
 
-    /// What came of two attempts.
+    /// Combines the failures of two attempts.
     fn and(self, later: Trouble) -> Trouble {
         Trouble { why: format!("{}, and {}", self.why, later.why), refused: self.refused || later.refused }
     }
@@ -104,10 +104,10 @@ impl Trouble {
     }
 }
 
-/// Connects at the first address where the peer answers, and gets through the handshake. `number` is that of the last attempt.
+/// Tries the peer's addresses in order until a handshake succeeds. `number` is the number of the latest attempt.
 async fn open(endpoint: &Endpoint, peer: &Peer, number: &mut u64) -> Result<(Box<dyn Stream>, String), Trouble> {
     let addresses = peer.addresses(endpoint.tls.current().is_some());
-    // One that is silent must not keep a peer that moved from being found.
+    // An unresponsive address must not keep this node from finding a peer that has moved.
     let patience = if addresses.len() > 1 { CONNECT_TIME / 3 } else { CONNECT_TIME };
     let mut failed: Option<Trouble> = None;
     for address in addresses {
@@ -184,7 +184,7 @@ async fn greet(
         address: endpoint.advertised.clone(),
     };
     let written = write_opening(&mut *stream, &Opening::Hello(hello)).await;
-    // Although it may have failed: the other side may have said why it closed.
+    // Read even if the write failed: the other side may have sent its reason for closing.
     let answer = match read_opening(&mut *stream).await {
         Ok(answer) => answer,
         Err(OpenError::Io(error)) => return Err(tell(&error, address)),
@@ -214,17 +214,17 @@ async fn greet(
     }
 }
 
-/// What a failed handshake means.
+/// Classifies an I/O error during the handshake.
 fn tell(error: &io::Error, address: &str) -> Trouble {
     match error.kind() {
-        // What TLS says.
+        // A TLS error.
         io::ErrorKind::InvalidData => Trouble::refused(format!("{address}: {}", explain(error))),
         io::ErrorKind::UnexpectedEof => Trouble::unreachable(format!("{address} closed the connection")),
         _ => Trouble::unreachable(format!("{address}: {error}")),
     }
 }
 
-/// Sends what waits, for as long as the connection lasts. Returns why it ended.
+/// Sends queued frames until the connection ends. Returns the reason why it ended.
 async fn converse(endpoint: &Arc<Endpoint>, peer: &Peer, stream: Box<dyn Stream>) -> String {
     let (read, write) = tokio::io::split(stream);
     let ended = tokio::select! {
@@ -240,7 +240,7 @@ async fn converse(endpoint: &Arc<Endpoint>, peer: &Peer, stream: Box<dyn Stream>
     }
 }
 
-/// Writes batches of what waits, and signs of life when nothing does.
+/// Writes batches from the outbox, and periodic keep-alive records.
 async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Stream>>) -> Result<(), OpenError> {
     let every = endpoint.options.keep_alive;
     let mut beat = interval_at(Instant::now() + every, every);
@@ -264,14 +264,14 @@ async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Str
         write.flush().await?;
         flight.landed();
         if peer.outbox.is_done() {
-            // The other side closes when it has read all, and `listen` ends.
+            // The other side closes once it has read everything, which ends `listen`.
             write.shutdown().await?;
             return std::future::pending().await;
         }
     }
 }
 
-/// Reads what the other side says about the connection, and notices when it says nothing.
+/// Reads the peer's control records, and fails if the peer is silent for too long.
 async fn listen(endpoint: &Arc<Endpoint>, peer: &Peer, mut read: ReadHalf<Box<dyn Stream>>) -> Result<(), OpenError> {
     let mut records = Records::new();
     loop {
@@ -286,7 +286,7 @@ async fn listen(endpoint: &Arc<Endpoint>, peer: &Peer, mut read: ReadHalf<Box<dy
         while let Some(record) = records.take()? {
             match record {
                 Record::Beat => {}
-                // While it is let go, it is as good as gone.
+                // A stopped connection is about to close, so it must not confirm that this node is alive.
                 Record::Ask(nonce) if !peer.is_stopped() => peer.outbox.push_note(nonce),
                 Record::Ask(_) => {}
                 Record::Introduce(nodes) => endpoint.introduced(nodes),
@@ -307,8 +307,8 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Waits: for the next pause of the series, less up to half of it by chance, so that nodes that lost a peer together do
-    /// not come back together. A long one is cut short when there is something to send, and any by news of the peer.
+    /// Waits for the next backoff interval, randomly shortened by up to half so that nodes that lost a peer together do
+    /// not reconnect together. A queued frame shortens a long wait, and `Peer::wake` ends any wait.
     async fn wait(&mut self, peer: &Peer) {
         let begun = Instant::now();
         #[expect(clippy::disallowed_methods, reason = "a channel between processes, which no simulation has")]

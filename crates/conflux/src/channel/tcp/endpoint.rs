@@ -1,4 +1,4 @@
-//! A node that is attached to a TCP channel: its peers, and how frames go to them.
+//! A node attached to a TCP channel: its peers, and the routing of frames to them.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -19,23 +19,23 @@ use crate::channel::lock::lock;
 use crate::channel::outbox::FrameLimit;
 use crate::channel::{ChannelMetrics, Deliver, Message, Name, Port, Trouble};
 
-/// The most different things that are remembered as having been logged about strangers.
+/// The maximum number of remembered log messages about incoming connections.
 const TOLD_MAX: usize = 256;
 
-/// Held by every task of an attachment: once all are gone, so is the attachment.
+/// Held by every task of an attachment. The attachment has ended once all clones are dropped.
 pub(super) type Alive = mpsc::Sender<Infallible>;
 
-/// Keeps a connection to a peer, for as long as there is the attachment.
+/// Maintains the connection to a peer for the lifetime of the attachment.
 pub(super) type Keep = fn(Arc<Endpoint>, Arc<Peer>, Alive) -> BoxFuture<'static, ()>;
 
-/// What the tasks of an attachment share.
+/// State shared by the tasks of an attachment.
 pub(super) struct Endpoint {
     pub(super) name: Name,
-    /// Drawn at each attachment.
+    /// A random ID of this attachment.
     pub(super) life: u64,
     pub(super) options: Arc<TcpOptions>,
     pub(super) tls: Arc<TlsSlot>,
-    /// What this node says of where it is dialled.
+    /// The address at which this node tells others to dial it.
     pub(super) advertised: String,
     deliver: Deliver,
     keep: Keep,
@@ -43,12 +43,12 @@ pub(super) struct Endpoint {
     runtime: Handle,
     /// True once detached. Changed under the write lock of `peers`, so that no peer is added afterwards.
     closing: watch::Sender<bool>,
-    /// None once detached.
+    /// `None` once detached.
     alive: Mutex<Option<Alive>>,
-    /// How many connections were accepted.
+    /// The number of accepted connections.
     pub(super) connections: AtomicU64,
     frame_limit: FrameLimit,
-    /// What was logged about whom, so that it is not logged at each retry.
+    /// The last message logged about each subject, so that retries do not repeat it.
     told: Mutex<LiteMap<String, String>>,
 }
 
@@ -82,11 +82,11 @@ impl Endpoint {
     }
 
     pub(super) fn deliver(&self, from: Name, frame: Bytes) {
-        // What does not fit is lost, and counted in the inbox.
+        // A frame that does not fit is dropped, and the inbox counts it.
         self.deliver.deliver(Message { from, frame });
     }
 
-    /// Adds a peer of the options, or gives it another address.
+    /// Adds a configured peer, or changes its address.
     pub(super) fn configure(self: &Arc<Self>, name: &Name, address: &str) {
         if *name == self.name {
             return;
@@ -100,7 +100,7 @@ impl Endpoint {
         }
     }
 
-    /// Lets go of a peer. It is learned anew if it connects again.
+    /// Removes a peer. It is learned again if it reconnects.
     pub(super) fn forget(&self, name: &Name) -> bool {
         let forgotten = self.write().remove(name);
         if let Some(peer) = &forgotten {
@@ -109,12 +109,12 @@ impl Endpoint {
         forgotten.is_some()
     }
 
-    /// The peer of that name, which said itself, or of which another node said, that it is dialled there. A new one is
-    /// learned while there is room.
+    /// Returns the named peer, whose address was announced by the peer itself or by another node. Adds an unknown peer
+    /// if there is room.
     pub(super) fn learn(self: &Arc<Self>, name: &Name, address: &str, from_itself: bool) -> Result<Arc<Peer>, Refusal> {
         let mut peers = self.write();
         if let Some(peer) = peers.get(name) {
-            // Whether it is who it says shows when it claims the peer's lane.
+            // The peer's own announcement is not trusted until its connection has claimed the lane.
             if !from_itself {
                 peer.learn(address, false);
             }
@@ -153,17 +153,17 @@ impl Endpoint {
         peer
     }
 
-    /// The other nodes, to tell one of them.
+    /// The names and addresses of the other connected peers, to introduce to `to`.
     pub(super) fn introductions(&self, to: &Name) -> Vec<(Name, String)> {
         let peers = self.read();
         let others = peers.values().filter(|peer| peer.name != *to && !peer.is_idle());
         others.take(INTRODUCED_MAX).map(|peer| (peer.name.clone(), peer.address_for_others())).collect()
     }
 
-    /// Learns the nodes that another one told of.
+    /// Learns the nodes that a peer introduced.
     pub(super) fn introduced(self: &Arc<Self>, nodes: Vec<(Name, String)>) {
         for (name, address) in nodes {
-            // Whether there is room, and whether the address is right, shows when it is dialled.
+            // A node for which there is no room is skipped. Dialling shows whether the address is right.
             if name != self.name && check_address("", &address).is_ok() {
                 let _ = self.learn(&name, &address, false);
             }
@@ -174,7 +174,7 @@ impl Endpoint {
         self.read().values().cloned().collect()
     }
 
-    /// Whether that is news about a stranger. To be logged, then.
+    /// Records the message `what` about `about`. Returns `true` if it differs from the last one and should be logged.
     pub(super) fn is_news(&self, about: &str, what: &str) -> bool {
         let mut told = lock(&self.told);
         if told.get(about).is_some_and(|told| told == what) {
@@ -187,7 +187,7 @@ impl Endpoint {
         true
     }
 
-    /// What was logged about that one is over.
+    /// Forgets the last message logged about `about`.
     pub(super) fn forgive(&self, about: &str) {
         lock(&self.told).remove(about);
     }
@@ -200,7 +200,7 @@ impl Endpoint {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
-    /// Detaches. What waits is still sent, for a moment.
+    /// Detaches the node. Queued frames are still sent for a short time.
     pub(super) fn close(&self) {
         let peers = self.write();
         if self.closing.send_replace(true) {
@@ -223,7 +223,7 @@ impl Endpoint {
     }
 }
 
-/// The sending half of an attachment. The tasks hold the endpoint, so it detaches when this goes.
+/// The sending half of an attachment. The tasks keep the endpoint alive, so dropping this port is what detaches it.
 pub(super) struct TcpPort(pub(super) Arc<Endpoint>);
 
 impl Port for TcpPort {
@@ -292,7 +292,7 @@ impl Drop for TcpPort {
     }
 }
 
-/// An address as another node said it of itself, made whole: `:PORT` is at the address that it connected from.
+/// Completes and validates a node's advertised address. `:PORT` refers to the IP address that the node connected from.
 pub(super) fn whole_address(said: &str, from: SocketAddr) -> Option<String> {
     let address = match said.strip_prefix(':') {
         Some(port) => SocketAddr::new(from.ip().to_canonical(), port.parse().ok()?).to_string(),

@@ -1,4 +1,4 @@
-//! The messages of the handshake on a new connection.
+//! Reading and writing the handshake messages of a new connection.
 
 use std::io;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::layout::{LayoutError, OPENING_HEADER_BYTES, Opening, Refusal};
 use crate::channel::stream::Stream;
 
-/// How long a handshake may take, TLS included.
+/// The timeout for a handshake, including TLS.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
@@ -21,12 +21,12 @@ pub(super) enum OpenError {
 
 pub(super) async fn read_opening(stream: &mut dyn Stream) -> Result<Opening, OpenError> {
     let mut header = [0; OPENING_HEADER_BYTES];
-    // By itself: what is none of ours may be shorter than a header, as a TLS alert is.
+    // Read the magic separately: data in another protocol, such as a TLS alert, may be shorter than a header.
     let (magic, rest) = header.split_first_chunk_mut().expect("a header begins with the magic");
     stream.read_exact(magic).await?;
     Opening::check_magic(*magic)?;
     stream.read_exact(rest).await?;
-    // Bounded by the header's check.
+    // `body_len` enforces the size limit.
     let mut body = vec![0; Opening::body_len(header)?];
     stream.read_exact(&mut body).await?;
     Ok(Opening::decode(header, &body)?)
@@ -38,13 +38,13 @@ pub(super) async fn write_opening(stream: &mut dyn Stream, opening: &Opening) ->
 }
 
 pub(super) async fn refuse(stream: &mut dyn Stream, refusal: Refusal) {
-    // It is let go in any case.
+    // The connection is closed whether or not this write succeeds.
     let _ = write_opening(stream, &Opening::Refusal(refusal)).await;
     let_go(stream).await;
 }
 
-/// Closes a connection so that the other side can read what was sent to it last. What came from there is read first: the
-/// system would otherwise reset the connection, and that last message would be lost.
+/// Closes a connection so that the other side can still read the last message. Drains incoming data first; otherwise
+/// the operating system would reset the connection, and that message would be lost.
 pub(super) async fn let_go(stream: &mut dyn Stream) {
     const PATIENCE: Duration = Duration::from_secs(1);
     /// A hello is far shorter.

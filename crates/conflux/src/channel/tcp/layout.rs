@@ -1,26 +1,26 @@
-//! What goes over a connection: the layout of the handshake and of the records behind it. No I/O here.
+//! The byte layout of a TCP connection: the handshake and the records that follow it. This module does no I/O.
 //!
-//! Numbers are little endian. The side that dials begins with a *hello*; the other answers with a *welcome*, or with a
-//! *refusal* and closes. A dialer that does not like who answered sends a refusal, too. Each of these *openings* is
-//! 8 bytes of header and a body of at most [`OPENING_BODY_BYTES_MAX`] bytes:
+//! Numbers are little-endian. The dialer begins with a *hello*. The other side answers with a *welcome*, or sends a
+//! *refusal* and closes. A dialer that rejects the answering node also sends a refusal. Each of these *openings* has an
+//! 8-byte header and a body of at most [`OPENING_BODY_BYTES_MAX`] bytes:
 //!
-//! | at | bytes | what |
+//! | offset | bytes | field |
 //! |---:|---:|---|
 //! | 0 | 4 | [`MAGIC`] |
 //! | 4 | 1 | [`VERSION`] |
 //! | 5 | 1 | 1 hello, 2 welcome, 3 refusal |
 //! | 6 | 2 | length of the body |
 //!
-//! The header, and the body of a refusal, stay the same in all versions: so a refusal for the version can be read.
+//! The header and the body of a refusal are the same in all versions, so a refusal for a version mismatch is readable.
 //!
-//! Behind the welcome both sides send *records*: a byte that says what it is, four with the length of the payload, the
-//! payload. Frames go from the dialer only; what goes the other way is about the connection.
+//! After the welcome, both sides send *records*: one byte for the kind, four bytes for the payload length, then the
+//! payload. Only the dialer sends frames. The other direction carries only control records.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::channel::{FRAME_BYTES_MIN, NAME_BYTES_MAX, Name};
 
-/// What every opening begins with.
+/// The first bytes of every opening.
 pub const MAGIC: [u8; 4] = *b"cflx";
 
 /// The version of the layout that this code writes, and the only one that it reads.
@@ -29,157 +29,158 @@ pub const VERSION: u8 = 1;
 /// The length of an opening's header.
 pub const OPENING_HEADER_BYTES: usize = 8;
 
-/// The longest body of an opening.
+/// The maximum length of an opening's body.
 pub const OPENING_BODY_BYTES_MAX: usize = 2048;
 
-/// What may stand before an address: `tcp://HOST:PORT` is the same as `HOST:PORT`.
+/// The optional scheme of an address: `tcp://HOST:PORT` is the same as `HOST:PORT`.
 pub(crate) const SCHEME: &str = "tcp";
 
-/// The longest `HOST:PORT`: a host name has at most 253 bytes.
+/// The maximum length of `HOST:PORT`. A host name has at most 253 bytes.
 pub const ADDRESS_BYTES_MAX: usize = 260;
 
-/// The longest reason in a refusal.
+/// The maximum length of the reason in a refusal.
 pub const REASON_BYTES_MAX: usize = 1024;
 
-/// The largest frame that is sent and taken.
+/// The maximum length of a frame, for both sending and receiving.
 pub const FRAME_BYTES_MAX: usize = FRAME_BYTES_MIN;
 
 /// The length of a record's header.
 pub const RECORD_HEADER_BYTES: usize = 5;
 
-/// The most nodes in one introduction.
+/// The maximum number of nodes in one introduction.
 pub const INTRODUCED_MAX: usize = 64;
 
-/// The longest payload of an introduction.
+/// The maximum length of an introduction's payload.
 const INTRODUCTION_BYTES_MAX: usize = INTRODUCED_MAX * (4 + NAME_BYTES_MAX + ADDRESS_BYTES_MAX);
 
-/// Frames from this length on are cut out of the buffer that they were read into. Shorter ones are copied: else one that
-/// is kept would keep all of the buffer.
+/// Frames of at least this length share the read buffer's allocation. Shorter frames are copied, so that retaining one
+/// does not keep the whole buffer alive.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
 
-/// How much is read at once, at least.
+/// The minimum free buffer space for each read.
 const READ_BYTES: usize = 64 * 1024;
 
 /// One message of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// Who dials, and whom.
+    /// Identifies the dialer and the node that it wants to reach.
     Hello(Hello),
-    /// Who answers.
+    /// Accepts the connection and identifies the answering node.
     Welcome(Welcome),
-    /// Why there is no connection.
+    /// Rejects the connection.
     Refusal(Refusal),
 }
 
-/// What the side that dials says first.
+/// The dialer's first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Drawn at each attachment: tells a node from another one of the same name.
+    /// A random ID of the attachment. Distinguishes two nodes with the same name.
     pub life: u64,
-    /// The how-many-th connection of this life to this peer: tells a newer one from an older.
+    /// The sequence number of this connection from this attachment to this peer. Newer connections have higher numbers.
     pub number: u64,
-    /// Who dials.
+    /// The dialer's name.
     pub from: Name,
-    /// Whom it means to reach.
+    /// The name of the node that the dialer wants to reach.
     pub to: Name,
-    /// Where it can be dialled itself, as `HOST:PORT`. `:PORT` means: at the address that this connection comes from.
+    /// The dialer's own address, as `HOST:PORT`. `:PORT` refers to the IP address that this connection comes from.
     pub address: String,
 }
 
-/// What the side that was dialled answers.
+/// The answer of a node that accepts a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
     /// As in [`Hello`].
     pub life: u64,
-    /// Who answers.
+    /// The answering node's name.
     pub name: Name,
 }
 
-/// What kind of reason a refusal has.
+/// The category of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusalKind {
-    /// The other side speaks another version.
+    /// The other side uses a different protocol version.
     Version,
     /// Another node answers at this address.
     WrongName,
     /// Another process has this name, and is alive.
     NameTaken,
-    /// There is a newer connection of the same process.
+    /// The same process already has a newer connection.
     Stale,
-    /// No more nodes can be learned.
+    /// The limit on learned nodes is reached.
     TooMany,
-    /// What came was no opening.
+    /// The received bytes are not a valid opening.
     Malformed,
     /// The certificate is for another name.
     Certificate,
-    /// A kind that a later version has.
+    /// A kind defined by a later version.
     Other(u8),
 }
 
-/// Why one side does not want the connection.
+/// The reason why one side rejects a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Refusal {
-    /// What kind of reason.
+    /// The category of the reason.
     pub kind: RefusalKind,
-    /// The reason, in words that make sense on either side.
+    /// A human-readable reason, worded to make sense on either side.
     pub reason: String,
 }
 
-/// Why bytes were refused.
+/// An error from decoding an opening or a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LayoutError {
-    /// It is no conflux node that speaks.
+    /// The magic bytes are wrong, so the other side is not a conflux node.
     #[error("a connection begins with {MAGIC:02x?}, but {came:02x?} came: what speaks there is no conflux node")]
     Magic {
-        /// The first bytes.
+        /// The first bytes received.
         came: [u8; 4],
     },
-    /// It begins as TLS does.
+    /// The bytes look like the start of a TLS connection.
     #[error("TLS came where none was expected: give all nodes certificates, or none")]
     Tls,
-    /// It is of another version.
+    /// The protocol version is not supported.
     #[error(
         "version {VERSION} of the protocol is understood, but version {came} came: run the same release everywhere"
     )]
     Version {
-        /// The version that came.
+        /// The received version.
         came: u8,
     },
-    /// It is none of the openings or records, or not one of this direction.
+    /// The kind of opening or record is unknown, or not allowed in this direction.
     #[error("{what} of kind {came} is not expected here")]
     Kind {
-        /// An opening or a record.
+        /// Whether it was an opening or a record.
         what: &'static str,
-        /// What came.
+        /// The received kind.
         came: u8,
     },
-    /// It is too long.
+    /// The announced length exceeds the limit.
     #[error("{what} has at most {limit} bytes, but {came} were announced")]
     TooLong {
-        /// What it is.
+        /// The item being decoded.
         what: &'static str,
-        /// What was announced.
+        /// The announced length.
         came: usize,
-        /// The most that is taken.
+        /// The maximum length.
         limit: usize,
     },
-    /// It is not laid out as it should be.
+    /// The contents are malformed.
     #[error("{what} is malformed: {why}")]
     Malformed {
-        /// What it is.
+        /// The item being decoded.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why it is malformed.
         why: &'static str,
     },
 }
 
 impl Opening {
-    /// The bytes, header included.
+    /// Encodes the opening, including its header.
     ///
     /// # Panics
-    /// When a name or an address is longer than [`NAME_BYTES_MAX`] or [`ADDRESS_BYTES_MAX`]. A reason is cut instead.
+    /// If a name is longer than [`NAME_BYTES_MAX`] or an address is longer than [`ADDRESS_BYTES_MAX`]. An overlong
+    /// reason is truncated instead.
     pub fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
         let kind = match self {
@@ -212,17 +213,17 @@ impl Opening {
         bytes.freeze()
     }
 
-    /// Whether an opening begins like this.
+    /// Checks the first four bytes of an opening.
     pub fn check_magic(came: [u8; 4]) -> Result<(), LayoutError> {
         match came {
             MAGIC => Ok(()),
-            // The record of a TLS handshake, or of an alert, of any version.
+            // A TLS alert or handshake record, of any version.
             [0x15 | 0x16, 0x03, _, _] => Err(LayoutError::Tls),
             came => Err(LayoutError::Magic { came }),
         }
     }
 
-    /// How long the body is that follows this header.
+    /// Validates a header and returns the length of the body that follows it.
     pub fn body_len(header: [u8; OPENING_HEADER_BYTES]) -> Result<usize, LayoutError> {
         let [m0, m1, m2, m3, _, _, l0, l1] = header;
         Self::check_magic([m0, m1, m2, m3])?;
@@ -233,10 +234,10 @@ impl Opening {
         Ok(came)
     }
 
-    /// Reads an opening whose header passed [`body_len`](Self::body_len).
+    /// Decodes an opening whose header passed [`body_len`](Self::body_len).
     pub fn decode(header: [u8; OPENING_HEADER_BYTES], mut body: &[u8]) -> Result<Opening, LayoutError> {
         let (version, kind) = (header[4], header[5]);
-        // The only kind that is the same in every version.
+        // Only a refusal has the same layout in every version.
         if kind != 3 && version != VERSION {
             return Err(LayoutError::Version { came: version });
         }
@@ -257,7 +258,7 @@ impl Opening {
             }
             came => return Err(LayoutError::Kind { what: "an opening", came }),
         };
-        // A later version may say more in a refusal.
+        // A later version may append fields to a refusal.
         if !body.is_empty() && version == VERSION {
             return Err(LayoutError::Malformed { what: "an opening", why: "there are bytes left over" });
         }
@@ -293,37 +294,36 @@ impl RefusalKind {
     }
 }
 
-/// What goes over a connection once it is open.
+/// A message on a connection after the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// A frame of the channel; from the dialer.
+    /// A channel frame. Sent by the dialer.
     Frame(Bytes),
-    /// Nothing but a sign of life; both ways.
+    /// A keep-alive. Sent by both sides.
     Beat,
-    /// Are you there? To the dialer.
+    /// A liveness probe with a nonce. Sent to the dialer.
     Ask(u64),
-    /// I am; from the dialer, with what it was asked.
+    /// The reply to a liveness probe, with its nonce. Sent by the dialer.
     Answer(u64),
-    /// Other nodes, and where they can be dialled; to the dialer.
+    /// The names and addresses of other nodes. Sent to the dialer.
     Introduce(Vec<(Name, String)>),
 }
 
 impl Record {
-    /// What a record of this kind has in front.
     fn header(kind: u8, len: usize) -> [u8; RECORD_HEADER_BYTES] {
         let [l0, l1, l2, l3] = u32::try_from(len).expect("records are bounded far below").to_le_bytes();
         [kind, l0, l1, l2, l3]
     }
 
-    /// What a frame of this length has in front.
+    /// Returns the record header for a frame of `len` bytes.
     pub fn frame_header(len: usize) -> [u8; RECORD_HEADER_BYTES] {
         Self::header(FRAME, len)
     }
 
-    /// The bytes, header included.
+    /// Encodes the record, including its header.
     ///
     /// # Panics
-    /// When an introduction has more than [`INTRODUCED_MAX`] nodes, or a name or an address is too long.
+    /// If an introduction has more than [`INTRODUCED_MAX`] nodes, or a name or an address is too long.
     pub fn encode(&self) -> Bytes {
         let mut payload = BytesMut::new();
         let kind = match self {
@@ -389,7 +389,7 @@ const ASK: u8 = 2;
 const ANSWER: u8 = 3;
 const INTRODUCE: u8 = 4;
 
-/// The longest payload of a record, if there is such a record.
+/// The maximum payload length for a kind of record, or `None` if the kind is unknown.
 fn payload_bytes_max(kind: u8) -> Option<usize> {
     match kind {
         FRAME => Some(FRAME_BYTES_MAX),
@@ -400,29 +400,29 @@ fn payload_bytes_max(kind: u8) -> Option<usize> {
     }
 }
 
-/// Takes records out of a stream of bytes.
+/// An incremental decoder that extracts records from a byte stream.
 ///
-/// Holds at most one record that is not whole and what was read behind it, in a buffer that grows with what came and not
-/// with what was announced.
+/// It holds at most one incomplete record plus the bytes read after it. The buffer grows with the bytes received, not
+/// with the announced length.
 #[derive(Debug, Default)]
 pub struct Records {
     buffer: BytesMut,
 }
 
 impl Records {
-    /// Nothing came yet.
+    /// Creates a decoder with an empty buffer.
     pub fn new() -> Records {
         Records::default()
     }
 
-    /// Where to put what comes next, with room for it.
+    /// Reserves space and returns the buffer to read into.
     pub fn room(&mut self) -> &mut BytesMut {
-        // At most doubles: a peer must send a megabyte to make us hold one.
+        // Grow by at most a factor of two: a peer must send a megabyte to make this node hold one.
         self.buffer.reserve(self.buffer.len().max(READ_BYTES));
         &mut self.buffer
     }
 
-    /// The next whole record, if it came. After an error the stream is of no more use.
+    /// Returns the next record if it is complete. After an error, the stream is unusable.
     pub fn take(&mut self) -> Result<Option<Record>, LayoutError> {
         let Some(&[kind, l0, l1, l2, l3]) = self.buffer.first_chunk::<RECORD_HEADER_BYTES>() else {
             return Ok(None);
@@ -520,7 +520,7 @@ mod tests {
         Opening::decode(*header, body.get(..len).ok_or(too_short("an opening"))?)
     }
 
-    /// All records of bytes that come in pieces of this length.
+    /// Decodes all records from `bytes`, fed in pieces of `piece` bytes.
     fn records(bytes: &[u8], piece: usize) -> Result<Vec<Record>, LayoutError> {
         let (mut records, mut read) = (Records::new(), Vec::new());
         for piece in bytes.chunks(piece) {
@@ -565,7 +565,7 @@ mod tests {
         fn a_changed_opening_is_another_one_or_refused(opening in opening(), at: prop::sample::Index, byte: u8) {
             let mut bytes = opening.encode().to_vec();
             let at = at.index(bytes.len());
-            // The version of a refusal says nothing.
+            // The version byte of a refusal is ignored.
             if at != 4 && bytes[at] != byte {
                 bytes[at] = byte;
                 prop_assert_ne!(read(&bytes), Ok(opening));

@@ -1,16 +1,16 @@
 //! A channel over TCP, for nodes in different processes and on different machines.
 //!
-//! Each node listens, and dials every other node that it knows. It sends only on connections that it dialled and hears
-//! only on those that it accepted, so there is one connection a direction. A node that dials and is not known is learned
-//! and dialled back; a node that was dialled tells of the others that it knows. So one that comes late needs to know only
-//! one of the others.
+//! Each node listens, and dials every other node that it knows. It sends frames only on connections that it dialled and
+//! receives them only on connections that it accepted, so there is one connection per direction. When an unknown node
+//! connects, this node learns its address, dials it back, and introduces the other nodes that it knows. A node that
+//! joins later therefore needs the address of only one other node.
 //!
-//! A connection begins with a handshake (see [`layout`]): both sides say who they are. What does not fit is refused with
-//! a reason that both sides log, once: another version, another node at that address, a second process of the same name, a
-//! certificate for another name.
+//! A connection begins with a handshake (see [`layout`]) in which both sides identify themselves. It is refused if the
+//! versions differ, another node answers at the address, a second process uses the same name, or a certificate is for
+//! another name. Both sides log the reason once.
 //!
-//! With [certificates](TcpOptions::tls) both sides are who they say, and what goes over is encrypted. Without, the channel
-//! listens only where no other machine can reach it, unless it is told that this is [safe](TcpOptions::insecure).
+//! With [certificates](TcpOptions::tls), both sides are authenticated and the traffic is encrypted. Without them, the
+//! channel listens only on loopback addresses, unless the network is declared [safe](TcpOptions::insecure).
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -67,7 +67,7 @@ use endpoint::{Endpoint, TcpPort};
 use options::check_address;
 use tls_slot::TlsSlot;
 
-/// A channel over TCP. It serves one node at a time; clones are the same channel. See the [module](self).
+/// A channel over TCP. It serves one node at a time, and clones share the same channel. See the [module](self).
 #[derive(Clone)]
 pub struct TcpChannel {
     shared: Arc<Shared>,
@@ -78,26 +78,26 @@ struct Shared {
     tls: Arc<TlsSlot>,
     local: SocketAddr,
     state: Mutex<State>,
-    /// Held while a node is attached or the channel is closed: one after the other.
+    /// Serializes attaching a node and closing the channel.
     turn: tokio::sync::Mutex<()>,
 }
 
 struct State {
-    /// None once the channel is closed.
+    /// `None` once the channel is closed.
     listener: Option<Arc<TcpListener>>,
-    /// The peers of the options, with what was changed since.
+    /// The configured peers, including changes made after `bind`.
     peers: LiteMap<Name, String>,
     attached: Weak<Endpoint>,
-    /// Ends when every task of the latest attachment has.
+    /// Closes when all tasks of the latest attachment have ended.
     ended: Option<mpsc::Receiver<Infallible>>,
 }
 
 impl TcpChannel {
-    /// Listen. Nothing is accepted or dialled before a node is attached.
+    /// Binds the listen address. The channel neither accepts nor dials until a node is attached.
     ///
     /// # Errors
-    /// When an option cannot be, when the certificates cannot be used, when the address is not this machine's or taken,
-    /// and when others could reach it and nothing says that they may.
+    /// Fails if an option is invalid, the certificates cannot be used, or the address is not local or is in use. Also
+    /// fails if other machines could reach the address and neither `tls` nor `insecure` is set.
     pub async fn bind(options: TcpOptions) -> Result<TcpChannel, TcpError> {
         let options = options.checked()?;
         let tls = TlsSlot::load(options.tls.clone())?;
@@ -127,16 +127,16 @@ impl TcpChannel {
         Ok(TcpChannel { shared: Arc::new(shared) })
     }
 
-    /// Where it listens: with the port that was taken, if that was left open.
+    /// Returns the listen address, with the actual port if port 0 was requested.
     pub fn local_address(&self) -> SocketAddr {
         self.shared.local
     }
 
-    /// Add a peer, or say that it is elsewhere now: at this `HOST:PORT`. It is dialled there at once when it is not
-    /// connected, and else when the connection breaks.
+    /// Adds a peer at `HOST:PORT`, or changes its address. A disconnected peer is dialled there immediately, and a
+    /// connected peer when its connection breaks.
     ///
     /// # Errors
-    /// When the name or the address cannot be one.
+    /// Fails if the name or the address is invalid.
     pub fn set_peer(&self, name: &str, address: impl Into<String>) -> Result<(), TcpError> {
         check_name(name).map_err(|error| TcpError::BadPeer { error: error.into() })?;
         let address = check_address(&format!("the address of {name:?}"), &address.into())?;
@@ -149,17 +149,17 @@ impl TcpChannel {
         Ok(())
     }
 
-    /// Whether a node of this name can be attached: its certificate has to be for it, if there is one.
+    /// Checks that a node with this name could be attached. If there is a certificate, it must be issued for the name.
     ///
     /// # Errors
-    /// When the name can be none, and when the certificate is for another node.
+    /// Fails if the name is invalid or the certificate is for another node.
     pub fn check_node(&self, name: &str) -> Result<(), TcpError> {
         check_name(name).map_err(|error| TcpError::BadPeer { error: error.into() })?;
         self.shared.tls.current().map_or(Ok(()), |tls| Ok(tls.check_own_name(name)?))
     }
 
-    /// Let a peer go: its connections end once what waits was sent. It is learned anew if it still knows this node.
-    /// False when there is no such peer.
+    /// Removes a peer. Its connections close once the queued frames are sent. The peer is learned again if it still
+    /// dials this node. Returns `false` if there is no such peer.
     pub fn remove_peer(&self, name: &str) -> bool {
         let mut state = lock(&self.shared.state);
         let known = state.peers.remove(name).is_some();
@@ -167,23 +167,23 @@ impl TcpChannel {
         known || forgotten
     }
 
-    /// How the node is connected, in the order of the peers' names. Nothing while no node is attached.
+    /// Returns the connection status of each peer, sorted by name. Empty while no node is attached.
     pub fn peers(&self) -> Vec<PeerStatus> {
         let attached = lock(&self.shared.state).attached.upgrade();
         attached.map(|endpoint| endpoint.peers().iter().map(|peer| peer.status()).collect()).unwrap_or_default()
     }
 
-    /// Read the files of the certificates again. New connections use what they hold now; those that are open go on.
+    /// Reloads the certificate files. New connections use the new certificates; open connections are unaffected.
     ///
     /// # Errors
-    /// When they cannot be used: the error names the file, and what was in use stays in use.
+    /// Fails if the files cannot be used. The error names the file, and the previous certificates stay in use.
     pub fn reload_tls(&self) -> Result<(), TlsError> {
         let node = lock(&self.shared.state).attached.upgrade().map(|endpoint| endpoint.name.clone());
         self.shared.tls.reload(node.as_deref())
     }
 
-    /// Detach the node if there is one, and listen no more. Returns when what waited was sent, or a moment has passed, and
-    /// the port is free.
+    /// Detaches the node, if any, and stops listening. Returns once the queued frames are sent (or a short timeout has
+    /// passed) and the port is released.
     pub async fn close(&self) {
         let _turn = self.shared.turn.lock().await;
         let (endpoint, ended) = {
@@ -216,7 +216,7 @@ impl TcpChannel {
             state.ended.take()
         };
         if let Some(mut ended) = ended {
-            // The earlier node's connections end first: others would take this one for a second of its name.
+            // Wait for the previous node's connections to end, or peers would treat this node as a duplicate.
             ended.recv().await;
         }
         if let Some(tls) = shared.tls.current() {
@@ -235,7 +235,7 @@ impl TcpChannel {
         let Some(listener) = state.listener.clone() else {
             return Err(ChannelError::Closed);
         };
-        // Before anybody is let in: a peer that came first would pass for one that is not configured.
+        // Do this before accepting: a configured peer that connected first would be treated as a learned one.
         for (name, address) in &state.peers {
             endpoint.configure(name, address);
         }
@@ -248,11 +248,11 @@ impl TcpChannel {
 }
 
 impl Shared {
-    /// What the node says of where it is dialled.
+    /// The address at which the node tells others to dial it.
     fn advertised(&self) -> String {
         match &self.options.advertise {
             Some(address) => address.clone(),
-            // Every address of this machine: the other side sees by which it came.
+            // Listening on all interfaces: the other side uses the IP address that the connection comes from.
             None if self.local.ip().is_unspecified() => format!(":{}", self.local.port()),
             None => self.local.to_string(),
         }

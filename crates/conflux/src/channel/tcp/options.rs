@@ -1,4 +1,4 @@
-//! What a TCP channel is told, and what it refuses to be told.
+//! The options of a TCP channel, and their validation.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::base::address::{Address, advertised};
 use crate::channel::Name;
 use crate::channel::error::{TcpError, check_name};
 
-/// Describes a [`TcpChannel`](super::TcpChannel).
+/// Options for a [`TcpChannel`](super::TcpChannel).
 #[derive(Clone, Debug)]
 pub struct TcpOptions {
     pub(super) listen: String,
@@ -26,7 +26,7 @@ pub struct TcpOptions {
 }
 
 impl TcpOptions {
-    /// Listen at `HOST:PORT`; port 0 takes any that is free.
+    /// Creates options that listen at `HOST:PORT`. Port 0 selects any free port.
     pub fn new(listen: impl Into<String>) -> TcpOptions {
         TcpOptions {
             listen: listen.into(),
@@ -41,54 +41,54 @@ impl TcpOptions {
         }
     }
 
-    /// Another node, and where it listens: `HOST:PORT`. The host is looked up anew at each connection.
+    /// Adds a peer that listens at `HOST:PORT`. The host is resolved again for each connection.
     pub fn peer(mut self, name: impl Into<Name>, address: impl Into<String>) -> Self {
         self.peers.insert(name.into(), address.into());
         self
     }
 
-    /// Where other nodes reach this one, if that is not where it listens: `HOST:PORT`. Nodes that do not have this one in
-    /// their options dial it there.
+    /// Sets the `HOST:PORT` at which other nodes reach this one, if it differs from the listen address. Nodes that do
+    /// not have this one in their options dial it there.
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertise = Some(address.into());
         self
     }
 
-    /// Encrypt, and take only nodes with a certificate of their name.
+    /// Enables TLS. Only nodes with a certificate for their name are accepted.
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.tls = Some(files);
         self
     }
 
-    /// Listen elsewhere than on the loopback interface although there is no TLS: whoever reaches the port can then be any
-    /// node, read everything and change everything.
+    /// Allows listening on a non-loopback address without TLS. Anyone who can reach the port can then impersonate any
+    /// node, and read and change everything.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
     }
 
-    /// How much waits for one peer.
+    /// Sets the limits of each peer's send queue.
     pub fn queue(mut self, limits: QueueLimits) -> Self {
         self.queue = limits;
         self
     }
 
-    /// How many nodes that are not in the options may be learned; 256 unless given. One more takes the place of one that
-    /// has no connection, or is refused.
+    /// Sets how many nodes that are not in the options may be learned. The default is 256. At the limit, a new node
+    /// replaces a learned node that has no connection, or is refused.
     pub fn learned_max(mut self, nodes: usize) -> Self {
         self.learned_max = nodes;
         self
     }
 
-    /// How often each side of a connection gives a sign of life, and after what silence it is given up; 1 s and 5 s
-    /// unless given. All nodes should have the same.
+    /// Sets the interval between keep-alives, and the silence after which a connection is closed. The defaults are 1 s
+    /// and 5 s. All nodes should use the same values.
     pub fn keep_alive(mut self, interval: Duration, silence_max: Duration) -> Self {
         self.keep_alive = interval;
         self.silence_max = silence_max;
         self
     }
 
-    /// Checks everything, and gives each address in one form.
+    /// Validates all options and normalizes the addresses.
     pub(super) fn checked(mut self) -> Result<TcpOptions, TcpError> {
         self.listen = address_of("the address to listen at", &self.listen, true)?;
         if let Some(advertise) = &mut self.advertise {
@@ -111,7 +111,7 @@ impl TcpOptions {
     }
 }
 
-/// Checks the address of another node, and gives it as `HOST:PORT`. The port is not 0.
+/// Validates the address of another node and returns it as `HOST:PORT`. The port must not be 0.
 pub(super) fn check_address(what: &str, address: &str) -> Result<String, TcpError> {
     address_of(what, address, false)
 }

@@ -1,4 +1,4 @@
-//! What a node knows of one other node, and has with it.
+//! The state that a node keeps for one peer: addresses, send queue and connections.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,74 +11,74 @@ use crate::channel::lock::lock;
 use crate::channel::outbox::Outbox;
 use crate::channel::{InboxLimits, Name};
 
-/// How much waits for one peer. A frame over either bound is lost.
+/// The capacity of one peer's send queue. A frame that would exceed either limit is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
-    /// The most frames waiting.
+    /// The maximum number of queued frames.
     pub frames_max: usize,
-    /// The most bytes waiting, counted over the frames.
+    /// The maximum total size of the queued frames, in bytes.
     pub bytes_max: usize,
 }
 
 impl Default for QueueLimits {
-    /// 65 536 frames and 320 MiB, as an inbox: all chunks of the largest message are sent at once.
+    /// 65,536 frames and 320 MiB, like an inbox, because all chunks of the largest message are sent at once.
     fn default() -> Self {
         QueueLimits { frames_max: 65_536, bytes_max: 320 * 1024 * 1024 }
     }
 }
 
-/// How one other node is connected, for people and metrics.
+/// The connection status of one peer, for display and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The node.
+    /// The peer's name.
     pub name: Name,
-    /// Where it is connected; while it is not, where it is dialled first.
+    /// The connected address or, while disconnected, the address that is dialled first.
     pub address: String,
-    /// It was not in the options: it connected, or another node told of it.
+    /// Whether the peer was learned rather than configured: it connected, or another node introduced it.
     pub learned: bool,
-    /// Frames can go there now.
+    /// Whether frames can currently be sent to the peer.
     pub sends: bool,
-    /// Frames can come from there now.
+    /// Whether frames can currently be received from the peer.
     pub hears: bool,
-    /// Why frames cannot go there, if an attempt failed since they last could.
+    /// Why the latest attempt to connect failed, if one failed since the last successful connection.
     pub trouble: Option<String>,
-    /// How often a connection to it was made.
+    /// The number of connections made to the peer.
     pub connections: u64,
-    /// Frames handed to the system. Some may have been lost with a connection.
+    /// Frames handed to the operating system. Some may have been lost when a connection broke.
     pub frames_sent: u64,
-    /// Frames that are known to be lost: the queue was full, an attempt to connect failed, a connection broke.
+    /// Frames known to be lost because the queue was full, an attempt to connect failed, or a connection broke.
     pub frames_lost: u64,
-    /// Frames that wait.
+    /// Frames queued for sending.
     pub frames_waiting: usize,
 }
 
 /// One other node.
 pub(super) struct Peer {
     pub(super) name: Name,
-    /// Its notes are answers to the question whether this node is there.
+    /// The notes are the nonces of the liveness probes to answer.
     pub(super) outbox: Outbox<u64>,
-    /// Whose frames are taken for this peer's: those of one connection at a time.
+    /// The one incoming connection whose frames are currently accepted as this peer's.
     ///
-    /// A newer connection of the same process takes the lane over. A connection of another process gets it only when the
-    /// earlier process does not answer any more. Whoever delivers holds the lock, and looks first whether the lane is still
-    /// its own: so nothing of an older connection comes behind something of a newer one.
+    /// A newer connection from the same process takes over the lane. A connection from another process gets it only if
+    /// the earlier process no longer answers. A connection delivers frames while holding this lock, after checking that
+    /// it still owns the lane, so a frame from an older connection never follows one from a newer connection.
     lane: Mutex<Option<Current>>,
-    /// Notified when it should be dialled now: it was heard, or its address is new.
+    /// Notified when the peer should be dialled immediately: it has connected, or its address has changed.
     pub(super) wake: Notify,
     state: Mutex<State>,
-    /// True: the node is to be let go.
+    /// Set to `true` to end the peer's connections.
     stop: watch::Sender<bool>,
 }
 
 struct State {
-    /// From the options, or as it was learned.
+    /// The configured or learned address.
     address: String,
     learned: bool,
-    /// Where it says itself that it is.
+    /// The address that the peer announced itself.
     advertised: Option<String>,
-    /// Where another node says that it is.
+    /// The address that another node announced for the peer.
     rumoured: Option<String>,
-    /// The address of the connection that is there.
+    /// The address of the open outgoing connection.
     connected: Option<String>,
     connections: u64,
     trouble: Option<String>,
@@ -105,7 +105,7 @@ impl Peer {
         }
     }
 
-    /// Ends its connections, once what waits was sent or a moment has passed.
+    /// Ends the peer's connections, once the queued frames are sent or a short timeout has passed.
     pub(super) fn stop(&self) {
         self.outbox.close();
         self.stop.send_replace(true);
@@ -116,14 +116,14 @@ impl Peer {
     }
 
     pub(super) async fn stopped(&self) {
-        // An error says that the sender is gone, and it is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    /// Where it is dialled: at its address, and where that fails at those that were announced since, for it may have moved.
+    /// The addresses to dial, in order: the peer's address, then the announced ones in case it has moved.
     ///
-    /// With certificates it shows who answers there. Without, anybody can say to be this peer. So what it announces is
-    /// taken while its frames are, and what others say of it is not.
+    /// With certificates, TLS verifies the node that answers. Without them, anyone can claim to be this peer. Its own
+    /// announcement is then used only while its frames are accepted, and announcements by other nodes are ignored.
     pub(super) fn addresses(&self, certified: bool) -> Vec<String> {
         let heard = self.is_heard();
         let state = lock(&self.state);
@@ -138,13 +138,13 @@ impl Peer {
         addresses
     }
 
-    /// Where others reach it: what it says itself, before what this node was told.
+    /// The address to pass to other nodes. The peer's own announcement takes precedence.
     pub(super) fn address_for_others(&self) -> String {
         let state = lock(&self.state);
         state.advertised.as_ref().unwrap_or(&state.address).clone()
     }
 
-    /// An address from the options. It is dialled there from now on.
+    /// Sets a configured address, which is dialled from now on.
     pub(super) fn configure(&self, address: &str) {
         let mut state = lock(&self.state);
         state.learned = false;
@@ -155,12 +155,12 @@ impl Peer {
         }
     }
 
-    /// An address that it says itself, or that another node told. One from the options is kept.
+    /// Records an address announced by the peer or by another node. A configured address is not replaced.
     pub(super) fn learn(&self, address: &str, from_itself: bool) {
         let mut state = lock(&self.state);
         let announced = if from_itself { &mut state.advertised } else { &mut state.rumoured };
         *announced = Some(address.into());
-        // What it says itself counts for more than what others say of it.
+        // The peer's own announcement takes precedence over those of other nodes.
         if state.learned && (from_itself || state.advertised.is_none()) {
             state.address = address.into();
         }
@@ -170,22 +170,22 @@ impl Peer {
         lock(&self.state).learned
     }
 
-    /// No connection either way.
+    /// Whether there is no connection in either direction.
     pub(super) fn is_idle(&self) -> bool {
         !self.is_connected() && !self.is_heard()
     }
 
-    /// Frames can go there now.
+    /// Whether the outgoing connection is open.
     pub(super) fn is_connected(&self) -> bool {
         lock(&self.state).connected.is_some()
     }
 
-    /// Frames can come from there now.
+    /// Whether an incoming connection holds the lane.
     fn is_heard(&self) -> bool {
         lock(&self.lane).is_some()
     }
 
-    /// Notes that it is connected at this address. True when there was trouble before.
+    /// Records a connection at this address. Returns `true` if the previous attempt had failed.
     pub(super) fn connected(&self, address: String) -> bool {
         let mut state = lock(&self.state);
         state.connected = Some(address);
@@ -197,7 +197,7 @@ impl Peer {
         lock(&self.state).connected = None;
     }
 
-    /// Notes why it is not connected. False when that is no news.
+    /// Records why connecting failed. Returns `false` if the reason is unchanged.
     pub(super) fn note(&self, trouble: &str) -> bool {
         let mut state = lock(&self.state);
         let news = state.trouble.as_deref() != Some(trouble);
@@ -226,10 +226,10 @@ impl Peer {
     }
 }
 
-/// How long a process has to say that it is still there when another one comes with its name.
+/// How long a connected process has to answer a liveness probe when another process claims its name.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
-/// The connection whose frames are taken for a peer's.
+/// The connection that holds a peer's lane.
 struct Current {
     claimant: Claimant,
     ask: mpsc::Sender<oneshot::Sender<()>>,
@@ -237,15 +237,15 @@ struct Current {
     _end: oneshot::Sender<()>,
 }
 
-/// What a connection says of itself when it claims a lane.
+/// The identity of a connection that claims a lane.
 pub(super) struct Claimant {
-    /// Which connection it is, of all that were accepted.
+    /// A unique number among all accepted connections.
     pub(super) connection: u64,
     /// As in the hello.
     pub(super) life: u64,
     /// As in the hello.
     pub(super) number: u64,
-    /// Where it comes from, for people.
+    /// The remote address, for error messages.
     pub(super) at: String,
 }
 
@@ -253,9 +253,9 @@ pub(super) struct Claimant {
 pub(super) struct Claim {
     peer: Arc<Peer>,
     connection: u64,
-    /// Questions whether the process is still there.
+    /// Requests to probe whether the remote process is still alive.
     pub(super) asks: mpsc::Receiver<oneshot::Sender<()>>,
-    /// Ends when a newer connection has the lane.
+    /// Completes when a newer connection takes the lane.
     pub(super) superseded: oneshot::Receiver<()>,
 }
 
@@ -279,7 +279,7 @@ impl Claim {
             };
             let (asked, answer) = oneshot::channel();
             let asking = async {
-                // An error says that the connection ended.
+                // An error means that the connection has ended.
                 asker.send(asked).await.ok()?;
                 answer.await.ok()
             };
@@ -311,7 +311,7 @@ impl Claim {
         Claim { peer: peer.clone(), connection, asks, superseded }
     }
 
-    /// Does something as the holder of the lane. False when it is not any more.
+    /// Runs `work` under the lane's lock if this connection still holds the lane. Returns `false` otherwise.
     pub(super) fn hold(&self, work: impl FnOnce()) -> bool {
         let lane = lock(&self.peer.lane);
         let own = lane.as_ref().is_some_and(|current| current.claimant.connection == self.connection);
@@ -384,11 +384,11 @@ mod tests {
         let reason = "another process is connected as \"b\" from somewhere, and alive: end one of the two, or give it another name";
         assert_eq!(refusal.reason, reason);
 
-        // It does not answer any more.
+        // The first connection no longer answers.
         let second = Claim::take(&peer, claimant(3, 8, 1)).await.expect("the first is silent");
         assert!(!first.hold(|| panic!("it was superseded")));
 
-        // It ends while it is asked.
+        // The holder's connection ends while it is being probed.
         let other = peer.clone();
         let taking = tokio::spawn(async move { Claim::take(&other, claimant(4, 9, 1)).await.is_ok() });
         tokio::task::yield_now().await;

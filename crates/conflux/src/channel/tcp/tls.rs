@@ -1,4 +1,4 @@
-//! Certificates: both sides show one, signed by the authority that all nodes share, for the node's name.
+//! Mutual TLS between nodes. Each side presents a certificate for its node name, signed by the CA that all nodes share.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,20 +27,20 @@ use crate::base::text_file::{self, CERTIFICATES_BYTES_MAX};
 use crate::channel::Name;
 use crate::channel::stream::Stream;
 
-/// Whether a node looks at its own certificate as others will.
+/// Whether a node validates its own certificate as its peers will.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Check {
-    /// So that a bad one is noticed here and not by refusals.
+    /// Validate it, so that a bad certificate is reported locally instead of through refusals.
     AsOthers,
-    /// For tests of what others do with a bad one.
+    /// Skip validation, to test how peers handle a bad certificate.
     #[cfg(test)]
     Nothing,
 }
 
-/// What the other side showed: its own certificate, and those between it and the authority.
+/// The chain that the other side presented: its own certificate, then any intermediates.
 pub(super) type Certificates = Vec<CertificateDer<'static>>;
 
-/// Certificates, ready for use.
+/// The loaded TLS configuration for accepting and dialling.
 pub(super) struct Tls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
@@ -94,7 +94,7 @@ impl Tls {
             .with_client_cert_verifier(from_nodes)
             .with_single_cert(certs.clone(), key.clone_key())
             .map_err(bad_pair)?;
-        // A resumed session would not look at certificates again, nor at files loaded since.
+        // Disable resumption: a resumed session would skip certificate checks and ignore reloaded files.
         serving.session_storage = Arc::new(NoServerSessionStorage {});
         serving.send_tls13_tickets = 0;
         let mut dialling = ClientConfig::builder_with_provider(provider)
@@ -115,7 +115,7 @@ impl Tls {
     }
 
     pub(super) async fn connect(&self, stream: TcpStream) -> io::Result<(Box<dyn Stream>, Certificates)> {
-        // Who answers is checked by `check_name`, where a mismatch can be told to the other side.
+        // The name is a placeholder. `check_name` verifies the peer later, when it can be told about a mismatch.
         let name = ServerName::try_from("node").expect("a DNS name");
         opened(self.connector.connect(name, stream).into_fallible().await.map(TlsStream::Client)).await
     }
@@ -124,21 +124,21 @@ impl Tls {
         opened(self.acceptor.accept(stream).into_fallible().await.map(TlsStream::Server)).await
     }
 
-    /// Whether the other side's certificate, which was verified, is for this node.
+    /// Checks that the other side's already verified certificate is issued for `node`.
     pub(super) fn check_name(&self, shown: &Certificates, node: &Name) -> Result<(), Refusal> {
         let shown = shown.first().expect("TLS asked for a certificate");
         check_name(shown, node).map_err(|reason| Refusal { kind: RefusalKind::Certificate, reason })
     }
 
-    /// Whether this node's own certificate is for its name.
+    /// Checks that this node's own certificate is issued for its name.
     pub(super) fn check_own_name(&self, node: &str) -> Result<(), TlsError> {
         check_name(&self.own, node).map_err(|reason| TlsError::WrongName { cert: self.file.clone(), reason })
     }
 }
 
-/// Why a certificate is not for this node.
+/// Checks that a certificate is issued for `node`. The error describes the mismatch.
 fn check_name(certificate: &CertificateDer<'_>, node: &str) -> Result<(), String> {
-    // It was verified, so it can be read; were it otherwise, it would be for nobody.
+    // A verified certificate always parses. If it does not, it matches no name.
     let Ok(certificate) = webpki::EndEntityCert::try_from(certificate) else {
         return Err(format!("the certificate of {node:?} cannot be read"));
     };
@@ -159,7 +159,7 @@ fn check_name(certificate: &CertificateDer<'_>, node: &str) -> Result<(), String
     ))
 }
 
-/// Takes every certificate that an authority signed for a server, whatever name is in it.
+/// Accepts any server certificate signed by a trusted CA, regardless of the names in it.
 #[derive(Debug)]
 struct SignedByAuthority {
     roots: Arc<RootCertStore>,
@@ -214,7 +214,7 @@ impl ServerCertVerifier for SignedByAuthority {
     }
 }
 
-/// The certificates of a file; at least one.
+/// Reads the certificates in a file, which must contain at least one.
 fn certificates(file: &Path, what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = text_file::read_bytes(file, CERTIFICATES_BYTES_MAX).map_err(|error| TlsError::Read {
         file: file.into(),
@@ -225,7 +225,7 @@ fn certificates(file: &Path, what: &'static str) -> Result<Vec<CertificateDer<'s
     pem::certificates(&bytes).map_err(bad)
 }
 
-/// What came of a handshake. Where it failed, the other side can read the alert that says why.
+/// Completes a handshake. On failure, closes the connection so that the other side can read the TLS alert.
 async fn opened(
     handshake: Result<TlsStream<TcpStream>, (io::Error, TcpStream)>,
 ) -> io::Result<(Box<dyn Stream>, Certificates)> {
@@ -241,7 +241,7 @@ async fn opened(
     }
 }
 
-/// What went wrong with a connection, in words for people.
+/// Describes a connection error in human-readable form.
 pub(super) fn explain(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     inner.map_or_else(|| error.to_string(), |error| rustls_text(error, "the other side's certificate"))
@@ -283,7 +283,7 @@ fn rustls_text(error: &rustls::Error, certificate: &str) -> String {
                     "{certificate} was signed in a way that is not supported: an authority's key must be ECDSA on the curve \
                      P-256 or P-384, Ed25519, or RSA of 2048 bits or more"
                 ),
-                // The variant of webpki's error comes boxed.
+                // The webpki error is boxed, so match on its text.
                 Bad::Other(_) if error.to_string().contains("CaUsedAsEndEntity") => format!(
                     "{certificate} is an authority's own, and not a node's: the node's certificate comes first in the file, and \
                      those between it and the authority follow"

@@ -1,4 +1,4 @@
-//! In the place of TLS between nodes, where this library is built without it.
+//! A stub that replaces TLS between nodes in builds without the `tls` feature.
 
 use std::io;
 
@@ -15,7 +15,7 @@ pub(super) enum Check {
 
 pub(super) type Certificates = ();
 
-/// There is none.
+/// Uninhabited: `load` always fails.
 pub(super) enum Tls {}
 
 impl Tls {

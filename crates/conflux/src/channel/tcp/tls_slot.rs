@@ -1,4 +1,4 @@
-//! The certificates in use, which can be loaded anew.
+//! The certificates in use, which can be reloaded at run time.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,11 +7,11 @@ use super::tls::{Check, Tls};
 use crate::channel::lock::lock;
 
 impl TlsFiles {
-    /// Whether a node of this name can use them now: they can be read, belong together, are not expired, and the
-    /// certificate is for the node.
+    /// Checks that the named node can use these files now: they are readable, they belong together, they have not
+    /// expired, and the certificate is issued for the node.
     ///
     /// # Errors
-    /// What is wrong, with the file's name.
+    /// Returns the problem, with the name of the file.
     pub fn check(&self, node: &str) -> Result<(), TlsError> {
         Tls::load(self, Check::AsOthers)?.check_own_name(node)
     }
@@ -32,7 +32,7 @@ impl TlsSlot {
         lock(&self.current).clone()
     }
 
-    /// Reads the files again. On an error what is in use stays.
+    /// Reloads the files. On error, the previous certificates stay in use.
     pub(super) fn reload(&self, node: Option<&str>) -> Result<(), TlsError> {
         let files = self.files.as_ref().ok_or(TlsError::NotConfigured)?;
         let tls = Tls::load(files, Check::AsOthers)?;

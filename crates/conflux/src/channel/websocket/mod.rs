@@ -1,8 +1,8 @@
-//! A channel over websockets, by a relay: for nodes that cannot be reached, but can dial out.
+//! A channel over websockets through a relay, for nodes that can dial out but cannot accept connections.
 //!
-//! Every node dials a [`Relay`] and names a room by the path of the address. What one sends the relay passes on to the
-//! others of the room. The relay is trusted with nothing but its work: nodes sign what they send with the
-//! [cluster's key](ClusterKey), and take nothing that was recorded and is sent again.
+//! Every node dials a [`Relay`] and selects a room with the path of the address. The relay forwards a node's messages
+//! to the other nodes in the room. The relay is trusted only to deliver messages.
+//! Nodes sign them with the [cluster's key](ClusterKey) and reject replays.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -53,12 +53,12 @@ use super::stream::{Stream, connect};
 use super::{Attachment, Channel, ChannelError, Name};
 use crate::base::address::shown;
 
-/// Where a node says its name to the relay, in hexadecimal digits: so the relay need not send it what is for others.
+/// The header with the node's hex-encoded name. It lets the relay skip messages addressed to other nodes.
 const NODE_HEADER: &str = "conflux-node";
 
 const ROOM_BYTES_MAX: usize = 256;
 
-/// Describes a [`WebsocketChannel`].
+/// Options for a [`WebsocketChannel`].
 #[derive(Clone, Debug)]
 pub struct WebsocketOptions {
     address: String,
@@ -69,38 +69,38 @@ pub struct WebsocketOptions {
 }
 
 impl WebsocketOptions {
-    /// The room: `ws://HOST:PORT/ROOM`, or `wss://HOST/ROOM` for a relay behind a server that does TLS.
+    /// Creates options for a room: `ws://HOST:PORT/ROOM`, or `wss://HOST/ROOM` for a relay behind a TLS proxy.
     pub fn new(address: impl Into<String>) -> WebsocketOptions {
         WebsocketOptions { address: address.into(), key: None, token: None, ca: None, insecure: false }
     }
 
-    /// What the nodes sign with.
+    /// Sets the key with which the nodes sign their messages.
     pub fn key(mut self, key: ClusterKey) -> Self {
         self.key = Some(key);
         self
     }
 
-    /// What the relay wants to see before it lets anybody into the room. Without `wss` others can read it on its way.
+    /// Sets the token that the relay requires for the room. Without `wss`, others can read it in transit.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(token.into());
         self
     }
 
-    /// The authorities that sign the certificate of the relay's server, in a PEM file. Those of the web unless given.
+    /// Sets the PEM file of the CAs that may sign the relay server's certificate. The default is the web PKI roots.
     pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
         self.ca = Some(file.into());
         self
     }
 
-    /// Go without a key although the relay is on another machine: whoever gets into the room can be any node.
+    /// Allows a relay on another machine without a key. Anyone who can enter the room can then impersonate any node.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
     }
 }
 
-/// A channel by a relay. It serves every node that is attached through it, each with a connection of its own. Clones are
-/// the same channel. See the [module](self).
+/// A channel through a relay. It serves any number of nodes, each with its own connection. Clones share the same
+/// channel. See the [module](self).
 #[derive(Clone)]
 pub struct WebsocketChannel {
     room: Arc<Room>,
@@ -108,7 +108,7 @@ pub struct WebsocketChannel {
     stations: Arc<Stations>,
 }
 
-/// Where a room is.
+/// The connection details of a room.
 struct Room {
     uri: Uri,
     /// `HOST:PORT`.
@@ -118,10 +118,10 @@ struct Room {
 }
 
 impl WebsocketChannel {
-    /// A channel by a relay, which is not connected before a node is attached.
+    /// Creates the channel. It does not connect until a node is attached.
     ///
     /// # Errors
-    /// When the address is none, when the relay is on another machine and there is no key, and when the authorities' file
+    /// Fails if the address is invalid, if the relay is on another machine and there is no key, or if the CA file
     /// cannot be used.
     pub fn new(options: WebsocketOptions) -> Result<WebsocketChannel, SharedError> {
         let bad = || SharedError::BadAddress {
@@ -152,7 +152,7 @@ impl WebsocketChannel {
         Ok(WebsocketChannel { room: Arc::new(room), signer, stations: Arc::default() })
     }
 
-    /// The relay and the room there, as it was given, but for a password.
+    /// Returns the address of the relay and the room, without any user name or password.
     pub fn address(&self) -> String {
         let uri = &self.room.uri;
         let authority = uri.authority().map(|authority| authority.as_str()).unwrap_or_default();
@@ -160,12 +160,13 @@ impl WebsocketChannel {
         format!("{}://{place}{}", uri.scheme_str().unwrap_or_default(), uri.path())
     }
 
-    /// How the nodes that are attached through this channel are connected.
+    /// Returns the connection status of each node attached through this channel.
     pub fn status(&self) -> Vec<SharedStatus> {
         self.stations.status()
     }
 
-    /// Detach every node, for good: who attaches afterwards gets [`ChannelError::Closed`]. Returns when what waited was sent, or a moment has passed.
+    /// Permanently detaches every node. Later attempts to attach fail with [`ChannelError::Closed`]. Returns once the
+    /// queued frames are sent or a short timeout has passed.
     pub async fn close(&self) {
         self.stations.close().await;
     }
@@ -237,13 +238,13 @@ impl LinkSender for Sender {
     }
 
     fn beat(&mut self) -> BoxFuture<'_, Result<(), String>> {
-        // The relay answers, so something comes.
+        // The relay answers with a pong, which keeps the connection from timing out.
         Box::pin(async move { self.0.send(Message::Ping(Bytes::new())).await.map_err(|error| error.to_string()) })
     }
 
     fn close(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // It is gone in any case.
+            // The connection is dropped whether or not this succeeds.
             let _ = self.0.close().await;
         })
     }

@@ -1,4 +1,4 @@
-//! The relay: a server that passes on what comes, room by room, and understands nothing of it.
+//! The relay: a server that forwards messages within each room, reading only their recipient.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +30,8 @@ use crate::channel::{Inbox, NAME_BYTES_MAX, Name};
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 
-/// How many handshakes may be under way: who has shown no token yet takes no place from those who have.
+/// The maximum number of concurrent handshakes. The limit is separate, so that clients that have not yet shown a token
+/// cannot take the slots of those that have.
 const HANDSHAKES_MAX: usize = 128;
 
 const TOKEN_BYTES_MIN: usize = 16;
@@ -41,15 +42,15 @@ const WAITING_BYTES_MAX: usize = 1 << 30;
 
 const ROOMS_BYTES_MAX: u64 = 1 << 20;
 
-/// How long to wait when the system gives no more sockets.
+/// The pause after a failed `accept`, such as when the system has run out of sockets.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// How much is sent before the system is made to take it.
+/// The approximate number of bytes written between flushes.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Describes a [`Relay`].
+/// Options for a [`Relay`].
 #[derive(Clone, Debug)]
 pub struct RelayOptions {
     listen: String,
@@ -61,7 +62,7 @@ pub struct RelayOptions {
 }
 
 impl RelayOptions {
-    /// Listen at `HOST:PORT`; port 0 takes any that is free.
+    /// Creates options that listen at `HOST:PORT`. Port 0 selects any free port.
     pub fn new(listen: impl Into<String>) -> RelayOptions {
         RelayOptions {
             listen: listen.into(),
@@ -73,18 +74,19 @@ impl RelayOptions {
         }
     }
 
-    /// A room, and the token that lets nodes in, of at least 16 bytes. With one, there are no rooms but those that have one.
+    /// Adds a room and the token, of at least 16 bytes, that admits nodes to it. Once any room has a token, only rooms
+    /// with a token exist.
     pub fn room(mut self, room: impl Into<String>, token: impl Into<String>) -> Self {
         self.tokens.get_or_insert_default().insert(room.into().trim_matches('/').into(), token.into());
         self
     }
 
-    /// Rooms and their tokens from a file: a line for each, the room, a space, and the token. A line that begins with `#`
-    /// is a comment.
+    /// Adds rooms and tokens from a file. Each line holds a room, a space and a token. Lines that begin with `#` are
+    /// comments.
     ///
     /// # Errors
-    /// When the file cannot be read, and with the line that is no room and token, has a token of fewer than 16 bytes, or a
-    /// room that had one before.
+    /// Fails if the file cannot be read. Also fails, with the line number, if a line is malformed, has a token shorter
+    /// than 16 bytes, or names a room that already has a token.
     pub fn rooms_from_file(mut self, path: impl AsRef<Path>) -> Result<Self, RelayError> {
         let path = path.as_ref();
         let file = || secret::shown(path);
@@ -117,56 +119,56 @@ impl RelayOptions {
         Ok(self)
     }
 
-    /// Listen elsewhere than on the loopback interface although there are no tokens: whoever reaches the port can be in
-    /// any room.
+    /// Allows listening on a non-loopback address without tokens. Anyone who can reach the port can then enter any
+    /// room.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
     }
 
-    /// How many connections there may be; 1024 unless given.
+    /// Sets the maximum number of connections. The default is 1024.
     pub fn connections_max(mut self, connections: usize) -> Self {
         self.connections_max = connections;
         self
     }
 
-    /// How many connections there may be in one room; 64 unless given.
+    /// Sets the maximum number of connections in one room. The default is 64.
     pub fn guests_max(mut self, guests: usize) -> Self {
         self.guests_max = guests;
         self
     }
 
-    /// How many bytes may wait for all nodes together that are too slow to take them; 1 GiB unless given, and 320 MiB for
-    /// each at most. What does not fit is lost.
+    /// Sets the maximum number of bytes queued for all slow nodes together. The default is 1 GiB. Each node is also
+    /// limited to 320 MiB. Messages that do not fit are dropped.
     pub fn waiting_bytes_max(mut self, bytes: usize) -> Self {
         self.waiting_bytes_max = bytes;
         self
     }
 }
 
-/// Why there is no relay.
+/// An error from configuring or starting a relay.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RelayError {
-    /// The tokens cannot be read.
+    /// The token file cannot be read.
     #[error("{file}: {error}")]
     Read {
         /// The file.
         file: String,
-        /// What the system says.
+        /// The I/O error.
         error: io::Error,
     },
-    /// A line is none.
+    /// A line of the token file is invalid.
     #[error("{file}, line {line}: {what}")]
     BadLine {
         /// The file.
         file: String,
-        /// The line, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// What is wrong with it, and what to do.
+        /// The problem and how to fix it.
         what: &'static str,
     },
-    /// A token would let in whoever guesses it.
+    /// A token is short enough to be guessed.
     #[error("the token of the room {room:?} has {len} bytes: it must have at least 16")]
     ShortToken {
         /// The room.
@@ -174,27 +176,29 @@ pub enum RelayError {
         /// The length of the token.
         len: usize,
     },
-    /// Whoever reaches it could use it.
+    /// Other machines could reach the relay, and there are no tokens.
     #[error(
         "{address} can be reached from other machines: give the rooms tokens (--token-file), or say that anyone who reaches it \
          may use it (--insecure), or listen at 127.0.0.1"
     )]
     Insecure {
-        /// Where it was to listen.
+        /// The listen address.
         address: SocketAddr,
     },
-    /// The system does not let us listen there.
+    /// Resolving or binding the listen address failed.
     #[error("cannot listen at {address}: {error}; choose another address or port")]
     Listen {
-        /// Where.
+        /// The listen address.
         address: String,
-        /// What the system says.
+        /// The operating system's error.
         error: io::Error,
     },
 }
 
-/// A server that passes on what nodes send, to the others in the same room. By plain HTTP it answers `/healthz`. It needs no
-/// key and can read no more than who sends to whom and the frames themselves, which are signed but not encrypted.
+/// A server that forwards each node's messages to the other nodes in the same room.
+///
+/// It also answers plain HTTP requests for `/healthz`. It does not need the cluster key. It can see senders, recipients
+/// and the frames themselves, which are signed but not encrypted.
 #[derive(Debug)]
 pub struct Relay {
     local: SocketAddr,
@@ -207,11 +211,11 @@ struct Server {
 }
 
 impl Relay {
-    /// Listens and serves, until it is dropped.
+    /// Starts a relay, which serves until it is dropped.
     ///
     /// # Errors
-    /// When the address cannot be listened at, when others could reach it and nothing says that they may, and when a token
-    /// is too short.
+    /// Fails if the address cannot be bound, if a token is too short, or if other machines could reach the address and
+    /// there are neither tokens nor `insecure`.
     pub async fn bind(options: RelayOptions) -> Result<Relay, RelayError> {
         let tokens = options.tokens.iter().flatten();
         if let Some((room, token)) = tokens.into_iter().find(|(_, token)| token.len() < TOKEN_BYTES_MIN) {
@@ -231,15 +235,15 @@ impl Relay {
         Ok(Relay { local, task })
     }
 
-    /// Where it listens: with the port that was taken, if that was left open.
+    /// Returns the listen address, with the actual port if port 0 was requested.
     pub fn local_address(&self) -> SocketAddr {
         self.local
     }
 
-    /// Ends it. When this returns, the port is free.
+    /// Stops the relay. The port is released when this returns.
     pub async fn close(mut self) {
         self.task.abort();
-        // It says that it was aborted.
+        // The error only reports the abort.
         let _ = (&mut self.task).await;
     }
 }
@@ -267,7 +271,7 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
                 continue;
             }
         };
-        // Who waits here for longer than a moment is not waited for: others come and go.
+        // Drop the connection instead of waiting for a slot, so that slow handshakes do not block the accept loop.
         let Ok(waiting) = doorstep.clone().try_acquire_owned() else {
             tracing::debug!("{from} is let go: {HANDSHAKES_MAX} handshakes are under way");
             continue;
@@ -290,7 +294,7 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
     }
 }
 
-/// A guest who is let in.
+/// An admitted node.
 struct Entry {
     room: String,
     name: Name,
@@ -298,7 +302,7 @@ struct Entry {
     inbox: Inbox,
 }
 
-/// Looks at the request of a guest.
+/// Checks a node's upgrade request.
 struct Doorkeeper<'a> {
     server: &'a Server,
     entry: &'a mut Option<Entry>,
@@ -322,7 +326,7 @@ impl Callback for Doorkeeper<'_> {
 
 impl Server {
     fn admit(&self, path: &str, headers: &HeaderMap) -> Result<Entry, (StatusCode, &'static str)> {
-        // Browsers say which page asks, and nodes are no pages: one could be on a relay of this machine without a token.
+        // Browsers send `Origin`, and nodes do not. A web page could otherwise reach a local relay that has no tokens.
         if headers.contains_key("Origin") {
             return Err((StatusCode::FORBIDDEN, "pages in a browser are not let in"));
         }
@@ -335,13 +339,13 @@ impl Server {
             let shown = shown.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
             let good = tokens.get(room).is_some_and(|token| token.as_bytes().ct_eq(shown.as_bytes()).into());
             if !good {
-                // The same for a room that there is not.
+                // An unknown room gets the same answer.
                 return Err((StatusCode::UNAUTHORIZED, "the token is not that of the room"));
             }
         }
         let name = headers.get(NODE_HEADER).map(|value| value.as_bytes()).unwrap_or_default();
         let name = from_hex(name).ok_or((StatusCode::BAD_REQUEST, "the node's name is not in hexadecimal digits"))?;
-        // Who has no name would hear what is for others.
+        // A node without a name would receive messages meant for others.
         if name.is_empty() {
             return Err((StatusCode::BAD_REQUEST, "the node does not say its name"));
         }
@@ -350,7 +354,7 @@ impl Server {
         Ok(Entry { room: room.into(), name, seat, inbox })
     }
 
-    /// Lets a node in, or answers what asks by plain HTTP: a load balancer, or a person with a browser.
+    /// Admits a node, or answers a plain HTTP request from a load balancer or a browser.
     async fn answer(&self, mut stream: TcpStream) -> Result<Option<(Socket, Entry)>, tungstenite::Error> {
         stream.set_nodelay(true)?;
         let head = read_head(&mut stream).await?;
@@ -369,7 +373,7 @@ impl Server {
     }
 }
 
-/// The head of a request, with what may have come behind it; or the beginning of what is none.
+/// Reads the head of a request, and possibly some bytes after it. Stops early if the input is clearly not HTTP.
 async fn read_head(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut head = Vec::with_capacity(1024);
     let is_whole = |head: &[u8]| head.windows(4).any(|bytes| bytes == b"\r\n\r\n");
@@ -381,7 +385,7 @@ async fn read_head(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// What is answered to a request that is none for a websocket.
+/// The response to a plain HTTP request. `None` for a websocket upgrade, or for input that is not HTTP.
 fn plain_answer(head: &[u8]) -> Option<String> {
     let head = String::from_utf8_lossy(head);
     let (request, headers) = head.split_once("\r\n")?;
@@ -407,7 +411,7 @@ fn plain_answer(head: &[u8]) -> Option<String> {
     Some(format!("HTTP/1.1 {status}\r\n{more}content-length: {length}\r\nconnection: close\r\n\r\n{body}"))
 }
 
-/// Passes on what comes, and what others send, until one side ends it. The error says why.
+/// Forwards messages in both directions until one side ends the connection. The error gives the reason.
 async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), String> {
     let (mut sink, mut stream) = socket.split();
     let hearing = async {
@@ -436,7 +440,7 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
                     None => return Ok(()),
                 },
             };
-            // One that takes nothing for so long is as good as gone.
+            // A node that reads nothing for this long is considered gone.
             let sending = send_with_more(&mut sink, first, &mut inbox);
             match timeout(SILENCE_MAX, sending).await {
                 Ok(sent) => sent.map_err(|error| error.to_string())?,
@@ -451,13 +455,13 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
     };
     if let Err(reason) = &end {
         let close = CloseFrame { code: CloseCode::Policy, reason: reason.as_str().into() };
-        // It may not hear it any more.
+        // The node may no longer be listening.
         let _ = timeout(Duration::from_secs(1), sink.send(Message::Close(Some(close)))).await;
     }
     end
 }
 
-/// Sends a message, and with it what else waits.
+/// Sends a message, followed by a batch of other queued messages.
 async fn send_with_more(
     sink: &mut (impl SinkExt<Message, Error = tungstenite::Error> + Unpin),
     first: Message,

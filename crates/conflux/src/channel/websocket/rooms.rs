@@ -1,4 +1,4 @@
-//! Who is in which room of a relay.
+//! The rooms of a relay and the nodes in them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,12 +10,12 @@ use crate::channel::lock::lock;
 use crate::channel::shared::envelope::addressee;
 use crate::channel::{Deliver, Inbox, InboxLimits, Message, Name};
 
-/// All rooms. One is there while somebody is in it.
+/// All rooms. A room exists while it has at least one node.
 pub(super) struct Rooms {
     inner: Mutex<Inner>,
-    /// The most in all rooms.
+    /// The maximum number of nodes in all rooms together.
     connections_max: usize,
-    /// The most in one room.
+    /// The maximum number of nodes in one room.
     guests_max: usize,
     waiting: Arc<Budget>,
 }
@@ -37,7 +37,7 @@ struct Guest {
     deliver: Deliver,
 }
 
-/// A place in a room; given up when dropped.
+/// A node's membership in a room. Dropping it leaves the room.
 pub(super) struct Seat {
     rooms: Arc<Rooms>,
     room: String,
@@ -54,7 +54,7 @@ impl Rooms {
         }
     }
 
-    /// Enters a room. What others send comes out of the inbox. An error says what is full.
+    /// Enters a room. The inbox receives the other nodes' messages. The error says which limit was reached.
     pub(super) fn enter(self: &Arc<Self>, room: &str, name: Name) -> Result<(Seat, Inbox), &'static str> {
         let (deliver, inbox) = Inbox::within(InboxLimits::default(), Some(self.waiting.clone()));
         let mut inner = lock(&self.inner);
@@ -71,21 +71,22 @@ impl Rooms {
         Ok((Seat { rooms: self.clone(), room: room.into(), number }, inbox))
     }
 
-    /// How many are in all rooms.
+    /// The number of nodes in all rooms.
     pub(super) fn guests(&self) -> usize {
         lock(&self.inner).guests()
     }
 }
 
 impl Seat {
-    /// Passes something on: to those of the name that it is for, or to all others. False when it is none of ours.
+    /// Forwards an envelope to the nodes with the recipient's name or, for a broadcast, to all others. Returns `false`
+    /// if the bytes are not an envelope.
     pub(super) fn pass_on(&self, bytes: &Bytes) -> bool {
         let Ok((to, _)) = addressee(bytes) else { return false };
         let inner = lock(&self.rooms.inner);
         let guests = inner.rooms.get(&self.room).into_iter().flatten();
         for (_, guest) in guests.filter(|(number, _)| **number != self.number) {
             if to.is_empty() || *guest.name == *to {
-                // What does not fit is lost.
+                // A message that does not fit is dropped.
                 guest.deliver.deliver(Message { from: guest.name.clone(), frame: bytes.clone() });
             }
         }

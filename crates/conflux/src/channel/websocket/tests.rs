@@ -25,7 +25,7 @@ fn channel(options: WebsocketOptions) -> WebsocketChannel {
     WebsocketChannel::new(options).expect("the options are good")
 }
 
-/// Waits until the status of a node is as wanted.
+/// Waits until the status of some node satisfies `wanted`.
 async fn until(channel: &WebsocketChannel, wanted: impl Fn(&SharedStatus) -> bool) -> SharedStatus {
     let status = testing::until(|| channel.status(), |nodes| nodes.iter().any(&wanted)).await;
     status.into_iter().find(wanted).expect("it was wanted")
@@ -87,7 +87,7 @@ async fn without_the_key_nobody_is_heard() {
     let stranger = ClusterKey::new(*b"some other cluster's key").expect("it is long enough");
     for theirs in [options(relay.local_address()).key(stranger), options(relay.local_address())] {
         let theirs = channel(theirs);
-        // The name is taken, but not as far as this key goes.
+        // The name is taken, but a node with another key cannot tell.
         let imposter = attach(&theirs, "a").await;
         imposter.port.send(&"b".into(), "take this".into());
         let refused = until(&ours, |status| &*status.name == "b" && status.refused > 0).await;
@@ -102,9 +102,9 @@ async fn without_the_key_nobody_is_heard() {
 async fn what_was_recorded_is_not_heard_again() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
-    // One without the key who listens in, and sends all again that he heard.
+    // An eavesdropper without the key, which replays everything it receives.
     let room = WebsocketChannel::new(options(relay.local_address())).expect("the options are good").room;
-    // It says that it is the one for whom the frames are: names are free to take for who only listens.
+    // It uses the recipient's name: a client that only listens can choose any name.
     let (mut sink, mut stream) = room.dial(&"b".into()).await.expect("anybody is let in").split();
     let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
     reach(&a, &mut b).await;
@@ -120,7 +120,7 @@ async fn what_was_recorded_is_not_heard_again() {
             sink.send(Message::Binary(bytes.clone())).await.expect("the relay is there");
         }
         assert!(reach(&a, &mut b).await.is_empty());
-        // To one who forgot, too.
+        // Also replay to a node that has forgotten the messages.
         drop(b);
         b = attach(&ours, "b").await;
     }
@@ -148,7 +148,7 @@ async fn a_channel_is_closed_for_good() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
     let mut attaching = Box::pin(ours.attach("a".into()));
-    // Once the relay was asked, it claims its name for half a second.
+    // After connecting to the relay, the node spends half a second claiming its name.
     assert!(timeout(Duration::from_millis(20), &mut attaching).await.is_err());
     ours.close().await;
     assert!(matches!(attaching.await, Err(ChannelError::Closed)));
@@ -178,7 +178,7 @@ async fn senseless_requests_and_bytes_do_no_harm() {
         timeout(PATIENCE, ended).await.expect("it is ended");
     }
     let mut socket = room.dial(&"z".into()).await.expect("anybody is let in");
-    // More than the relay takes.
+    // Larger than the relay's limit.
     let _ = socket.send(Message::Binary(vec![1; ENVELOPE_BYTES_MAX + 1].into())).await;
     let ended = async { while let Some(Ok(_)) = socket.next().await {} };
     timeout(PATIENCE, ended).await.expect("it is ended");
@@ -240,7 +240,7 @@ async fn bad_options_say_what_came_and_what_is_allowed() {
     }
 }
 
-/// Asks as a browser or another program may, and gives the first line of the answer.
+/// Sends a request as a browser or another program might, and returns the first line of the response.
 async fn ask(relay: &Relay, headers: &str) -> String {
     let mut raw = TcpStream::connect(relay.local_address()).await.expect("it listens");
     let request = format!(
@@ -272,7 +272,7 @@ async fn plain_http_is_answered() {
         assert!(other.starts_with("HTTP/1.1 426 ") && other.contains("\r\nupgrade: websocket\r\n"), "{other}");
         assert!(other.contains("ws://HOST:PORT/ROOM"), "{other}");
     }
-    // What is no HTTP is let go at once.
+    // A connection that does not speak HTTP is closed immediately.
     let mut raw = TcpStream::connect(relay.local_address()).await.expect("it listens");
     raw.write_all(b"\x16\x03\x01").await.expect("it is taken");
     let begun = std::time::Instant::now();
@@ -324,14 +324,14 @@ async fn a_relay_behind_tls_is_reached_by_its_certificate() {
     let directory = tempfile::tempdir().expect("it can be made");
     let ca = directory.path().join("ca.pem");
     std::fs::write(&ca, made.cert.pem()).expect("it is writable");
-    // As a load balancer of some years ago.
+    // Only TLS 1.2, like an older load balancer.
     let config = rustls::ServerConfig::builder_with_provider(crate::base::crypto::provider())
         .with_protocol_versions(&[&TLS12])
         .expect("the provider has what TLS needs")
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], made.signing_key.into())
         .expect("the two belong together");
-    // What stands in front of the relay.
+    // The TLS proxy in front of the relay.
     let front = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = front.local_addr().expect("it is bound");
     let (acceptor, behind) = (tokio_rustls::TlsAcceptor::from(Arc::new(config)), relay.local_address());

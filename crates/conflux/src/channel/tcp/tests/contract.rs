@@ -1,4 +1,4 @@
-//! The contract of all channels, with an endpoint for each name.
+//! Runs the channel contract against TCP, with one endpoint for each name.
 
 use super::secured::Authority;
 use super::*;
@@ -42,7 +42,7 @@ async fn plain() -> Option<Arc<dyn Channel>> {
 async fn secured() -> Option<Arc<dyn Channel>> {
     let authority = Authority::new();
     let options = move |name: &str| {
-        // A name that cannot be a node's has no certificate either.
+        // An invalid node name cannot have a certificate either.
         let files = authority.files(if check_name(name).is_ok() { name } else { "nobody" });
         loopback().tls(files)
     };

@@ -1,4 +1,4 @@
-//! Whatever comes from the network: nothing panics, nothing grows, and nobody else waits.
+//! Tests that arbitrary network input causes no panic, no unbounded growth, and no delay for other peers.
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -6,7 +6,7 @@ use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
 
-/// A node, and a peer that has to be heard throughout.
+/// A node, and a peer whose frames must keep arriving throughout the test.
 async fn besieged() -> (TcpChannel, Attachment, Attachment) {
     let ((channel_a, a), (_, b)) = pair(loopback).await;
     (channel_a, a, b)
@@ -30,7 +30,7 @@ async fn senseless_bytes_are_let_go() {
             _ => {
                 let (raw, welcome) = Raw::greet(&channel, "stranger", "a", case, 1).await;
                 assert!(matches!(welcome, Opening::Welcome(_)));
-                // No frame of any length: what is allowed would be waited for.
+                // Rule out the frame kind: the node would wait for the payload of a frame with a valid length.
                 bytes[0] |= 2;
                 raw
             }
@@ -44,7 +44,7 @@ async fn senseless_bytes_are_let_go() {
 }
 
 impl Raw {
-    /// Reads to the end, whatever comes.
+    /// Reads and discards data until the connection ends.
     async fn drain(&mut self) {
         let mut sink = tokio::io::sink();
         let _ = timeout(PATIENCE, tokio::io::copy(&mut self.stream, &mut sink)).await.expect("the connection is ended");
@@ -86,7 +86,7 @@ async fn those_who_begin_a_handshake_and_say_no_more_do_not_keep_others_out() {
     let begun = std::time::Instant::now();
     reach(&b, &mut a).await;
     assert!(begun.elapsed() < super::handshake::HANDSHAKE_TIME, "it waited for the others: {:?}", begun.elapsed());
-    // All are let go after a while.
+    // All silent connections are eventually closed.
     for raw in &mut silent {
         raw.drain().await;
     }

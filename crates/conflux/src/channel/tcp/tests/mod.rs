@@ -41,7 +41,7 @@ fn status(channel: &TcpChannel, peer: &str) -> Option<PeerStatus> {
     channel.peers().into_iter().find(|status| &*status.name == peer)
 }
 
-/// Waits until what the channel says of a peer is as wanted.
+/// Waits until the status of a peer satisfies `wanted`.
 async fn until(channel: &TcpChannel, peer: &str, wanted: impl Fn(&PeerStatus) -> bool) -> PeerStatus {
     let status = testing::until(|| status(channel, peer), |status| status.as_ref().is_some_and(&wanted)).await;
     status.expect("it was wanted")
@@ -52,7 +52,7 @@ async fn trouble(channel: &TcpChannel, peer: &str, part: &str) -> String {
     until(channel, peer, has).await.trouble.expect("it was looked at")
 }
 
-/// The other end of a connection, by hand.
+/// The remote end of a connection, driven directly by the test.
 struct Raw {
     stream: TcpStream,
     records: Records,
@@ -95,7 +95,7 @@ impl Raw {
         timeout(PATIENCE, reading).await.expect("it is answered")
     }
 
-    /// The next record that is no sign of life.
+    /// The next record that is not a keep-alive.
     async fn record(&mut self) -> Option<Record> {
         let reading = async {
             loop {
@@ -210,7 +210,7 @@ async fn without_certificates_only_loopback_is_listened_at() {
         }
     }
     let channel = bind(TcpOptions::new("0.0.0.0:0").insecure(true)).await;
-    // It says `:PORT`, and is dialled back where it came from.
+    // The node advertises `:PORT`, and is dialled back at the IP address that it connected from.
     let other = bind(loopback()).await;
     channel.set_peer("b", other.local_address().to_string()).expect("it is good");
     let (_a, mut b) = (attach(&channel, "a").await, attach(&other, "b").await);

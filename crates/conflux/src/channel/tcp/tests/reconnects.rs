@@ -1,4 +1,4 @@
-//! Connections that break, stall, and come back.
+//! Tests of connections that break, stall and recover.
 
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::channel::Trouble;
 
-/// Passes on what comes, over connections that all break when `cuts` changes.
+/// A proxy whose connections all break when `cuts` changes.
 async fn pass_on(front: TcpListener, target: SocketAddr, cuts: watch::Receiver<()>) {
     let mut connections = JoinSet::new();
     loop {
@@ -29,7 +29,7 @@ async fn pass_on(front: TcpListener, target: SocketAddr, cuts: watch::Receiver<(
 async fn order_holds_while_connections_are_cut() {
     let front = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = front.local_addr().expect("it is bound").to_string();
-    // It advertises the front: otherwise it would be found past that when that fails.
+    // Advertise the proxy, or the peer would bypass it when it fails.
     let channel_b = bind(loopback().advertise(&address)).await;
     let cut = watch::Sender::new(());
     tokio::spawn(pass_on(front, channel_b.local_address(), cut.subscribe()));
@@ -75,7 +75,7 @@ async fn a_peer_that_restarts_is_connected_again_and_at_once() {
         b = attach(&again, "b").await;
         let begun = std::time::Instant::now();
         until(&channel_a, "b", |status| status.sends && status.hears).await;
-        // It dials itself, and so is dialled without waiting for the end of a pause.
+        // The restarted node dials its peer, which dials back without waiting for its backoff to end.
         assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
         assert!(reach(&a, &mut b).await.is_empty(), "what was sent while it was away was lost");
         reach(&b, &mut a).await;
@@ -96,11 +96,11 @@ async fn a_connection_on_which_nothing_comes_is_given_up_by_both_sides() {
     let (_dialling, welcome) = Raw::greet(&channel, "b", "a", 1, 1).await;
     assert!(matches!(welcome, Opening::Welcome(_)));
     until(&channel, "b", |status| status.connections == 1 && !status.sends && !status.hears).await;
-    // The system takes the next connection, and nobody answers there.
+    // The operating system accepts the next connection, but nothing answers on it.
     trouble(&channel, "b", "said nothing").await;
 }
 
-/// Takes a connection that `a` dials to `b`.
+/// Accepts a connection from `a`, acting as `b`.
 async fn answer_as_b(listener: &TcpListener) -> Raw {
     let mut raw = Raw::of(listener.accept().await.expect("it listens").0);
     let Opening::Hello(hello) = raw.opening().await else { panic!("no hello") };
@@ -114,7 +114,7 @@ async fn idle_connections_last() {
     let ((channel_a, mut a), (channel_b, mut b)) = pair(lively).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
-    // Three times the silence after which they would be given up.
+    // Three times the silence timeout.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     assert_eq!(status(&channel_a, "b").map(|status| (status.sends, status.connections)), Some((true, 1)));
     assert_eq!(status(&channel_b, "a").map(|status| (status.sends, status.connections)), Some((true, 1)));
@@ -129,7 +129,7 @@ async fn what_does_not_fit_the_queue_of_a_peer_that_does_not_read_is_lost() {
     let a = attach(&channel, "a").await;
     let mut raw = answer_as_b(&listener).await;
     until(&channel, "b", |status| status.sends).await;
-    // More than the system takes and the queue holds.
+    // More than the socket buffers and the queue can hold.
     for _ in 0..200 {
         for _ in 0..10 {
             a.port.send(&"b".into(), vec![1; 64 * 1024].into());
@@ -138,7 +138,7 @@ async fn what_does_not_fit_the_queue_of_a_peer_that_does_not_read_is_lost() {
     }
     let status = until(&channel, "b", |status| status.frames_lost > 0).await;
     assert!(status.frames_waiting <= 16, "{status:?}");
-    // What is read after all comes in order, and whole.
+    // The frames that do arrive are intact and in order.
     let mut bytes = 0;
     while bytes < 1024 * 1024 {
         match raw.record().await {
@@ -157,7 +157,7 @@ async fn a_frame_over_the_limit_is_not_sent() {
     assert_eq!(status(&channel_a, "b").map(|status| status.connections), Some(1));
 }
 
-/// An address of this machine at which nobody listens.
+/// A local address at which nothing listens.
 async fn nowhere() -> String {
     let taken = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     taken.local_addr().expect("it is bound").to_string()
@@ -180,7 +180,7 @@ async fn a_peer_that_comes_back_on_another_port_is_followed_there() {
     assert_eq!(a.port.troubles(), []);
     let there = status(&channel_a, "b").expect("it is known");
     assert_eq!((there.address, there.learned), (channel_b.local_address().to_string(), false));
-    // When it is where the options say again, it is found there.
+    // When the peer returns to its configured address, it is found there.
     drop(b);
     channel_b.close().await;
     let back = bind(TcpOptions::new(&configured)).await;
@@ -196,7 +196,7 @@ async fn one_who_is_refused_as_a_peer_moves_it_nowhere() {
     let channel_b = bind(loopback().peer("a", channel_a.local_address().to_string())).await;
     let mut b = attach(&channel_b, "b").await;
     reach(&b, &mut a).await;
-    // It says that it is at port 1, and the first b answers that it is alive.
+    // The impostor advertises port 1, and the first b answers the liveness probe.
     let (_, refused) = Raw::greet(&channel_a, "b", "a", 7, 1).await;
     assert_eq!(refusal(refused).kind, layout::RefusalKind::NameTaken);
     let (_c, welcome) = Raw::greet(&channel_a, "c", "a", 1, 1).await;

@@ -1,4 +1,4 @@
-//! Connections that one of the two sides does not want, and what they say of it.
+//! Tests of connections that one side refuses, and of the reasons that both sides report.
 
 use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
@@ -7,7 +7,7 @@ use tracing::subscriber::DefaultGuard;
 use super::layout::{RefusalKind, VERSION, Welcome};
 use super::*;
 
-/// Writes what is logged on this thread to a file.
+/// Writes this thread's log output to a file.
 fn begin_log() -> (NamedTempFile, DefaultGuard) {
     let log = NamedTempFile::new().expect("it can be made");
     let writer = log.reopen().expect("it is there");
@@ -30,7 +30,7 @@ async fn another_node_at_the_address_is_refused_and_both_log_it_once() {
     let trouble = trouble(&channel_a, "b", "refuses").await;
     let address = channel_c.local_address();
     assert_eq!(trouble, format!("{address} refuses this node: \"b\" was dialled, but \"c\" is here"));
-    // Until it has been tried a few times: it is not connected, but what waits is lost with each attempt.
+    // Wait for several attempts. Each failed attempt drops the queued frames, which makes it observable.
     for attempt in 1..=3 {
         a.port.send(&"b".into(), "x".into());
         until(&channel_a, "b", |status| status.frames_lost >= attempt).await;
@@ -107,7 +107,7 @@ async fn a_newer_connection_silences_the_older_and_an_older_one_comes_too_late()
     let (mut third, welcome) = Raw::greet(&channel, "a", "b", 7, 3).await;
     assert!(matches!(welcome, Opening::Welcome(_)));
     third.frame("three").await;
-    // Its bytes may be there already; they are not taken.
+    // The old connection's bytes may still arrive, but they are not accepted.
     let _ = first.stream.write_all(&Record::Frame("late".into()).encode()).await;
     first.closed().await;
     let (_, refused) = Raw::greet(&channel, "a", "b", 7, 2).await;

@@ -1,4 +1,4 @@
-//! Certificates: who is let in, who is not, and what both sides say.
+//! Tests of TLS: which certificates are accepted or rejected, and the errors that both sides report.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ fn write(directory: &TempDir, name: &str, content: &str) -> PathBuf {
     path
 }
 
-/// An authority that signs for nodes, and the files of both.
+/// A CA that signs node certificates, and the files of both.
 pub(super) struct Authority {
     directory: TempDir,
     certificate: Certificate,
@@ -42,7 +42,7 @@ impl Authority {
         Authority { directory, certificate, issuer: Issuer::new(params, key) }
     }
 
-    /// Files of a node of this name.
+    /// Creates the files for a node with this name.
     pub(super) fn files(&self, name: &str) -> TlsFiles {
         self.changed_files(name, |_| {})
     }
@@ -73,10 +73,10 @@ async fn listening(files: TlsFiles) -> (TcpChannel, Attachment) {
     (channel, node)
 }
 
-/// A node `b` that dials `a`, with certificates at which it does not look itself.
+/// A node `b` that dials `a` and presents the certificates `shown` without validating them itself.
 async fn dialling(to: &TcpChannel, good: TlsFiles, shown: &TlsFiles) -> (TcpChannel, Attachment) {
     let channel = bind(loopback().tls(good)).await;
-    // Another name in what is shown would be noticed here.
+    // Attach with the good files, because attaching would reject a certificate for another name.
     let node = attach(&channel, "b").await;
     channel.shared.tls.replace(Tls::load(shown, Check::Nothing).expect("the files are whole"));
     channel.set_peer("a", to.local_address().to_string()).expect("it is good");
@@ -87,7 +87,7 @@ async fn dialling(to: &TcpChannel, good: TlsFiles, shown: &TlsFiles) -> (TcpChan
 async fn a_stranger_s_authority_is_refused_and_both_sides_say_so() {
     let (ours, theirs) = (Authority::new(), Authority::named("theirs"));
     let (channel_a, mut a) = listening(ours.files("a")).await;
-    // It knows our authority, so it is we who refuse.
+    // The dialer trusts our CA, so our side is the one that refuses.
     let mut files = theirs.files("b");
     files.ca = ours.files("a").ca;
     let (channel_b, b) = dialling(&channel_a, ours.files("b"), &files).await;
@@ -98,7 +98,7 @@ async fn a_stranger_s_authority_is_refused_and_both_sides_say_so() {
     until(&channel_b, "a", |status| status.frames_lost > 0).await;
     assert!(a.inbox.try_recv().is_none());
 
-    // The other way round: it does not know ours.
+    // The reverse case: the dialer does not trust our CA.
     let (channel_c, _c) = dialling(&channel_a, ours.files("b"), &theirs.files("b")).await;
     trouble(&channel_c, "a", "the other side's certificate was signed by an authority that this node does not know")
         .await;
@@ -131,18 +131,18 @@ async fn an_expired_certificate_is_refused_on_both_sides() {
 #[tokio::test]
 async fn a_certificate_for_another_name_is_refused_and_both_sides_say_so() {
     let authority = Authority::new();
-    // The node itself notices.
+    // The node itself detects the wrong name.
     let channel = bind(loopback().tls(authority.files("c"))).await;
     let error = channel.attach("a".into()).await.err().expect("it is another's").to_string();
     let expected = "the certificate of \"a\" is for c: it must have the DNS name a among its subject alternative names";
     assert!(error.ends_with(expected), "{error}");
 
-    // The one who is dialled notices.
+    // The accepting node detects it.
     let (channel_a, _a) = listening(authority.files("a")).await;
     let (channel_b, _b) = dialling(&channel_a, authority.files("b"), &authority.files("c")).await;
     trouble(&channel_b, "a", "refuses this node: the certificate of \"b\" is for c: it must have the DNS name b").await;
 
-    // The one who dials notices.
+    // The dialling node detects it.
     let (channel_c, _c) = listening(authority.files("a")).await;
     channel_c.shared.tls.replace(Tls::load(&authority.files("Other"), Check::Nothing).expect("they are whole"));
     let to_c = loopback().tls(authority.files("b")).peer("a", channel_c.local_address().to_string());
@@ -211,7 +211,7 @@ async fn files_are_loaded_again_and_a_broken_one_changes_nothing() {
     channel_a.reload_tls().expect("the two belong together");
     reach(&b, &mut a).await;
 
-    // Another authority beside the first: nodes of both are taken.
+    // With a second CA in the file, nodes of both CAs are accepted.
     let other = Authority::new();
     let both = [authority.certificate.pem(), other.certificate.pem()].concat();
     std::fs::write(&files.ca, both).expect("it is there");
