@@ -1,4 +1,4 @@
-//! Putting the chunks of large messages together again.
+//! Reassembly of large messages from their chunks.
 
 use bytes::Bytes;
 
@@ -6,30 +6,30 @@ use crate::channel::Name;
 
 use super::{Frame, FrameError, Limits};
 
-/// The messages of all peers that are half received.
+/// The partially received messages ("partials") of all peers.
 ///
-/// A channel keeps the order or loses, so the chunks of a message come in order, and a gap means that the message will
-/// never be whole: it is dropped at once. There is no clock here. A partial whose sender fell silent stays until newer
-/// ones need its room, which the limits bound.
+/// A channel may lose frames but never reorders them. A gap therefore means that a message can never be completed, and
+/// it is dropped immediately. There are no timeouts: a partial whose sender went silent stays until newer ones need its
+/// room under the limits.
 pub(super) struct Assembly {
     limits: Limits,
-    /// In the order in which they began. At most `partials_max`, and `partials_per_peer_max` of a peer. Short enough
-    /// (one or two, unless somebody is hostile) that looking through it is the fastest way to find one.
+    /// Oldest first. At most `partials_max` in total and `partials_per_peer_max` per peer. There are one or two unless
+    /// a peer is hostile, so a linear search is fastest.
     partials: Vec<Partial>,
-    /// What the partials' bodies have allocated; at most `partial_bytes_max`.
+    /// The total capacity of the partials' bodies; at most `partial_bytes_max`.
     bytes_held: usize,
     abandoned: u64,
     closed: bool,
 }
 
-/// What became of a chunk.
+/// The result of adding a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It was the last one: the whole message, as one frame.
+    /// The chunk was the last one. Holds the whole message as one frame.
     Whole(Frame),
-    /// It was kept or is a duplicate, and more have to come.
+    /// The chunk was stored or was a duplicate, and more chunks are needed.
     Partial,
-    /// It was dropped: an earlier one is missing.
+    /// The chunk was dropped, usually because an earlier one is missing.
     Gap,
 }
 
@@ -39,7 +39,7 @@ struct Partial {
     first: Frame,
     /// The index of the next chunk.
     next: u32,
-    /// Grows as chunks come, never because of what a header announces.
+    /// Grows as chunks arrive, never from the length announced in a header.
     body: Vec<u8>,
 }
 
@@ -48,15 +48,15 @@ impl Assembly {
         Assembly { limits, partials: Vec::new(), bytes_held: 0, abandoned: 0, closed: false }
     }
 
-    /// Take in a chunk of a message of several chunks. The frame was decoded under the same limits.
+    /// Adds a chunk of a multi-chunk message. The frame must have been decoded with the same limits.
     pub(super) fn add(&mut self, from: &Name, frame: Frame) -> Result<Progress, FrameError> {
         if self.closed {
             return Ok(Progress::Gap);
         }
         let known = self.partials.iter().position(|partial| partial.is_of(from, &frame));
         let at = match known {
-            // The first chunk of a message that is known: a duplicate, or a sender that began anew. To begin anew is
-            // right for both: a duplicate's later chunks then leave a gap, and nothing is put together wrongly.
+            // A repeated first chunk is either a duplicate or from a sender that started again. Restarting is safe in
+            // both cases: after a duplicate, the later chunks leave a gap, so nothing is assembled wrongly.
             Some(at) if frame.index == 0 => {
                 self.abandon(at);
                 self.begin(from, &frame)
@@ -99,7 +99,7 @@ impl Assembly {
         self.bytes_held
     }
 
-    /// How many messages were dropped half received.
+    /// The number of messages dropped while partially received.
     pub(super) fn abandoned(&self) -> u64 {
         self.abandoned
     }
@@ -110,7 +110,7 @@ impl Assembly {
         self.bytes_held = 0;
     }
 
-    /// Begin a partial, dropping older ones where the limits ask for it. Returns its place.
+    /// Starts a partial, evicting older ones if the limits require it. Returns its index.
     fn begin(&mut self, from: &Name, frame: &Frame) -> usize {
         let own = self.partials.iter().filter(|partial| partial.from == *from).count();
         if own >= self.limits.partials_per_peer_max {
@@ -126,8 +126,8 @@ impl Assembly {
         self.partials.len() - 1
     }
 
-    /// Let a partial's body grow by a chunk, within the bound of all. Doubling keeps the copying small, and stopping at
-    /// the total leaves no slack at the end. Returns the partial's place afterwards; none if it had to go itself.
+    /// Grows a partial's body for one more chunk, within the overall byte limit. Doubling keeps copying cheap, and
+    /// capping at the total avoids spare capacity. Returns the partial's new index, or `None` if it was itself evicted.
     fn make_room(&mut self, mut at: usize, len: usize) -> Option<usize> {
         let body = &self.partials[at].body;
         let needed = body.len() + len;
@@ -137,7 +137,7 @@ impl Assembly {
         let total = usize::try_from(self.partials[at].first.total).expect("decoding bounds the total by a usize");
         let capacity = needed.max(body.capacity() * 2).min(total);
         let growth = capacity - body.capacity();
-        // A total is at most the bound of all, so this ends at the latest when only this partial is left.
+        // No message exceeds the overall limit, so the loop ends at the latest when only this partial is left.
         while self.bytes_held + growth > self.limits.partial_bytes_max {
             let heaviest = self.oldest_of_heaviest(|partial| partial.body.capacity())?;
             self.abandon(heaviest);
@@ -154,7 +154,7 @@ impl Assembly {
         Some(at)
     }
 
-    /// The oldest partial of the peer whose partials weigh most: a peer that takes too much pays for it itself.
+    /// The oldest partial of the peer with the highest total weight, so that a greedy peer evicts its own messages.
     fn oldest_of_heaviest(&self, weight: impl Fn(&Partial) -> usize) -> Option<usize> {
         let mut weights = std::collections::BTreeMap::<&Name, usize>::new();
         for partial in &self.partials {
@@ -181,8 +181,8 @@ impl Partial {
         self.first.id == frame.id && self.first.role == frame.role && self.from == *from
     }
 
-    /// Whether the frame, which has the next index, tells the same of the message and leaves the right length for the
-    /// chunks after it: at least a byte each, and nothing after the last.
+    /// Whether the frame, which has the next index, agrees with the first chunk's header and leaves a valid length for
+    /// the remaining chunks: at least one byte each, and nothing after the last.
     fn goes_on_with(&self, frame: &Frame) -> bool {
         let after = u64::from(self.first.count - 1 - self.next);
         let rest = self.first.total.checked_sub(self.body.len() as u64 + frame.payload.len() as u64);

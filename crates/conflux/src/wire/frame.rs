@@ -1,25 +1,25 @@
 //! The layout of one frame.
 //!
-//! Little endian, [`HEADER_BYTES`] of header, then the payload:
+//! A frame is [`HEADER_BYTES`] of header, then the payload. Numbers are little-endian:
 //!
-//! | at | bytes | what |
+//! | offset | bytes | field |
 //! |---:|---:|---|
 //! | 0 | 1 | magic, `0xcf` |
-//! | 1 | 1 | [`VERSION`] of this layout; what follows may differ in another |
+//! | 1 | 1 | [`VERSION`] of this layout; the remaining fields may differ in other versions |
 //! | 2 | 2 | [`Kind`] |
 //! | 4 | 4 | flags: bits 0 and 1 are the [`Role`], the others are zero |
 //! | 8 | 4 | group |
 //! | 12 | 8 | cluster |
-//! | 20 | 8 | message id, of the sender; an answer carries the request's |
+//! | 20 | 8 | message id, chosen by the sender; an answer carries the request's id |
 //! | 28 | 4 | chunk index, from 0 |
 //! | 32 | 4 | chunk count, at least 1 |
 //! | 36 | 8 | total length of the message's body |
 //! | 44 | 4 | length of this payload |
-//! | 48 | 4 | crc32 of the message's whole body; 0 where one chunk is all of it |
+//! | 48 | 4 | crc32 of the message's whole body; 0 if the message has one chunk |
 //! | 52 | 4 | crc32 of bytes 0 to 52 and the payload |
 //!
-//! crc32 is that of IEEE 802.3. The body's is the same in all chunks of a message, and tells them from those of another
-//! with the same id (a node that restarts may use its ids again).
+//! The crc32 is that of IEEE 802.3. The body's checksum is the same in all chunks of a message. It distinguishes them
+//! from the chunks of another message with the same id (a restarted node may reuse its ids).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -37,34 +37,34 @@ const FLAGS_AT: usize = 4;
 const COUNT_AT: usize = 32;
 const CHECKSUM_AT: usize = 52;
 
-/// What a message is about. The wire only carries it.
+/// The type of a message. The wire does not interpret it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind(pub u16);
 
-/// What the wire carries with a body without looking at it.
+/// Metadata that the wire carries with a body without interpreting it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Head {
-    /// What the message is about.
+    /// The type of the message.
     pub kind: Kind,
-    /// Which container it is for, of those that share the connections: nodes put the mark of its shape here.
+    /// Identifies the container, among those that share the connections. Nodes put the fingerprint of its shape here.
     pub group: u32,
-    /// The cluster's id; 0 while it is not formed.
+    /// The cluster's id, or 0 until the cluster is formed.
     pub cluster: u64,
 }
 
 impl Head {
-    /// Whether the message comes from a release before this one, which sends no mark.
+    /// Whether the message comes from an earlier release, which sends no shape fingerprint.
     pub(crate) fn is_of_before(self) -> bool {
         self.group == 0
     }
 }
 
-/// What a message is in the exchange.
+/// The role of a message in a request-response exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// One way: no answer is expected.
+    /// A one-way message: no answer is expected.
     Post,
-    /// A question.
+    /// A message that expects an answer.
     Request,
     /// The answer to a request.
     Response,
@@ -72,21 +72,21 @@ pub enum Role {
     Refusal,
 }
 
-/// One frame: a whole message, or a chunk of one. The fields are as they stand in the header; [`decode`](Self::decode)
-/// says which values make sense.
+/// One frame: a whole message, or a chunk of one. The fields mirror the header; [`decode`](Self::decode) checks that
+/// their values are valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// What the message carries besides its body.
+    /// The message's metadata.
     pub head: Head,
-    /// What the message is in the exchange.
+    /// The message's role.
     pub role: Role,
     /// The message's id.
     pub id: u64,
-    /// Which chunk of the message this is, from 0.
+    /// The index of this chunk, from 0.
     pub index: u32,
-    /// How many chunks the message has.
+    /// The number of chunks in the message.
     pub count: u32,
-    /// How long the body of the whole message is.
+    /// The length of the whole message's body.
     pub total: u64,
     /// The crc32 of the whole message's body; 0 when it has one chunk.
     pub body_checksum: u32,
@@ -95,13 +95,13 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Whether these bytes may be a whole answer: all else is to be found out by [`decode`](Self::decode).
+    /// Whether the header marks these bytes as a single-chunk answer. Validation is left to [`decode`](Self::decode).
     pub(super) fn is_whole_answer(bytes: &[u8]) -> bool {
         let word = |at: usize| bytes.get(at..at + 4).map(|word| u32::from_le_bytes(word.try_into().expect("four")));
         word(COUNT_AT) == Some(1) && word(FLAGS_AT).and_then(Role::from_flags).is_some_and(Role::is_answer)
     }
 
-    /// What the message is about of which these bytes may be one of several chunks.
+    /// The message's kind, if the header marks these bytes as one of several chunks. Does not validate the frame.
     pub(super) fn kind_of_chunk(bytes: &[u8]) -> Option<Kind> {
         let count = bytes.get(COUNT_AT..COUNT_AT + 4)?;
         let kind = bytes.get(KIND_AT..KIND_AT + 2)?;
@@ -112,7 +112,7 @@ impl Frame {
 /// Why a frame was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// It has no whole header.
+    /// The frame is shorter than a header.
     #[error(
         "a frame has at least {HEADER_BYTES} bytes, but {len} came: the channel cut it, or the sender is no conflux node"
     )]
@@ -120,13 +120,13 @@ pub enum FrameError {
         /// The frame's length.
         len: usize,
     },
-    /// It does not begin as a frame does.
+    /// The magic byte is wrong.
     #[error("a frame begins with {MAGIC:#04x}, but {came:#04x} came: the sender is no conflux node")]
     Magic {
         /// The first byte.
         came: u8,
     },
-    /// It has a layout that this code does not know.
+    /// The layout version is not supported.
     #[error("frames of version {supported} are understood, but version {came} came: run the same release on all nodes")]
     Version {
         /// The frame's version.
@@ -137,19 +137,19 @@ pub enum FrameError {
     /// The payload is longer or shorter than the header says.
     #[error("a frame announced {announced} bytes of payload, but {came} came: the channel cut or joined frames")]
     Length {
-        /// What the header says.
+        /// The payload length in the header.
         announced: u32,
-        /// What follows the header.
+        /// The actual payload length.
         came: usize,
     },
-    /// The bytes were changed on the way.
+    /// The checksum does not match: the bytes were modified in transit.
     #[error(
         "a frame's checksum is {announced:#010x}, but its bytes give {computed:#010x}: they were changed on the way"
     )]
     Checksum {
-        /// What the header says.
+        /// The checksum in the header.
         announced: u32,
-        /// What the bytes give.
+        /// The checksum of the received bytes.
         computed: u32,
     },
     /// The flags have no meaning in this version.
@@ -158,15 +158,15 @@ pub enum FrameError {
         /// The frame's flags.
         came: u32,
     },
-    /// The message is over the limit.
+    /// The message exceeds the size limit.
     #[error("a message of {total} bytes was announced, but the limit is {limit}: raise message_bytes_max on all nodes")]
     Oversize {
-        /// How long the whole message is said to be.
+        /// The announced length of the whole message.
         total: u64,
-        /// The longest allowed.
+        /// The maximum length.
         limit: usize,
     },
-    /// The chunk's place, count and length do not go together.
+    /// The chunk's index, count and length are inconsistent.
     #[error("chunk {index} of {count} with {len} of {total} bytes came, which cannot be: the sender is broken")]
     Chunk {
         /// The chunk's index.
@@ -207,17 +207,17 @@ impl Role {
 }
 
 impl Frame {
-    /// The frame's bytes, in one allocation.
+    /// Encodes the frame, with one allocation.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(HEADER_BYTES + self.payload.len());
         self.encode_into(&mut bytes);
         bytes.freeze()
     }
 
-    /// Append the frame's bytes, with at most one allocation.
+    /// Appends the encoded frame to `bytes`, with at most one allocation.
     ///
     /// # Panics
-    /// When the payload is 4 GiB or longer.
+    /// If the payload is 4 GiB or longer.
     pub fn encode_into(&self, bytes: &mut BytesMut) {
         let len = u32::try_from(self.payload.len()).expect("a payload is shorter than 4 GiB");
         bytes.reserve(HEADER_BYTES + self.payload.len());
@@ -242,7 +242,7 @@ impl Frame {
         bytes.put_slice(&self.payload);
     }
 
-    /// Read a frame. The payload is a slice of `bytes`; nothing is allocated.
+    /// Decodes and validates a frame. The payload is a slice of `bytes`; nothing is allocated.
     pub fn decode(bytes: Bytes, limits: &Limits) -> Result<Frame, FrameError> {
         // Magic and version come first: in another version the rest may mean something else.
         if let Some(&came) = bytes.first()
@@ -274,7 +274,7 @@ impl Frame {
         if len as usize != payload.len() {
             return Err(FrameError::Length { announced: len, came: payload.len() });
         }
-        // Before the fields are judged, so that a flipped bit is called one.
+        // Verify the checksum before the fields, so that a flipped bit is reported as corruption.
         let computed = checksum(&bytes[..CHECKSUM_AT], &payload);
         if announced != computed {
             return Err(FrameError::Checksum { announced, computed });
@@ -287,7 +287,7 @@ impl Frame {
         let fits = match count {
             0 => false,
             1 => index == 0 && len == total,
-            // Every chunk has something, so the others need at least a byte each.
+            // No chunk is empty, so the other chunks need at least one byte each.
             _ => index < count && len > 0 && len + u64::from(count - 1) <= total,
         };
         if !fits {
@@ -326,7 +326,7 @@ mod tests {
         Frame::decode(bytes.into(), &Limits::default())
     }
 
-    /// The frame's bytes with one changed and the checksum made right again.
+    /// The encoded frame with one byte changed and the checksum recomputed.
     fn forged(at: usize, byte: u8) -> Vec<u8> {
         let mut bytes = frame().encode().to_vec();
         bytes[at] = byte;
@@ -335,7 +335,7 @@ mod tests {
         bytes
     }
 
-    /// The layout is a format: when this fails, the version has to go up.
+    /// The layout is a wire format: if this test fails, the version must be incremented.
     #[test]
     fn the_bytes_are_as_documented() {
         let bytes = frame().encode();

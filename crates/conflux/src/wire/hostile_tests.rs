@@ -1,4 +1,5 @@
-//! Any loss, any duplication, any bytes: a wrong body never comes out, nothing panics, and no more is held than came.
+//! Property tests with arbitrary loss, duplication and bytes: the wire never returns a wrong body, never panics, and
+//! holds no more than it received.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -7,7 +8,7 @@ use proptest::sample::Index;
 use super::tests::{HEAD, LIMITS, Tape, message};
 use super::*;
 
-/// What happens to a frame on its way.
+/// The fault applied to a frame in transit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fate {
     Arrives,
@@ -19,8 +20,8 @@ fn fate() -> impl Strategy<Value = Fate> {
     prop_oneof![8 => Just(Fate::Arrives), 1 => Just(Fate::Lost), 1 => Just(Fate::Doubled)]
 }
 
-/// The frames of each body. If `restarts`, each is sent by a new wire that begins its ids anew, and nothing but the body
-/// tells them apart; else one wire sends all, and the group is the body's number.
+/// Encodes each body as frames. With `restarts`, each is sent by a new wire that reuses the same ids, so only the
+/// bodies differ. Otherwise one wire sends them all, and the group is the body's number.
 fn encode(bodies: &[Vec<u8>], chunk_bytes: usize, restarts: bool) -> Vec<Vec<Bytes>> {
     let tape = Tape::new("a");
     let limits = Limits { chunk_bytes, ..LIMITS };
@@ -37,7 +38,7 @@ fn encode(bodies: &[Vec<u8>], chunk_bytes: usize, restarts: bool) -> Vec<Vec<Byt
     frames
 }
 
-/// Frames as a hostile node would make them: of the right shape, with fields that make no sense.
+/// Frames that a hostile node might send: correctly encoded, but with nonsensical fields.
 fn forged() -> impl Strategy<Value = Bytes> {
     let small_or_any = |small: u32| prop_oneof![4 => 0..small, 1 => any::<u32>()];
     let total = prop_oneof![4 => 0..200u64, 1 => 0..=10_000u64, 1 => any::<u64>()];
@@ -48,7 +49,7 @@ fn forged() -> impl Strategy<Value = Bytes> {
     })
 }
 
-/// A good frame with some bytes changed, and cut short or lengthened.
+/// A valid frame with some bytes changed, then truncated or extended.
 fn mutated() -> impl Strategy<Value = Bytes> {
     let changes = vec((any::<Index>(), any::<u8>()), 0..4);
     (vec(any::<u8>(), 0..50), changes, any::<Index>(), vec(any::<u8>(), 0..4)).prop_map(|(body, changes, cut, more)| {
@@ -98,7 +99,7 @@ proptest! {
 
     #[test]
     fn messages_that_interleave_or_share_an_id_are_never_mixed(
-        // Of one length: then nothing but their content differs.
+        // The bodies have equal length, so only their contents differ.
         bodies in (1..120usize).prop_flat_map(|len| vec(vec(any::<u8>(), len), 2..5)),
         chunk_bytes in 1..40usize,
         restarts: bool,
@@ -144,7 +145,7 @@ proptest! {
                 pending.clear();
             }
         }
-        // And it still works.
+        // The wire still works afterwards.
         let frame = encode(&[b"fine".to_vec()], 16, false)[0][0].clone();
         prop_assert_eq!(&wire.accept(message("friend", frame)).unwrap().unwrap().body[..], b"fine");
     }

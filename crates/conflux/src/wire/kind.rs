@@ -1,4 +1,4 @@
-//! The kinds of messages. A number is never used for another thing.
+//! The kinds of messages between nodes. A number is never reused for another purpose.
 
 use super::Kind;
 
@@ -8,7 +8,7 @@ pub(crate) const PRE_VOTE: Kind = Kind(3);
 pub(crate) const SNAPSHOT: Kind = Kind(4);
 pub(crate) const TRANSFER: Kind = Kind(5);
 pub(crate) const READ_INDEX: Kind = Kind(6);
-/// "A part of something large has come from you", which is not answered before all of it has.
+/// Tells the sender that part of a large message has arrived. The message itself is answered only once it is complete.
 pub(crate) const RECEIVING: Kind = Kind(7);
 pub(crate) const HELLO: Kind = Kind(16);
 pub(crate) const PROPOSE: Kind = Kind(17);
@@ -19,10 +19,10 @@ pub(crate) const HAND_OVER: Kind = Kind(21);
 pub(crate) const RESUME: Kind = Kind(22);
 pub(crate) const SHAPE: Kind = Kind(23);
 pub(crate) const OLDER: Kind = Kind(24);
-/// "What were you started with?" Releases that know no editions do not answer.
+/// Asks which edition a node was started with. Releases without editions do not answer.
 pub(crate) const EDITION: Kind = Kind(25);
 pub(crate) const UPGRADE: Kind = Kind(26);
-/// How far a deploy is.
+/// The progress of a deploy.
 pub(crate) const DEPLOY: Kind = Kind(27);
 /// Asks the leader to raise the format level.
 pub(crate) const LEVEL: Kind = Kind(28);
@@ -36,7 +36,7 @@ pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
 pub(crate) const RESHAPED: Kind = Kind(51);
 
-/// What people call it.
+/// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
     match kind {
         APPEND => "append",

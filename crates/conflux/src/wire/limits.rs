@@ -1,26 +1,29 @@
-//! How much a [`Wire`](super::Wire) sends, takes and holds.
+//! Limits on what a [`Wire`](super::Wire) sends, receives and buffers.
 
-/// How much a [`Wire`](super::Wire) sends, takes and holds. [`check`](Self::check) says whether it makes sense.
+/// Limits on what a [`Wire`](super::Wire) sends, receives and buffers. [`check`](Self::check) validates them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bodies longer than this are sent in pieces of this length. Nodes need not agree on it.
+    /// Longer bodies are split into chunks of this length. Nodes need not agree on it.
     pub chunk_bytes: usize,
-    /// The longest body, both ways. A channel's inbox must have room for it, as all its chunks are sent at once.
+    /// The maximum length of a body, sent or received. A channel's inbox must have room for it, because all chunks of a
+    /// message are sent at once.
     pub message_bytes_max: usize,
-    /// The most half-received messages of one peer. One more drops its oldest.
+    /// The maximum number of partially received messages per peer. On overflow, that peer's oldest is dropped.
     pub partials_per_peer_max: usize,
-    /// The most half-received messages of all peers. One more drops the oldest of the peer that has most.
+    /// The maximum number of partially received messages from all peers. On overflow, the peer that has the most loses
+    /// its oldest.
     pub partials_max: usize,
-    /// The most bytes that half-received messages of all peers hold. More drops the oldest of the peer that holds most.
+    /// The maximum number of bytes held by partially received messages from all peers. On overflow, the peer that holds
+    /// the most loses its oldest message.
     pub partial_bytes_max: usize,
-    /// The most requests that wait for an answer. One more fails with
+    /// The maximum number of pending requests. Further requests fail with
     /// [`RequestError::Overloaded`](super::RequestError::Overloaded).
     pub requests_max: usize,
 }
 
 impl Default for Limits {
-    /// Chunks of 16 KiB, so that a narrow link shows soon that something comes; messages of 256 MiB, 4 partials a peer and 256 in
-    /// all, holding 512 MiB; 65 536 requests.
+    /// Chunks of 16 KiB, so that progress shows early on a slow link. Messages of up to 256 MiB. At most 4 partial
+    /// messages per peer and 256 in total, holding up to 512 MiB. At most 65,536 pending requests.
     fn default() -> Self {
         Limits {
             chunk_bytes: 16 * 1024,
@@ -34,15 +37,15 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Say whether these limits can work.
+    /// Checks that these limits are valid.
     pub fn check(&self) -> Result<(), LimitsError> {
         let bounds = [
             ("chunk_bytes", self.chunk_bytes, 1, u32::MAX as usize),
-            // So that the number of chunks fits the frame.
+            // The number of chunks must fit in the header's 32-bit field.
             ("message_bytes_max", self.message_bytes_max, 1, self.chunk_bytes.saturating_mul(u32::MAX as usize)),
             ("partials_per_peer_max", self.partials_per_peer_max, 1, usize::MAX),
             ("partials_max", self.partials_max, 1, usize::MAX),
-            // Otherwise the largest message could never be put together.
+            // Otherwise the largest message could never be reassembled.
             ("partial_bytes_max", self.partial_bytes_max, self.message_bytes_max, usize::MAX),
             ("requests_max", self.requests_max, 1, usize::MAX),
         ];
@@ -55,17 +58,17 @@ impl Limits {
     }
 }
 
-/// A limit that cannot work.
+/// A limit is outside its valid range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the wire limit {name} must be {least} to {most}, but {came} came")]
 pub struct LimitsError {
-    /// Which limit.
+    /// The name of the limit.
     pub name: &'static str,
-    /// What it was set to.
+    /// The rejected value.
     pub came: usize,
-    /// The least that works.
+    /// The smallest valid value.
     pub least: usize,
-    /// The most that works.
+    /// The largest valid value.
     pub most: usize,
 }
 

@@ -1,7 +1,8 @@
-//! What lies above every channel, once: framing, checksums, limits, requests and responses, large messages.
+//! The protocol layer above every channel: framing, checksums, limits, requests and responses, and large messages.
 //!
-//! A [`Wire`] wraps the [`Port`] of an attached node. It has no task of its own: the node passes each message of its
-//! inbox to [`Wire::accept`], and handles the [`Arrival`] that may come back. Responses are matched inside.
+//! A [`Wire`] wraps the [`Port`] of an attached node. It runs no task of its own: the node passes each message from its
+//! inbox to [`Wire::accept`], and handles the [`Arrival`] that this may return. The wire matches responses to their
+//! requests internally.
 //!
 //! ```
 //! # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -25,8 +26,8 @@
 //! # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 //!
-//! Everything here is best effort, as the channel is: a post may be lost or come twice, and a request without an answer
-//! waits until its caller gives up. What does arrive is exactly what was sent.
+//! Like the channel, the wire is best effort: a post may be lost or duplicated, and an unanswered request waits until
+//! its caller gives up. A message that does arrive is exactly what was sent.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -53,7 +54,7 @@ pub use stats::Stats;
 use assembly::{Assembly, Progress};
 use request::Requests;
 
-/// A node's end of all its connections. Clones are the same end.
+/// A node's endpoint for all its connections. Clones share the same endpoint.
 #[derive(Clone)]
 pub struct Wire {
     shared: Arc<Shared>,
@@ -62,18 +63,20 @@ pub struct Wire {
 /// A message that the node must handle.
 #[derive(Debug)]
 pub struct Arrival {
-    /// Who sent it.
+    /// The sender.
     pub from: Name,
-    /// What it is.
+    /// The message's metadata.
     pub head: Head,
-    /// Its content.
+    /// The message's contents.
     pub body: Bytes,
-    /// How to answer, if it is a request.
+    /// The handle for answering, if the message is a request.
     pub reply: Option<Reply>,
 }
 
-/// How to answer a request. Dropping it answers nothing: the asker then learns only by its timeout, as when the answer is
-/// lost, and so never takes a failure in here for a considered refusal.
+/// A handle for answering a request.
+///
+/// Dropping it sends nothing. The requester then times out, as if the answer had been lost, and so never mistakes an
+/// internal failure for a deliberate refusal.
 #[must_use = "the asker waits until its timeout"]
 pub struct Reply {
     wire: Wire,
@@ -86,31 +89,31 @@ struct Shared {
     port: Arc<dyn Port>,
     limits: Limits,
     next_id: AtomicU64,
-    /// Stands in frames whose head names no group.
+    /// The group used for messages whose head has group 0.
     group: AtomicU32,
     requests: Arc<Requests>,
     assembly: Mutex<Assembly>,
-    /// Only what is counted; the rest is looked up.
+    /// Only the counters. `Wire::stats` fills in the other fields.
     counted: Mutex<Stats>,
     closed: AtomicBool,
 }
 
 impl Wire {
-    /// Wrap a port. Message ids start at 0: see [`seeded`](Self::seeded) for when that will not do.
+    /// Wraps a port. Message ids start at 0; see [`seeded`](Self::seeded) for when that is not enough.
     ///
     /// # Panics
-    /// When the limits do not pass [`Limits::check`].
+    /// If the limits do not pass [`Limits::check`].
     pub fn new(port: Arc<dyn Port>, limits: Limits) -> Wire {
         Self::starting_at(port, limits, 0)
     }
 
-    /// Wrap a port, with message ids that start at a place given by the seed.
+    /// Wraps a port, with the first message id derived from `seed`.
     ///
-    /// A node that comes back under an earlier node's name should use this with a seed of its own (its incarnation, say):
-    /// then an answer still on its way to the earlier node is not taken for an answer to the new one.
+    /// A node that restarts under the same name should use this with a new seed, such as its incarnation. An answer
+    /// still in flight to the earlier node is then not mistaken for an answer to the new one.
     ///
     /// # Panics
-    /// When the limits do not pass [`Limits::check`].
+    /// If the limits do not pass [`Limits::check`].
     pub fn seeded(port: Arc<dyn Port>, limits: Limits, seed: u64) -> Wire {
         Self::starting_at(port, limits, Random::new(seed).next_u64())
     }
@@ -132,7 +135,7 @@ impl Wire {
         Wire { shared: Arc::new(shared) }
     }
 
-    /// From now on, this stands in frames whose head names no group.
+    /// Sets the group used for later messages whose head has group 0.
     pub(crate) fn set_group(&self, group: u32) {
         self.shared.group.store(group, Ordering::Relaxed);
     }
@@ -142,20 +145,22 @@ impl Wire {
         self.shared.port.name()
     }
 
-    /// Send one way. A body over the limit is not sent, but counted in [`Stats::unsent_too_large`].
+    /// Sends a one-way message. A body over the limit is not sent, and is counted in [`Stats::unsent_too_large`].
     pub fn post(&self, to: &Name, head: Head, body: Bytes) {
         let id = self.shared.take_id();
         self.shared.send(Some(to), Role::Post, head, id, body);
     }
 
-    /// Send one way to every other node. A body over the limit is not sent, but counted.
+    /// Sends a one-way message to every other node. A body over the limit is not sent, but is counted.
     pub fn broadcast(&self, head: Head, body: Bytes) {
         let id = self.shared.take_id();
         self.shared.send(None, Role::Post, head, id, body);
     }
 
-    /// Ask one node, which may be this one. It is sent when this returns, whether or not the answer is awaited; dropping
-    /// the [`Pending`] forgets the question. There is no timeout here: the caller adds its own.
+    /// Sends a request to one node, which may be this one.
+    ///
+    /// The request is sent before this returns, whether or not the answer is awaited. Dropping the [`Pending`] abandons
+    /// the request. There is no timeout: the caller must add its own.
     pub fn request(&self, to: &Name, head: Head, body: Bytes) -> Pending {
         let (len, limit) = (body.len(), self.shared.limits.message_bytes_max);
         if len > limit {
@@ -172,10 +177,10 @@ impl Wire {
         }
     }
 
-    /// Take in one message of the inbox. Returns what the node must handle, if that completes anything for it.
+    /// Processes one message from the inbox. Returns an arrival if the message completes a post or a request.
     ///
-    /// An error says that the sender is broken, hostile, or of another version. The frame was dropped and counted; nothing
-    /// else has to be done.
+    /// An error means that the sender is broken, hostile, or of another version. The frame was dropped and counted, and
+    /// the caller need not do anything.
     pub fn accept(&self, message: Message) -> Result<Option<Arrival>, FrameError> {
         let Message { from, frame } = message;
         let shared = &self.shared;
@@ -202,18 +207,18 @@ impl Wire {
         Ok(Some(Arrival { from, head, body, reply }))
     }
 
-    /// Whether a message is a whole answer, which [`accept`](Self::accept) passes on without more ado.
+    /// Whether a message is a single-chunk answer, which [`accept`](Self::accept) hands directly to its request.
     pub(crate) fn is_whole_answer(message: &Message) -> bool {
         Frame::is_whole_answer(&message.frame)
     }
 
-    /// What a message is about of which this is one of several chunks: more may be under way for long.
+    /// The message's kind, if this is one of several chunks. The remaining chunks may take a long time to arrive.
     pub(crate) fn kind_of_chunk(message: &Message) -> Option<Kind> {
         Frame::kind_of_chunk(&message.frame)
     }
 
-    /// Detach, fail every pending request with [`RequestError::Closed`], and drop what was half received. Later requests
-    /// fail at once; what is sent or accepted later does nothing.
+    /// Detaches, fails every pending request with [`RequestError::Closed`], and drops partially received messages.
+    /// Later requests fail immediately, and later sends and accepts do nothing.
     pub fn close(&self) {
         self.shared.closed.store(true, Ordering::Relaxed);
         self.shared.port.close();
@@ -221,22 +226,22 @@ impl Wire {
         lock(&self.shared.assembly).close();
     }
 
-    /// Whether frames can go to that node now, as far as the channel knows.
+    /// Whether that node is currently reachable, as far as the channel knows.
     pub(crate) fn reaches(&self, to: &Name) -> bool {
         self.shared.port.reaches(to)
     }
 
-    /// Why frames cannot go or come, where the channel knows.
+    /// The known reasons why frames cannot be sent or received.
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
         self.shared.port.troubles()
     }
 
-    /// What the connections under it count.
+    /// Returns the counters of the underlying channel's connections.
     pub fn channel_metrics(&self) -> ChannelMetrics {
         self.shared.port.metrics()
     }
 
-    /// What was refused, lost or left over, and what is held.
+    /// Returns the counts of refused and dropped data, and the amounts currently held.
     pub fn stats(&self) -> Stats {
         let mut stats = lock(&self.shared.counted).clone();
         let assembly = lock(&self.shared.assembly);
@@ -256,7 +261,7 @@ impl fmt::Debug for Wire {
 }
 
 impl Reply {
-    /// Answer. An answer over the limit becomes a refusal that says so.
+    /// Sends the answer. An answer over the size limit is replaced by a refusal that says so.
     pub fn send(self, body: Bytes) {
         let (len, limit) = (body.len(), self.wire.shared.limits.message_bytes_max);
         if len > limit {
@@ -268,7 +273,7 @@ impl Reply {
         self.wire.shared.send(Some(&self.to), Role::Response, self.head, self.id, body);
     }
 
-    /// Refuse, with a reason for people. What is over [`REFUSAL_BYTES_MAX`] is cut.
+    /// Refuses the request with a human-readable reason, truncated to [`REFUSAL_BYTES_MAX`].
     pub fn refuse(self, message: &str) {
         let limit = REFUSAL_BYTES_MAX.min(self.wire.shared.limits.message_bytes_max);
         let message = &message[..message.floor_char_boundary(limit)];
@@ -292,7 +297,7 @@ impl Shared {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Send a whole message, in as many frames as it needs. To everyone when `to` is none.
+    /// Sends a message in as many frames as it needs. Broadcasts it if `to` is `None`.
     fn send(&self, to: Option<&Name>, role: Role, head: Head, id: u64, body: Bytes) {
         let limit = self.limits.message_bytes_max;
         if body.len() > limit {
@@ -318,12 +323,12 @@ impl Shared {
         }
     }
 
-    /// Put a frame with the earlier ones of its message. Returns the message as one frame once it is whole.
+    /// Adds a frame to the earlier chunks of its message. Returns the message as one frame once it is complete.
     fn assemble(&self, from: &Name, frame: Frame) -> Result<Option<Frame>, FrameError> {
         if frame.count == 1 {
             return Ok(Some(frame));
         }
-        // A chunk of an answer that nobody waits for is not worth keeping.
+        // Do not buffer chunks of an answer that no request is waiting for.
         if frame.role.is_answer() && !self.requests.expects(frame.id, from) {
             lock(&self.counted).unexpected_answers += 1;
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Requests that wait for their answer.
+//! Tracking of requests that are waiting for an answer.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -11,24 +11,24 @@ use tokio::sync::oneshot;
 use crate::channel::Name;
 use crate::channel::lock::lock;
 
-/// The longest reason that a refusal carries, in bytes. Longer ones are cut.
+/// The maximum length of a refusal's reason, in bytes. Longer reasons are truncated.
 pub const REFUSAL_BYTES_MAX: usize = 4096;
 
-/// Why a request has no answer. That its answer was lost on the way does not show here: the caller's timeout tells.
+/// Why a request failed. A lost request or answer is not reported here; the caller's timeout detects that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The other node refused it. The reason is the other node's.
+    /// The other node refused the request, with this reason.
     #[error("the other node refused the request: {0}")]
     Refused(String),
-    /// This node's wire was closed before an answer came. Whether the other node took the request is not known.
+    /// This node's wire was closed before an answer arrived. The other node may or may not have received the request.
     #[error("the node was closed before an answer came: open it again to ask again")]
     Closed,
-    /// Too many requests wait already. This one was not sent.
+    /// Too many requests are pending. This one was not sent.
     #[error(
         "{limit} requests wait for an answer already, and this one was not sent: wait for some, or raise requests_max"
     )]
     Overloaded {
-        /// The most that may wait.
+        /// The maximum number of pending requests.
         limit: usize,
     },
     /// The body is over the limit. The request was not sent.
@@ -36,23 +36,23 @@ pub enum RequestError {
     TooLarge {
         /// The body's length.
         len: usize,
-        /// The longest allowed.
+        /// The maximum length.
         limit: usize,
     },
 }
 
-/// A request that was sent. Awaiting it gives the answer; dropping it forgets the request.
+/// A pending request. Awaiting it returns the answer; dropping it abandons the request.
 #[derive(Debug)]
 #[must_use = "dropping it forgets the request; use `Wire::post` where no answer is needed"]
 pub struct Pending {
     id: u64,
     answer: Answer,
-    /// Weak, so that a forgotten request does not keep the others.
+    /// Weak, so that a lingering `Pending` does not keep the table of requests alive.
     requests: Weak<Requests>,
 }
 
 impl Pending {
-    /// One that was not sent, and has its answer.
+    /// A request that was not sent, and resolves to `error` immediately.
     pub(super) fn failed(error: RequestError) -> Pending {
         let (sender, answer) = oneshot::channel();
         sender.send(Err(error)).expect("the receiver is here");
@@ -68,7 +68,7 @@ impl Future for Pending {
     type Output = Result<Bytes, RequestError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // The sending half goes unused only when the wire itself is gone.
+        // The sender is dropped without an answer only when the wire itself is dropped.
         Pin::new(&mut self.answer).poll(cx).map(|answer| answer.unwrap_or(Err(RequestError::Closed)))
     }
 }
@@ -82,14 +82,14 @@ impl Drop for Pending {
 }
 
 impl RequestError {
-    /// The error for a refusal that came with this body, which may be anything.
+    /// The error for a refusal with this body, which may contain arbitrary bytes.
     pub(super) fn refused(body: &[u8]) -> RequestError {
         let body = &body[..body.len().min(REFUSAL_BYTES_MAX)];
         RequestError::Refused(String::from_utf8_lossy(body).into_owned())
     }
 }
 
-/// The requests that wait for their answer.
+/// The table of pending requests.
 pub(super) struct Requests {
     limit: usize,
     table: Mutex<Table>,
@@ -127,19 +127,19 @@ impl Requests {
         Ok(receiver)
     }
 
-    /// Whether an answer with this id is waited for from this node.
+    /// Whether a request with this id is waiting for an answer from this node.
     pub(super) fn expects(&self, id: u64, from: &Name) -> bool {
         lock(&self.table).waiting.get(&id).is_some_and(|waiting| waiting.to == *from)
     }
 
-    /// Give a request its answer. False if none waits for it from this node.
+    /// Completes a request. Returns `false` if no such request is waiting for an answer from this node.
     pub(super) fn end(&self, id: u64, from: &Name, answer: Result<Bytes, RequestError>) -> bool {
         let mut table = lock(&self.table);
         if table.waiting.get(&id).is_none_or(|waiting| waiting.to != *from) {
             return false;
         }
         let waiting = table.waiting.remove(&id);
-        // Answering wakes the asker, who may come back here.
+        // Unlock first: answering wakes the requester, which may re-enter this table.
         drop(table);
         waiting.is_some_and(|waiting| waiting.answer.send(answer).is_ok())
     }
@@ -159,7 +159,7 @@ impl Requests {
         let waiting = std::mem::take(&mut table.waiting);
         drop(table);
         for (_, waiting) in waiting {
-            // An asker that has just gone does not need it.
+            // The requester may already be gone.
             let _ = waiting.answer.send(Err(RequestError::Closed));
         }
     }

@@ -1,8 +1,8 @@
-//! What a [`Wire`](super::Wire) counts.
+//! The counters of a [`Wire`](super::Wire).
 
 use super::FrameError;
 
-/// What was refused, lost or left over since the [`Wire`](super::Wire) was made, and what it holds now.
+/// Counts of refused and dropped data since the [`Wire`](super::Wire) was created, and the amounts it currently holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
@@ -26,22 +26,22 @@ pub struct Stats {
     pub refused_mismatch: u64,
     /// Chunks dropped because an earlier one of the message was lost.
     pub gaps: u64,
-    /// Messages dropped half received: a chunk was lost or did not fit, or newer messages needed the room.
+    /// Messages dropped while partially received: a chunk was lost or inconsistent, or newer messages needed the room.
     pub partials_abandoned: u64,
-    /// Answers, or chunks of one, that no request waits for.
+    /// Answers, or chunks of answers, that no request was waiting for.
     pub unexpected_answers: u64,
     /// Messages not sent because they are over the limit.
     pub unsent_too_large: u64,
-    /// Messages half received now.
+    /// The current number of partially received messages.
     pub partials: usize,
-    /// What they hold, in bytes.
+    /// The bytes held by partially received messages.
     pub partial_bytes: usize,
-    /// Requests that wait for their answer now.
+    /// The current number of pending requests.
     pub requests_pending: usize,
 }
 
 impl Stats {
-    /// How many frames were refused, for whatever reason.
+    /// Returns the number of frames refused for any reason.
     pub fn refused(&self) -> u64 {
         self.refused_too_short
             + self.refused_magic

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 use super::*;
 use crate::channel::{Attachment, Channel, Inbox, MemoryChannel};
 
-/// A port that keeps what is sent.
+/// A port that records the frames sent through it.
 pub(super) struct Tape {
     name: Name,
     sent: Mutex<Vec<(Option<Name>, Bytes)>>,
@@ -16,7 +16,7 @@ impl Tape {
         Arc::new(Tape { name: name.into(), sent: Mutex::default() })
     }
 
-    /// Take the frames sent since the last time.
+    /// Takes the frames sent since the last call.
     pub(super) fn frames(&self) -> Vec<Bytes> {
         std::mem::take(&mut *self.sent.lock().unwrap()).into_iter().map(|(_, frame)| frame).collect()
     }
@@ -37,7 +37,7 @@ impl Port for Tape {
 
 pub(super) const HEAD: Head = Head { kind: Kind(7), group: 8, cluster: 9 };
 
-/// Small enough that tests meet them.
+/// Limits small enough for tests to reach.
 pub(super) const LIMITS: Limits = Limits {
     chunk_bytes: 16,
     message_bytes_max: 10_000,
@@ -67,7 +67,7 @@ async fn two() -> (Node, Node) {
 }
 
 impl Node {
-    /// Accept everything that is waiting.
+    /// Accepts every queued message.
     fn arrivals(&mut self) -> Vec<Arrival> {
         std::iter::from_fn(|| self.inbox.try_recv())
             .filter_map(|message| self.wire.accept(message).expect("only good frames are sent"))
@@ -146,7 +146,7 @@ async fn a_refusal_carries_its_reason_cut_to_the_limit() {
         pending
     };
     assert_eq!(ask("not today").await, Err(RequestError::Refused("not today".into())));
-    // 3 bytes each: 4096 falls inside of one.
+    // Each character has 3 bytes, so byte 4096 falls inside one.
     let cut = ask(&"€".repeat(2000)).await;
     assert_eq!(cut, Err(RequestError::Refused("€".repeat(REFUSAL_BYTES_MAX / 3))));
 }
@@ -177,7 +177,7 @@ async fn only_the_node_that_was_asked_can_answer_and_only_once() {
     let mut pending = wire_a.request(b.name(), HEAD, "x".into());
     let request = a.frames().remove(0);
     for answer in ["first", "second"] {
-        // The request came twice.
+        // Deliver the request a second time.
         let arrival = wire_b.accept(message("a", request.clone())).unwrap().unwrap();
         arrival.reply.unwrap().send(answer.into());
     }
