@@ -1,87 +1,87 @@
-//! Reads addresses as people write them: `HOST:PORT`, with or without a scheme, with IPv6 in brackets.
+//! Parses addresses as users write them: `HOST:PORT`, with an optional scheme, and with IPv6 addresses in brackets.
 //!
-//! What cannot be meant is refused with what to write instead. Names of hosts are looked up later, when something listens or
-//! dials.
+//! Errors say what to write instead. Host names are resolved later, when listening or dialling.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 use conflux_core::text::trimmed;
 
-/// The longest host: what the DNS takes, and as much again for what else a system resolves.
+/// The maximum length of a host: twice the DNS limit, to allow for other names that a system may resolve.
 const HOST_BYTES_MAX: usize = 512;
 
-/// An address, taken apart.
+/// A parsed address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// What stands before `://`, in lower-case letters.
+    /// The part before `://`, in lower case.
     pub scheme: Option<String>,
     /// A name, or an IP address without brackets.
     pub host: String,
     /// The port, if one was written.
     pub port: Option<u16>,
-    /// What follows from the first `/` on, without one at the end; empty for nothing.
+    /// The part from the first `/` on, without a trailing `/`. Empty if there is none.
     pub path: String,
 }
 
-/// Why a text is no address.
+/// An error from parsing an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddressError {
-    /// There is nothing.
+    /// The address is empty.
     #[error("it is empty: write HOST:PORT, as in 127.0.0.1:7001")]
     Empty,
-    /// Another protocol is spoken here.
+    /// The scheme is not the expected one.
     #[error("{came}:// is not spoken here: write {wanted}://{rest}, or the same without {wanted}://")]
     Scheme {
-        /// What was written.
+        /// The given scheme.
         came: String,
-        /// What may be written.
+        /// The expected scheme.
         wanted: &'static str,
-        /// The address behind it.
+        /// The address after the scheme.
         rest: String,
     },
-    /// An IPv6 address whose end cannot be told from a port.
+    /// An IPv6 address has no brackets, so its last group cannot be distinguished from a port.
     #[error("an IPv6 address stands in brackets: write {0}")]
     Brackets(String),
-    /// A port, and no host.
+    /// There is a port but no host.
     #[error(
         "it is a port without a host: write 127.0.0.1:{0} for this machine alone, 0.0.0.0:{0} for all its addresses"
     )]
     OnlyPort(u16),
-    /// A host, and no port.
+    /// There is a host but no port.
     #[error("it has no port: write {0}:PORT")]
     NoPort(String),
-    /// A port that is none.
+    /// The port is invalid.
     #[error("{0:?} is no port: it is a number from 1 to 65535")]
     BadPort(String),
-    /// A host that is none.
+    /// The host is invalid.
     #[error(
         "it names no host that there can be: write HOST:PORT, as in 10.0.0.2:7001, node-b.example:7001 or [::1]:7001"
     )]
     BadHost,
-    /// More than one address.
+    /// The text contains more than one address.
     #[error("it is more than one address, and one is wanted")]
     Several,
-    /// A name and a password.
+    /// The address contains a user name or a password.
     #[error("it has a name or a password before @, which are not taken")]
     Password,
-    /// All addresses of a machine, which nobody can dial.
+    /// The host is an unspecified address, such as `0.0.0.0`, which cannot be dialled.
     #[error(
         "{0} stands for all addresses of a machine, and nodes cannot connect to it: write the address at which others reach this node"
     )]
     AllAddresses(String),
-    /// Something behind the port.
+    /// The port is followed by a path or other text.
     #[error("something follows the port: write {0}")]
     Path(String),
 }
 
-/// The parts of a list that commas, semicolons or white space separate, as people write lists of addresses.
+/// Splits a list of addresses at commas, semicolons and whitespace.
 pub fn list(text: &str) -> impl Iterator<Item = &str> {
     trimmed(text).split(|c: char| matches!(c, ',' | ';') || c.is_whitespace()).filter(|part| !part.is_empty())
 }
 
-/// An address as errors show it. Where a password may stand before `@`, or a token in a query, that is the scheme alone.
+/// Formats an address for error messages. If it may contain a password before `@` or a token in a query, only the
+/// scheme is shown.
 #[must_use]
 pub fn shown(text: &str) -> String {
     if !text.contains(['@', '?', '#']) {
@@ -95,10 +95,10 @@ pub fn shown(text: &str) -> String {
 }
 
 impl Address {
-    /// Takes an address apart. `scheme` is the one that may stand before it.
+    /// Parses an address. `scheme` is the only scheme allowed, and is optional in `text`.
     ///
     /// # Errors
-    /// When it is none, or one of something else.
+    /// Fails if the address is invalid or has another scheme.
     pub fn parse(text: &str, scheme: &'static str) -> Result<Address, AddressError> {
         let text = trimmed(text);
         let (came, rest) = match text.split_once("://") {
@@ -106,7 +106,7 @@ impl Address {
             None => (None, text),
         };
         let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        // First, as no other error may show it.
+        // Check this first, so that no other error shows the password.
         if rest.contains('@') {
             return Err(AddressError::Password);
         }
@@ -114,7 +114,7 @@ impl Address {
             return Err(AddressError::Several);
         }
         if let Some(came) = came.as_ref().filter(|came| *came != scheme) {
-            // Others have a token in the query.
+            // Some address formats have a token in the query.
             let rest = rest.split(['?', '#']).next().unwrap_or_default().to_owned();
             return Err(AddressError::Scheme { came: came.clone(), wanted: scheme, rest });
         }
@@ -122,7 +122,7 @@ impl Address {
             return Err(AddressError::Empty);
         }
         let (host, port) = host_and_port(authority)?;
-        // Elsewhere it is all addresses of the machine, which is said by another word here.
+        // Other programs use `*` for all local addresses. Treat it as a missing host: that error suggests `0.0.0.0`.
         let host = if host == "*" { "" } else { host };
         if let Some(port) = port.filter(|_| host.is_empty()) {
             return Err(AddressError::OnlyPort(port));
@@ -134,11 +134,11 @@ impl Address {
         Ok(Address { scheme: came, host: host.to_owned(), port, path: path.trim_end_matches('/').to_owned() })
     }
 
-    /// Reads the address of a socket, `HOST:PORT`, and gives it in that form. Port 0, which is any that is free, is for those
-    /// who listen.
+    /// Parses a socket address and returns it as `HOST:PORT`. Port 0, meaning any free port, is allowed only if
+    /// `listens` is set.
     ///
     /// # Errors
-    /// When it is none, or one of something else.
+    /// Fails if the address is invalid or has another scheme.
     pub fn socket(text: &str, scheme: &'static str, listens: bool) -> Result<String, AddressError> {
         let address = Address::parse(text, scheme)?;
         if !address.path.is_empty() {
@@ -152,10 +152,10 @@ impl Address {
     }
 }
 
-/// Reads the address at which others are to dial this machine, and gives it as `HOST:PORT`.
+/// Parses the address at which others should dial this machine, and returns it as `HOST:PORT`.
 ///
 /// # Errors
-/// When it is none, or stands for all addresses.
+/// Fails if the address is invalid or unspecified, such as `0.0.0.0`.
 pub fn advertised(text: &str, scheme: &'static str) -> Result<String, AddressError> {
     let socket = Address::socket(text, scheme, false)?;
     let host = Address::parse(&socket, scheme)?.host;
@@ -165,7 +165,7 @@ pub fn advertised(text: &str, scheme: &'static str) -> Result<String, AddressErr
     }
 }
 
-/// As it is written in an address: with its brackets.
+/// Formats the address, with an IPv6 host in brackets.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(scheme) = &self.scheme {
@@ -179,12 +179,12 @@ impl fmt::Display for Address {
     }
 }
 
-/// The host, without brackets, and the port. The host is empty where only a port was written.
+/// Splits an authority into the host, without brackets, and the port. The host is empty if only a port was given.
 fn host_and_port(authority: &str) -> Result<(&str, Option<u16>), AddressError> {
     let port_of = |text: &str| text.parse().map_err(|_| AddressError::BadPort(text.to_owned()));
     if let Some(rest) = authority.strip_prefix('[') {
         let (host, port) = rest.split_once(']').ok_or(AddressError::BadHost)?;
-        // A zone, as in fe80::1%eth0, is the system's to know.
+        // A zone, as in `fe80::1%eth0`, is left for the operating system to validate.
         host.split('%').next().unwrap_or_default().parse::<Ipv6Addr>().map_err(|_| AddressError::BadHost)?;
         return match port.strip_prefix(':') {
             Some(port) => Ok((host, Some(port_of(port)?))),
@@ -193,7 +193,7 @@ fn host_and_port(authority: &str) -> Result<(&str, Option<u16>), AddressError> {
         };
     }
     match authority.split_once(':') {
-        // The system would take a number for an IPv4 address.
+        // Treat a bare number as a port. The operating system would read it as an IPv4 address.
         None if is_number(authority) => Ok(("", Some(port_of(authority)?))),
         None => Ok((authority, None)),
         Some((_, rest)) if rest.contains(':') => Err(in_brackets(authority)),
@@ -206,7 +206,8 @@ fn is_number(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// What is most likely meant by more than one colon: the last part is the port where the rest is an address.
+/// The error for an authority with several colons and no brackets. It suggests the last part as the port if the rest is
+/// an IPv6 address.
 fn in_brackets(text: &str) -> AddressError {
     let is_address = |host: &str| host.parse::<Ipv6Addr>().is_ok();
     match text.rsplit_once(':') {

@@ -1,11 +1,11 @@
-//! The wall clock: only for the stamps that people read.
+//! The wall clock, used only for timestamps, such as those of batches.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::notice::Notice;
 
-/// Milliseconds since 1970. Expiry never looks at it.
+/// A source of milliseconds since the Unix epoch. Expiry never depends on it.
 #[derive(Clone)]
 pub(crate) struct WallClock(Arc<dyn Fn() -> u64 + Send + Sync>);
 
@@ -31,10 +31,10 @@ impl WallClock {
     }
 }
 
-/// From this difference on, it is said that the time of the history is ahead of the leader's clock.
+/// The leader warns if the history's time is at least this far ahead of its clock.
 const AHEAD_MIN: Duration = Duration::from_secs(60);
 
-/// A time in words, to a few parts in a hundred.
+/// Formats a duration approximately, in minutes, hours or days.
 fn about(time: Duration) -> String {
     match time.as_secs() / 60 {
         minutes @ 0..120 => format!("{minutes} minutes"),
@@ -43,7 +43,7 @@ fn about(time: Duration) -> String {
     }
 }
 
-/// Looks whether the time of the history is ahead of this leader's clock, by how much, and says so when that changes.
+/// Updates the notice that the history's time is ahead of this leader's clock, and logs when it begins or ends.
 pub(crate) fn look(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
     let news = notice.say_while(leads && ahead >= AHEAD_MIN, || {
         format!(

@@ -1,37 +1,37 @@
-//! How values are spread: counted while they come, and read by whoever asks.
+//! Histograms: values are counted in buckets as they occur, and can be read at any time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds of times, in microseconds: 50 us to 30 s.
+/// Upper bucket bounds for durations, in microseconds: 50 us to 30 s.
 pub const TIME_BOUNDS_US: &[u64] = &[
     50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000,
     30_000_000,
 ];
 
-/// Upper bounds of how many are in one batch or group: 1 to 1,024.
+/// Upper bucket bounds for the size of a batch or group: 1 to 1,024.
 pub const COUNT_BOUNDS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024];
 
-/// How values are spread.
+/// A snapshot of a histogram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Distribution {
-    /// The upper bounds, each included; ascending.
+    /// The inclusive upper bounds of the buckets, in ascending order.
     pub bounds: &'static [u64],
-    /// How many values there were up to each bound and above the one before it; and one more, above all bounds.
+    /// The number of values in each bucket (not cumulative). An extra last entry counts the values above all bounds.
     pub counts: Vec<u64>,
     /// The sum of all values.
     pub sum: u64,
 }
 
 impl Distribution {
-    /// How many values there were.
+    /// Returns the total number of values.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 }
 
-/// Takes values. Each number stands alone, so none needs an order with the others.
+/// Records values. The counters are independent, so relaxed ordering is enough.
 #[derive(Debug)]
 pub(crate) struct Histogram {
     bounds: &'static [u64],
@@ -45,7 +45,7 @@ impl Histogram {
         Histogram { bounds, counts, sum: AtomicU64::new(0) }
     }
 
-    /// Of times, in microseconds.
+    /// A histogram of durations, in microseconds.
     pub(crate) fn of_times() -> Histogram {
         Histogram::new(TIME_BOUNDS_US)
     }

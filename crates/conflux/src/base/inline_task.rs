@@ -1,8 +1,8 @@
-//! A task that goes on where it is woken, and not when the runtime comes to it.
+//! A task that is polled inline by its waker, instead of being scheduled by the runtime.
 //!
-//! For one that only passes something on: to be woken by the runtime, perhaps on another thread, costs more than what it does.
-//! It must never wait for a lock that whoever wakes it may hold, nor for time, nor yield: whoever wakes it may be in the midst of
-//! something, and on a thread that has no timers.
+//! This suits tasks that only pass something on, for which a wake-up through the runtime, possibly on another thread,
+//! costs more than the work. Such a task must never wait for a lock that the waking code may hold, wait for a timer, or
+//! yield: the waking code may be in the middle of an operation, and on a thread without timers.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -16,16 +16,16 @@ use tokio::task::coop::unconstrained;
 use crate::base::process::{self, Process};
 
 thread_local! {
-    /// One of them is being polled.
+    /// Whether an inline task is being polled on this thread.
     static HERE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this is called by such a task.
+/// Whether the caller runs inside an inline task.
 pub(crate) fn is_here() -> bool {
     HERE.get()
 }
 
-/// Puts back what was, also after a panic.
+/// Restores the previous value of `HERE` when dropped, even during a panic.
 struct Here(bool);
 
 impl Drop for Here {
@@ -34,26 +34,26 @@ impl Drop for Here {
     }
 }
 
-/// The task, for the runtime: it sees the beginning and the end.
+/// The future that the runtime polls, to start the task and to collect its result.
 pub(crate) struct InlineTask<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
     stage: Mutex<Stage<T>>,
-    /// Somebody woke it since it was polled last.
+    /// Whether the task was woken since it was last polled.
     woken: AtomicBool,
-    /// Whose it is: one that is paused or dead does nothing, whoever wakes it.
+    /// The simulated process that owns the task. If that is paused or dead, waking must not run the task.
     process: Option<Process>,
 }
 
 enum Stage<T> {
-    /// With who waits for the end.
+    /// The future, and the waker of the task that awaits its result.
     Running(Pin<Box<dyn Future<Output = T> + Send>>, Waker),
     Over(Option<T>),
 }
 
 impl<T: Send + 'static> InlineTask<T> {
     pub(crate) fn new(future: impl Future<Output = T> + Send + 'static) -> InlineTask<T> {
-        // Whoever wakes it may have used up the turn of its own task.
+        // The waking task may have used up its cooperative scheduling budget.
         let stage = Stage::Running(Box::pin(unconstrained(future)), Waker::noop().clone());
         InlineTask(Arc::new(Shared {
             stage: Mutex::new(stage),
@@ -68,7 +68,7 @@ impl<T: Send + 'static> Wake for Shared<T> {
         if process::current() == self.process {
             return self.go_on();
         }
-        // There is one thread then. While it is polled, whoever does looks again.
+        // This is a simulation, so there is one thread. If the task is being polled, the poller rechecks `woken`.
         self.woken.store(true, Ordering::SeqCst);
         if let Ok(stage) = self.stage.try_lock()
             && let Stage::Running(_, waiting) = &*stage
@@ -81,7 +81,7 @@ impl<T: Send + 'static> Wake for Shared<T> {
 impl<T: Send + 'static> Shared<T> {
     fn go_on(self: Arc<Self>) {
         self.woken.store(true, Ordering::SeqCst);
-        // Whoever is at it looks again when it is done.
+        // If the task is already being polled, that poller rechecks `woken` when it is done.
         while self.woken.load(Ordering::SeqCst) {
             let mut stage = match self.stage.try_lock() {
                 Ok(stage) => stage,
@@ -124,7 +124,7 @@ impl<T: Send + 'static> Future for InlineTask<T> {
 
 impl<T> Drop for InlineTask<T> {
     fn drop(&mut self) {
-        // It is ended from outside: whoever would wake it may outlive it.
+        // The task is cancelled. Drop the future now, because its wakers may outlive it.
         let ended =
             std::mem::replace(&mut *self.0.stage.lock().unwrap_or_else(PoisonError::into_inner), Stage::Over(None));
         drop(ended);
@@ -169,7 +169,7 @@ mod tests {
         let (sender, receiver) = oneshot::channel::<()>();
         let mut task = InlineTask::new(async move {
             receiver.await.expect("it is woken");
-            // The engine's runtime lets no time pass in it.
+            // The engine's runtime does not sleep inside an inline task.
             NodeRuntime::sleep(Duration::from_secs(3600)).await;
             if is_here() { 7 } else { 0 }
         });

@@ -1,4 +1,4 @@
-//! What everything else is built on, and which knows nothing of nodes.
+//! Foundations for the rest of the crate. Nothing here depends on nodes.
 
 pub mod address;
 pub(crate) mod clock;

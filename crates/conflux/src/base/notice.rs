@@ -1,8 +1,8 @@
-//! What a node has to say to people about one thing, and whoever waits on it.
+//! A node's human-readable notice about one subject, which tasks can watch for changes.
 
 use crate::base::watch;
 
-/// One notice, or none.
+/// The current notice, if any.
 pub(crate) struct Notice(watch::Sender<Option<String>>);
 
 impl Default for Notice {
@@ -20,7 +20,7 @@ impl Notice {
         self.0.subscribe()
     }
 
-    /// Says this from now on. `true` when that is news.
+    /// Sets or clears the notice. Returns `true` if it changed.
     pub(crate) fn say(&self, notice: Option<String>) -> bool {
         self.0.modify(|said| {
             let is_news = *said != notice;
@@ -29,7 +29,7 @@ impl Notice {
         })
     }
 
-    /// Says this from now on, and wakes all who wait, even if it was said before.
+    /// Sets the notice and wakes all watchers, even if it is unchanged.
     pub(crate) fn say_again(&self, notice: String) {
         self.0.modify(|said| {
             *said = Some(notice);
@@ -37,7 +37,8 @@ impl Notice {
         });
     }
 
-    /// Begins or ends to say something, made by `words` when it begins. `Some` when that is news: what is said now.
+    /// Keeps a notice while `is_so` holds, calling `words` when it begins. If the notice begins or ends with this call,
+    /// returns `Some` of its new value.
     pub(crate) fn say_while(&self, is_so: bool, words: impl FnOnce() -> String) -> Option<Option<String>> {
         let mut news = None;
         self.0.modify(|said| {

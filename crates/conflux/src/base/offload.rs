@@ -1,4 +1,4 @@
-//! Work of the container that may take long, kept out of the way of heartbeats.
+//! Runs potentially slow container code without delaying heartbeats.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -7,35 +7,35 @@ use conflux_core::{Container, long};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
-/// What takes longer than this would be felt by whoever waits for the same thread.
+/// Work that takes longer than this noticeably delays other tasks on the same thread.
 const SHORT: Duration = Duration::from_millis(2);
 
-/// Runs work of one kind, and remembers whether it takes long.
+/// Runs one kind of work, and remembers whether it was slow last time.
 ///
-/// Short work runs where it stands: a hop to another thread costs more than most batches. Where it may take long, the
-/// other tasks of this thread go on elsewhere meanwhile. On a runtime of one thread there is no elsewhere, and the
-/// container's pace is the node's.
+/// Short work runs in place, because switching threads costs more than most batches. If the work may be slow, this
+/// thread's other tasks move to another thread meanwhile. A single-threaded runtime has no other thread, so a slow
+/// container slows the whole node.
 #[derive(Default)]
 pub(crate) struct Offload {
     was_long: AtomicBool,
-    /// What calls is a task of the runtime. While a node opens it may be anything, a `LocalSet` too, where nothing can be
-    /// let go on elsewhere.
+    /// Whether the caller is a runtime task. While a node opens, the caller may be anything, including a `LocalSet`,
+    /// whose tasks cannot move to another thread.
     in_tasks: AtomicBool,
 }
 
 impl Offload {
-    /// For work that tasks do, and nobody else.
+    /// Creates an `Offload` for work that only runtime tasks run.
     pub(crate) fn in_tasks() -> Offload {
         Offload { in_tasks: AtomicBool::new(true), ..Offload::default() }
     }
 
-    /// From now on tasks do it.
+    /// Declares that only runtime tasks run the work from now on.
     pub(crate) fn let_go(&self) {
         self.in_tasks.store(true, Ordering::Relaxed);
     }
 
-    /// Runs functions of a container. One that tells when it takes long runs where it stands until then, unless the last time was
-    /// long.
+    /// Runs container code. If the container reports when it is slow, the work runs in place until it does so, unless
+    /// the previous run was slow.
     pub(crate) fn run_of<C: Container, T>(&self, container: &C, work: impl FnOnce() -> T) -> T {
         if !container.tells_when_long() || self.was_long.load(Ordering::Relaxed) {
             return self.run(container.may_take_long(), work);
@@ -51,7 +51,7 @@ impl Offload {
             && Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)
     }
 
-    /// Runs `work`; `may_take_long` is what the container says of itself.
+    /// Runs `work`. `may_take_long` is the container's own hint.
     pub(crate) fn run<T>(&self, may_take_long: bool, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let elsewhere = (may_take_long || self.was_long.load(Ordering::Relaxed)) && self.may_go_elsewhere();
@@ -62,8 +62,8 @@ impl Offload {
     }
 }
 
-/// Has the other tasks of this thread go on in another one, from within a task that goes on itself. The runtime takes the other
-/// thread back where it has not begun yet when this returns, so it is given a moment.
+/// Moves this thread's other tasks to another thread, while the current task keeps running. The runtime takes them back
+/// if the other thread has not started when `block_in_place` returns, hence the short sleep.
 #[expect(
     clippy::disallowed_methods,
     reason = "on a runtime of several threads, which no simulation has; the task takes long"
@@ -78,26 +78,26 @@ mod tests {
     use super::*;
     use crate::api::node::tests::Idle;
 
-    /// With one worker, whatever else there is to do waits for it, unless it is let go on elsewhere.
+    /// With one worker, all other tasks wait for slow work unless they move to another thread.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn others_go_on_while_something_takes_long() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let long = tokio::spawn(async move {
-            // Behind this one in the queue of the only worker.
+            // Queued behind this task on the only worker.
             tokio::spawn(async move { sender.send(()).expect("the other one waits") });
             Offload::in_tasks().run(true, || receiver.recv_timeout(Duration::from_secs(30)))
         });
         assert_eq!(long.await.expect("no panic"), Ok(()));
     }
 
-    /// As above, of a container that tells when it takes long.
+    /// Like the previous test, for a container that reports when it is slow.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn others_go_on_once_it_is_told() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let long = tokio::spawn(async move {
             tokio::spawn(async move { sender.send(()).expect("the other one waits") });
             Offload::in_tasks().run_of(&Idle, || {
-                // It is told again and again, as a script tells it.
+                // Report repeatedly, as a script does.
                 (0..10_000).any(|_| {
                     long::goes_on();
                     receiver.recv_timeout(Duration::from_millis(1)).is_ok()

@@ -1,8 +1,8 @@
-//! What a node can be told, and what it refuses to be told.
+//! A node's timing options, their validation, and the error for an invalid option.
 
 use std::time::Duration;
 
-/// How a node judges silence.
+/// The election timeouts and the heartbeat interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timing {
     pub(crate) election_timeout_min: Duration,
@@ -20,18 +20,18 @@ impl Default for Timing {
     }
 }
 
-/// The longest election timeout: a leader that is silent for longer is not waited for by anybody.
+/// The upper limit for the election timeout. No one would wait longer for a silent leader.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
-/// An option that cannot be.
+/// An option has an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{option} is {came}: {allowed}")]
 pub struct BadOption {
-    /// Which one.
+    /// The name of the option.
     pub option: &'static str,
-    /// What it was set to.
+    /// The rejected value.
     pub came: String,
-    /// What it may be.
+    /// A description of the valid values.
     pub allowed: String,
 }
 
@@ -49,7 +49,7 @@ impl BadOption {
     }
 }
 
-/// A time as people write it: 15m, not 900s.
+/// Formats a duration as a user would write it: 15m, not 900s.
 pub(crate) fn written(time: Duration) -> String {
     match (time.as_secs(), time.subsec_nanos()) {
         (0, 0) => "0".to_owned(),
@@ -80,7 +80,7 @@ impl Timing {
             let allowed = format!("it must be below the largest election timeout, which is {max:?}");
             return Err(BadOption::time("election_timeout_min", min, allowed));
         }
-        // One that comes a little late must not depose its leader.
+        // A slightly late heartbeat must not depose the leader.
         if heartbeat + (heartbeat / 5).max(Duration::from_millis(1)) >= max / 2 {
             let allowed = format!(
                 "half of it must be above the heartbeat interval, which is {heartbeat:?}, and a fifth more: a leader \
@@ -91,13 +91,13 @@ impl Timing {
         Ok(())
     }
 
-    /// How long a follower refuses to elect another leader after it heard from one. The silence before a takeover is this
-    /// and a lot.
+    /// How long a follower refuses to elect another leader after hearing from one. An election starts after this much
+    /// silence plus a random delay.
     pub(crate) fn lease(&self) -> Duration {
         self.election_timeout_min.max(self.election_timeout_max / 2)
     }
 
-    /// How long the longest lot is: nodes that miss the same leader do not all ask for votes at once.
+    /// The maximum random delay, which keeps nodes that lost the same leader from all asking for votes at once.
     pub(crate) fn lots(&self) -> Duration {
         self.election_timeout_max.saturating_sub(self.lease())
     }
@@ -107,13 +107,13 @@ impl Timing {
         self.election_timeout_max
     }
 
-    /// How long a leader goes on without an answer from a majority. Then it is silent, so that the others can elect.
+    /// How long a leader continues without an answer from a majority. It then goes silent, so that the others can elect
+    /// a new leader.
     pub(crate) fn patience(&self) -> Duration {
         self.election_timeout_max * 2
     }
 
-    /// The time limits of the engine, in milliseconds: for a heartbeat, for a vote, and its lease. Each must be below the
-    /// next one.
+    /// The engine's heartbeat timeout, vote timeout and lease, in milliseconds. Each must be less than the next.
     pub(crate) fn engine_limits_ms(&self) -> (u64, u64, u64) {
         let lease = (self.lease().as_millis() as u64).max(3);
         (lease - 2, lease - 1, lease)

@@ -1,7 +1,9 @@
-//! Reads certificates and private keys in PEM form (RFC 7468), as people, Windows and environment variables keep them.
+//! Reads PEM certificates and private keys (RFC 7468), including ones reformatted by users, Windows or environment
+//! variables.
 //!
-//! The libraries that do this demand lines as they were written, and show those that they do not understand. Here a section
-//! is what stands between its two marks, wherever lines end, and an error has the number of a line and nothing of a key.
+//! PEM libraries require the original line structure, and their errors quote the lines that they cannot parse. Here a
+//! section is the text between its two markers, regardless of line breaks, and errors give a line number but never key
+//! material.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,11 +17,11 @@ use crate::base::crypto::provider;
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 
-/// How [`BEGIN`] looks where a file was encoded once more, as the secrets of Kubernetes are.
+/// [`BEGIN`] in a file that was base64-encoded again, as Kubernetes secrets are.
 const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
 
-/// What a file that ought to hold something else holds, for people. The names in a file are never shown: one that lost its
-/// dashes goes on with the key.
+/// Descriptions of known section labels, for error messages. Labels from a file are never shown: one that lost its
+/// closing dashes would run on into the key.
 const KINDS: [(&str, &str); 13] = [
     ("CERTIFICATE", "a certificate"),
     ("X509 CERTIFICATE", "a certificate"),
@@ -36,55 +38,55 @@ const KINDS: [(&str, &str); 13] = [
     ("PKCS7", "a PKCS #7 bundle, which `openssl pkcs7 -print_certs -in FILE` unpacks"),
 ];
 
-/// Why a file has not the certificates or the key that it ought to.
+/// An error from reading certificates or a key from a PEM file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PemError {
-    /// It is no text.
+    /// The file is not text.
     #[error(transparent)]
     NotText(#[from] NotText),
-    /// No section of the kind is there.
+    /// There is no section of the required kind.
     #[error("there is no -----BEGIN {wanted}----- in it{}", Instead(.found))]
     Missing {
-        /// The kind.
+        /// The required section label.
         wanted: &'static str,
-        /// What is there, in words.
+        /// Descriptions of what the file contains instead.
         found: Vec<&'static str>,
     },
-    /// A section has no end.
+    /// A section has no end marker.
     #[error("line {line} begins a section that has no end: the file seems to be cut off")]
     Cut {
-        /// Where it begins, from 1.
+        /// The line at which the section begins, from 1.
         line: usize,
     },
-    /// A section that would be passed over, though whoever put it there relies on it.
+    /// A section holds certificates in an unsupported form. Skipping it would silently omit them.
     #[error(
         "the section that begins at line {line} is no plain certificate and is not read: it is {found}. Convert it, or take it out"
     )]
     NotRead {
-        /// Where it begins, from 1.
+        /// The line at which the section begins, from 1.
         line: usize,
-        /// What it is, in words.
+        /// A description of the section.
         found: &'static str,
     },
-    /// The content of a section is none.
+    /// The contents of a section are invalid.
     #[error("the section that begins at line {line} is damaged: copy the file again")]
     Damaged {
-        /// Where it begins, from 1.
+        /// The line at which the section begins, from 1.
         line: usize,
     },
-    /// A node has no way to ask for it.
+    /// The key is encrypted, and a node cannot ask for a passphrase.
     #[error(
         "the key has a passphrase, and a node cannot ask for it: write the key without one, by `openssl pkey -in FILE -out \
          NEW`, and let only the node's user read it"
     )]
     Passphrase,
-    /// What the node computes with does not take the key.
+    /// The cryptography provider does not accept the key.
     #[error("{0}: a key must be ECDSA on the curve P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits")]
     Unsupported(&'static str),
 }
 
-/// What a text holds in place of what is wanted.
+/// Displays what a file contains instead of the required section.
 struct Instead<'a>(&'a [&'static str]);
 
 impl fmt::Display for Instead<'_> {
@@ -93,14 +95,14 @@ impl fmt::Display for Instead<'_> {
     }
 }
 
-/// What stands between two marks.
+/// The text between a BEGIN marker and its END marker.
 struct Section<'a> {
     line: usize,
     label: &'a str,
     content: &'a str,
 }
 
-/// The text of a file. What stands around the sections may be in any encoding: tools write names there.
+/// Decodes a file as text. Text outside the sections may be in any encoding, because tools write names there.
 fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     text::decode(bytes).or_else(|error| match String::from_utf8_lossy(bytes) {
         text if text.contains(BEGIN) => Ok(text),
@@ -127,7 +129,7 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, PemError> {
 }
 
 impl Section<'_> {
-    /// Whether a passphrase is needed, as OpenSSL says it of its older keys.
+    /// Whether the key needs a passphrase, according to its label or OpenSSL's legacy header.
     fn is_encrypted(&self) -> bool {
         self.label == "ENCRYPTED PRIVATE KEY"
             || self.content.contains("Proc-Type:") && self.content.contains("ENCRYPTED")
@@ -137,9 +139,9 @@ impl Section<'_> {
         KINDS.iter().find(|(label, _)| *label == self.label).map(|(_, kind)| *kind)
     }
 
-    /// The section in the one form that every library reads, under a name that it knows.
+    /// Rewrites the section in the standard form that every library reads, under the given label.
     fn plain(&self, label: &str) -> String {
-        // Where a variable was printed as it is written, line ends are two characters each.
+        // A variable that was printed verbatim may contain line breaks as two-character escapes.
         let content = self.content.replace("\\r", "").replace("\\n", "");
         let content: String = content.split_whitespace().collect();
         format!("{BEGIN}{label}{DASHES}\n{content}\n-----END {label}-----\n")
@@ -155,16 +157,16 @@ fn missing(wanted: &'static str, text: &str, sections: &[Section<'_>]) -> PemErr
     PemError::Missing { wanted, found }
 }
 
-/// The certificates of a file; at least one.
+/// Parses all certificates in a PEM file. Returns at least one.
 ///
 /// # Errors
-/// When there is none, or one is damaged.
+/// Fails if there is no certificate, or if one is damaged.
 pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
     let text = text_of(bytes)?;
     let sections = sections(&text)?;
     let (certificates, others): (Vec<_>, Vec<_>) =
         sections.iter().partition(|section| matches!(section.label, "CERTIFICATE" | "X509 CERTIFICATE"));
-    // A key or a list of revoked ones may stand beside them; certificates in another form are missed.
+    // Keys and revocation lists are safe to ignore, but certificates in another form would be silently omitted.
     let holds_more = |section: &Section<'_>| matches!(section.label, "TRUSTED CERTIFICATE" | "PKCS7");
     if let Some(section) = others.iter().find(|section| !certificates.is_empty() && holds_more(section)) {
         let found = section.kind().unwrap_or("of a kind that has no use here");
@@ -178,10 +180,10 @@ pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErr
     if read.is_empty() { Err(missing("CERTIFICATE", &text, &sections)) } else { Ok(read) }
 }
 
-/// The first private key of a file.
+/// Parses the first private key in a PEM file.
 ///
 /// # Errors
-/// When there is none, when it is damaged or has a passphrase, and when it is of a kind that is not supported.
+/// Fails if there is no key, or if the key is damaged, has a passphrase, or is of an unsupported kind.
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     let text = text_of(bytes)?;
     let sections = sections(&text)?;
@@ -194,14 +196,14 @@ pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     }
     let key = PrivateKeyDer::from_pem_slice(section.plain(section.label).as_bytes())
         .map_err(|_| PemError::Damaged { line: section.line })?;
-    // The library's own words are about its types.
+    // Replace the library's error, which refers to its internal types.
     match provider().key_provider.load_private_key(key.clone_key()) {
         Ok(_) => Ok(key),
         Err(_) => Err(PemError::Unsupported(kind_of(key.secret_der()))),
     }
 }
 
-/// What is wrong with a key that is not taken, by the object identifiers in it (RFC 5480, RFC 8410, RFC 8017).
+/// Explains why a key was rejected, based on the object identifiers in it (RFC 5480, RFC 8410, RFC 8017).
 fn kind_of(der: &[u8]) -> &'static str {
     let kinds: [(&[u8], &str); 4] = [
         (&[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23], "the key is on the curve P-521, which is not supported"),
@@ -286,7 +288,7 @@ mod tests {
             (format!("\n{damaged}"), "line 2 is damaged"),
             (section("ENCRYPTED PRIVATE KEY", &secret), "the key has a passphrase"),
             (section("EC PRIVATE KEY", &old), "the key has a passphrase"),
-            // Nothing but the identifier of the curve.
+            // Only the identifier of the curve.
             (section("PRIVATE KEY", "MAcGBSuBBAAj"), "the curve P-521, which is not supported: a key must be"),
             (section("PRIVATE KEY", &secret[..40]), "the key is damaged, or of a kind"),
             (section("OPENSSH PRIVATE KEY", &secret), "no -----BEGIN PRIVATE KEY----- in it, but a key of OpenSSH"),

@@ -1,8 +1,8 @@
-//! The tasks of a node as one process, which a simulation can pause, and end at any await.
+//! Groups a node's tasks into a simulated process, which a simulation can pause, or kill at any await point.
 //!
-//! On a runtime of one thread whose clock stands still, a simulation owns time and the order of everything. What is
-//! missing is a process: nodes of one program share it, and end only by themselves. Tasks that are begun within a
-//! [`Process`] belong to it, and so do those that they begin. Outside of one, nothing is any different.
+//! On a single-threaded runtime with a paused clock, a simulation controls time and scheduling. But all nodes share one
+//! operating system process, and would end only by themselves. A [`Process`] fills that gap: tasks spawned within it
+//! belong to it, as do the tasks that they spawn. Code outside a simulated process is unaffected.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -14,13 +14,13 @@ use futures_util::future::BoxFuture;
 use tokio::task::{AbortHandle, JoinError, JoinHandle};
 
 thread_local! {
-    /// Whose task is being polled.
+    /// The process whose task is being polled.
     static CURRENT: RefCell<Option<Process>> = const { RefCell::new(None) };
 }
 
-/// Begins a task of the process whose task this is, if it is one's.
+/// Spawns a task, in the current simulated process if there is one.
 ///
-/// The runtime's part of a task is compiled for each type of it, eight times over: so all are boxed.
+/// The future is boxed because the runtime's task code is otherwise compiled eight times for each future type.
 pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -38,19 +38,19 @@ pub(crate) fn current() -> Option<Process> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Whether this is called by a task of a process.
+/// Returns whether the caller is a task of a simulated process.
 #[must_use]
 pub fn is_within() -> bool {
     CURRENT.with_borrow(Option::is_some)
 }
 
-/// Whether there are threads to do something on. In a simulation there is one, and all of it is simulated.
+/// Whether other threads may be used. A simulation runs everything on one thread.
 pub(crate) fn has_threads() -> bool {
     !is_within()
 }
 
-/// Does what takes long, or waits for a disk, on a thread of its own. In a simulation there is one thread only, and on that
-/// it is done.
+/// Runs slow or blocking work, such as disk I/O, on a separate thread. In a simulation, it runs as a task on the only
+/// thread.
 pub(crate) async fn off_task<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Result<R, JoinError> {
     let done = Arc::new(Mutex::new(None));
     let place = done.clone();
@@ -59,7 +59,7 @@ pub(crate) async fn off_task<R: Send + 'static>(work: impl FnOnce() -> R + Send 
     Ok(done.expect("it has come to its end"))
 }
 
-/// As with tasks: the runtime's part is compiled once.
+/// Takes a boxed closure, so that the runtime's code is compiled only once, as in `spawn`.
 async fn do_off_task(work: Box<dyn FnOnce() + Send>) -> Result<(), JoinError> {
     match current() {
         #[expect(clippy::disallowed_methods, reason = "outside of a simulation there are threads")]
@@ -68,7 +68,7 @@ async fn do_off_task(work: Box<dyn FnOnce() + Send>) -> Result<(), JoinError> {
     }
 }
 
-/// A simulated process. Clones are the same one.
+/// A simulated process. Clones refer to the same process.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -93,24 +93,24 @@ impl PartialEq for Process {
 
 struct Shared {
     life: Life,
-    /// Ends the tasks. Those that are over are left out now and then.
+    /// Handles to abort the tasks. Those of finished tasks are pruned periodically.
     tasks: Vec<AbortHandle>,
     tasks_pruned: usize,
-    /// How many more times a task is polled before it dies.
+    /// The number of task polls left before the process is killed.
     polls_left: Option<u64>,
     last_act: Option<Box<dyn FnOnce() + Send>>,
 }
 
 enum Life {
     Running,
-    /// With who is to be woken when it goes on.
+    /// Holds the wakers of the tasks to wake on resume.
     Paused(Vec<Waker>),
     Dead,
 }
 
 impl Process {
-    /// A process without a task. `last_act` is called as it is killed, before anything else can happen: what it held of
-    /// the world (its disk, its place on a channel) is let go of there.
+    /// Creates a process with no tasks. `last_act` is called when the process is killed, before anything else can run.
+    /// Use it to release the process's resources, such as its disk and its attachment to a channel.
     pub fn new(last_act: impl FnOnce() + Send + 'static) -> Self {
         let shared = Shared {
             life: Life::Running,
@@ -122,7 +122,7 @@ impl Process {
         Process { shared: Arc::new(Mutex::new(shared)) }
     }
 
-    /// Begins a task. In a process that is dead it is over before it has begun.
+    /// Spawns a task in this process. If the process is dead, the task is aborted before it runs.
     pub fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -139,7 +139,7 @@ impl Process {
         task
     }
 
-    /// Ends all its tasks where they are, as SIGKILL does: none is polled any more.
+    /// Aborts all tasks immediately, like SIGKILL. None is polled again.
     pub fn kill(&self) {
         let (tasks, last_act) = {
             let mut shared = self.lock();
@@ -154,17 +154,17 @@ impl Process {
         }
     }
 
-    /// Kills it after its tasks were polled so many times more: somewhere at an await.
+    /// Kills the process after its tasks have been polled `polls` more times, that is, at some await point.
     pub fn kill_after(&self, polls: u64) {
         self.lock().polls_left = Some(polls);
     }
 
-    /// Takes back [`kill_after`](Self::kill_after).
+    /// Cancels [`kill_after`](Self::kill_after).
     pub fn spare(&self) {
         self.lock().polls_left = None;
     }
 
-    /// Stops all its tasks, as SIGSTOP does. Time goes on meanwhile.
+    /// Suspends all tasks, like SIGSTOP. Time continues to pass.
     pub fn pause(&self) {
         let mut shared = self.lock();
         if matches!(shared.life, Life::Running) {
@@ -172,7 +172,7 @@ impl Process {
         }
     }
 
-    /// Lets them go on.
+    /// Resumes the tasks of a paused process.
     pub fn resume(&self) {
         let mut shared = self.lock();
         if let Life::Paused(wakers) = &mut shared.life {
@@ -183,13 +183,13 @@ impl Process {
         }
     }
 
-    /// Whether it was killed.
+    /// Returns whether the process was killed.
     #[must_use]
     pub fn is_dead(&self) -> bool {
         matches!(self.lock().life, Life::Dead)
     }
 
-    /// Whether a task may be polled now; takes note of whom to wake when it may.
+    /// Whether a task may be polled now. If the process is paused, registers the task to be woken on resume.
     fn may_go_on(&self, context: &Context<'_>) -> bool {
         match &mut self.lock().life {
             Life::Running => true,
@@ -235,7 +235,7 @@ struct Within<T> {
     work: BoxFuture<'static, T>,
 }
 
-/// Puts back whose task was polled before, also after a panic.
+/// Restores the previous current process when dropped, even during a panic.
 struct Restore(Option<Process>);
 
 impl Drop for Restore {

@@ -1,4 +1,4 @@
-//! Answers requests of other nodes beside the task that receives messages.
+//! Answers other nodes' requests concurrently with receiving further messages.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -7,25 +7,25 @@ use std::task::{Context, Poll, ready};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use futures_util::{FutureExt, future};
 
-/// The most answers that are open at once. Peers wait for theirs, a few dozen each; only a disk that stands still, or a
-/// peer that does not wait, comes to so many.
+/// The maximum number of answers in progress. Peers wait for their answers and have a few dozen pending each, so only a
+/// stalled disk or a peer that does not wait reaches this limit.
 const ANSWERS_MAX: usize = 4096;
 
-/// The most bytes that the messages of open answers hold. One that is alone may be larger.
+/// The maximum total size of the messages being answered. A single message may be larger.
 const BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// How many of those that answer are kept for the next messages: about as many as are busy at once in quiet times.
+/// The number of idle responders kept for reuse: about as many as are busy at once under light load.
 const SPARE_MAX: usize = 32;
 
-/// Answers one message after the other.
+/// Answers messages one at a time, reusing one allocation.
 ///
-/// An answer is large: made anew for each message, it would lie in cold memory each time. And whoever has it answer knows nothing of
-/// what it is made of, which is compiled where that is known, once, and not with each container.
+/// The future of an answer is large, and allocating it for each message would touch cold memory each time. The trait
+/// also erases the future's type, so that it is compiled once and not for each container.
 pub(crate) trait Responder<M>: Send {
-    /// Takes a message. The one before must be answered.
+    /// Starts answering a message. The previous answer must be complete.
     fn begin(&mut self, message: M);
 
-    /// Goes on with the answer; ready once it is given.
+    /// Drives the answer, and returns `Ready` once it is complete.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()>;
 }
 
@@ -47,7 +47,7 @@ impl<M, A: Fn(M) -> F + Send, F: Future<Output = ()> + Send> Responder<M> for On
     }
 }
 
-/// What answers as `answer` does.
+/// Creates a responder that calls `answer` for each message.
 pub(crate) fn responding<M, F>(answer: impl Fn(M) -> F + Send + 'static) -> Box<dyn Responder<M>>
 where
     F: Future<Output = ()> + Send + 'static,
@@ -55,7 +55,7 @@ where
     Box::new(One { answer, room: Box::pin(None) })
 }
 
-/// A message that is being answered. Ends with who did it, and the bytes that the message held.
+/// An answer in progress. Resolves to its responder and the size of its message.
 struct Open<M> {
     responder: Option<Box<dyn Responder<M>>>,
     bytes: usize,
@@ -70,9 +70,9 @@ impl<M> Future for Open<M> {
     }
 }
 
-/// What is still to be answered, within bounds.
+/// A bounded set of answers in progress.
 pub(crate) struct ResponderPool<M, N> {
-    /// Makes one more of those that answer.
+    /// Creates a new responder.
     another: N,
     open: FuturesUnordered<Open<M>>,
     bytes: usize,
@@ -84,12 +84,12 @@ impl<M, N: Fn() -> Box<dyn Responder<M>>> ResponderPool<M, N> {
         ResponderPool { another, open: FuturesUnordered::new(), bytes: 0, spare: Vec::new() }
     }
 
-    /// Whether a message of so many bytes can still wait for its answer.
+    /// Whether there is room to answer another message of this size.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         self.open.len() < ANSWERS_MAX && (self.open.is_empty() || self.bytes.saturating_add(bytes) <= BYTES_MAX)
     }
 
-    /// Begins to answer a message of so many bytes, at once.
+    /// Starts answering a message of `bytes` bytes, and polls the answer once immediately.
     pub(crate) fn begin(&mut self, bytes: usize, message: M) {
         let mut responder = self.spare.pop().unwrap_or_else(&self.another);
         responder.begin(message);
@@ -109,7 +109,7 @@ impl<M, N: Fn() -> Box<dyn Responder<M>>> ResponderPool<M, N> {
         }
     }
 
-    /// Ends whenever one was given; never when none is open.
+    /// Drives the answers until one completes. Never returns if none is in progress.
     pub(crate) async fn next(&mut self) {
         let given = future::poll_fn(|context: &mut Context<'_>| match self.open.poll_next_unpin(context) {
             Poll::Ready(Some(given)) => Poll::Ready(given),
@@ -142,7 +142,7 @@ mod tests {
             let (sender, receiver) = oneshot::channel();
             waiting.push(sender);
             answers.begin(1, Some(receiver));
-            // What is answered at once takes no room.
+            // An answer that completes immediately takes no room.
             answers.begin(BYTES_MAX, None);
         }
         assert!(!answers.has_room(0));

@@ -1,4 +1,4 @@
-//! Files that hold secrets: keys and tokens. No error of theirs shows what is in one.
+//! Reads files that hold secrets, such as keys and tokens. Errors never show their contents.
 
 use std::fs::{File, Metadata};
 use std::io;
@@ -6,18 +6,19 @@ use std::path::Path;
 
 use crate::base::text_file::{bytes_of, text_of};
 
-/// What to say of a path that is the secret itself.
+/// The message shown instead of a path that is the secret itself.
 pub const NOT_A_NAME: &str = "this is a key, not the name of a file that holds one: write it into a file that only its user can \
                               read, and give the name of that file";
 
-/// Whether a path is the secret itself, as `"$(cat key)"` and `$KEY` give it where the name of its file is wanted. Nothing may
-/// show such a path.
+/// Returns whether a path appears to be the secret itself, as when `"$(cat key)"` or `$KEY` is passed instead of a file
+/// name. Such a path must never be displayed.
 ///
-/// It names no file, and has line breaks or the mark of a PEM file, or looks like hexadecimal digits, base64 or a token.
+/// This is the case if no such file exists, and the path has line breaks or a PEM marker, or looks like hexadecimal
+/// digits, base64 or a token.
 pub fn is_in_place_of_name(path: impl AsRef<Path>) -> bool {
-    /// The shortest secret that anything here takes.
+    /// The minimum length of any secret that this crate accepts.
     const BYTES_MIN: usize = 16;
-    /// The longest ending of a file's name, as in `.pem`.
+    /// The maximum length of a file extension, such as `.pem`.
     const ENDING_BYTES_MAX: usize = 10;
     let path = path.as_ref();
     if path.symlink_metadata().is_ok() {
@@ -27,7 +28,7 @@ pub fn is_in_place_of_name(path: impl AsRef<Path>) -> bool {
     if text.contains(['\n', '\r']) || text.contains("-----BEGIN") {
         return true;
     }
-    // The root has no parent, and is above everything.
+    // Skip the root (the ancestor without a parent), because it is above every absolute path.
     let is_in_directory =
         path.ancestors().skip(1).any(|above| above.parent().is_some() && above != Path::new(".") && above.is_dir());
     let has_ending = text.rsplit_once('.').is_some_and(|(_, ending)| {
@@ -38,15 +39,15 @@ pub fn is_in_place_of_name(path: impl AsRef<Path>) -> bool {
     text.len() >= BYTES_MIN && is_mixed && !is_in_directory && !has_ending
 }
 
-/// A path as errors show it: not where it is the secret itself.
+/// Formats a path for error messages, hiding it if it appears to be the secret itself.
 pub fn shown(path: &Path) -> String {
     if is_in_place_of_name(path) { NOT_A_NAME.to_owned() } else { path.display().to_string() }
 }
 
-/// Reads a file that holds a secret, of so many bytes at most. Warns in the log when others than its owner may read it.
+/// Reads a secret file of at most `bytes_max` bytes. Logs a warning if users other than the owner can read it.
 ///
 /// # Errors
-/// When the system does not let it be read; [`FileTooLarge`](io::ErrorKind::FileTooLarge) when there is more in it.
+/// Fails if the file cannot be read, or with [`FileTooLarge`](io::ErrorKind::FileTooLarge) if it is too long.
 pub fn read(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>> {
     let path = path.as_ref();
     let file = File::open(path)?;
@@ -59,10 +60,10 @@ pub fn read(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>> {
     bytes_of(&file, bytes_max)
 }
 
-/// Reads the same as text: UTF-8 or, with its byte-order mark, UTF-16. The mark is no part of the text.
+/// Reads a secret file as text: UTF-8, or UTF-16 with a byte-order mark. The mark is removed.
 ///
 /// # Errors
-/// As [`read`], and [`InvalidData`](io::ErrorKind::InvalidData) when it is no text.
+/// Fails like [`read`], or with [`InvalidData`](io::ErrorKind::InvalidData) if the file is not text.
 pub fn read_text(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
     let path = path.as_ref();
     let text = text_of(&read(path, bytes_max)?)?;
@@ -72,15 +73,15 @@ pub fn read_text(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Comments {
-    /// They are passed over, or refused.
+    /// Comments are skipped or rejected.
     AreNone,
-    /// They are part of the secret.
+    /// Comments are part of the secret.
     #[cfg_attr(not(any(test, feature = "websocket", feature = "redis")), expect(dead_code, reason = "a cluster's key"))]
     AreSecret,
 }
 
-/// Warns of quotes and comments that are part of a secret, as they most often are not meant to be. They stay part of it: other
-/// nodes and programs have the same file.
+/// Warns about quotes and comments that count as part of a secret, which is usually unintended. They are not removed,
+/// because other nodes and programs use the same file.
 pub(crate) fn warn_of_marks(path: &Path, text: &str, comments: Comments) {
     for (line, what) in marks(text, comments) {
         tracing::warn!(
@@ -91,7 +92,7 @@ pub(crate) fn warn_of_marks(path: &Path, text: &str, comments: Comments) {
     }
 }
 
-/// The lines with such marks, and what those are.
+/// The numbers of the lines with such quotes or comments, each with a description.
 fn marks(text: &str, comments: Comments) -> Vec<(usize, &'static str)> {
     let is_quoted = |word: &str| {
         let mut chars = word.chars();
@@ -112,12 +113,13 @@ fn marks(text: &str, comments: Comments) -> Vec<(usize, &'static str)> {
     (1..).zip(text.lines()).filter_map(|(number, line)| Some((number, mark(line)?))).collect()
 }
 
-/// Reads a file of one token. White space around it is no part of it.
+/// Reads a file that holds one token, ignoring surrounding whitespace.
 ///
 /// # Errors
-/// As [`read_text`], and [`InvalidData`](io::ErrorKind::InvalidData) when there is none, or more than one word.
+/// Fails like [`read_text`], or with [`InvalidData`](io::ErrorKind::InvalidData) unless the file holds exactly one word
+/// of visible ASCII characters.
 pub fn read_token(path: impl AsRef<Path>) -> io::Result<String> {
-    /// The longest file of a token: no header of HTTP takes more.
+    /// The maximum size of a token file. A longer token would not fit in an HTTP header.
     const BYTES_MAX: u64 = 4096;
     let bad = |what: &str| Err(io::Error::new(io::ErrorKind::InvalidData, what));
     let text = read_text(path, BYTES_MAX)?;
@@ -138,7 +140,7 @@ pub fn read_token(path: impl AsRef<Path>) -> io::Result<String> {
 fn mode_for_others(metadata: &Metadata) -> Option<u32> {
     use std::os::unix::fs::MetadataExt;
     let mode = metadata.mode() & 0o777;
-    // Kubernetes mounts secrets as root, for a group that it gives to the process.
+    // Kubernetes mounts secrets as owned by root and readable by a group that it assigns to the process.
     let is_granted = metadata.uid() == 0 && metadata.gid() != 0 && mode & 0o037 == 0;
     (mode & 0o077 != 0 && !is_granted).then_some(mode)
 }

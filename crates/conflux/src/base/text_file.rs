@@ -1,4 +1,4 @@
-//! Reads the text files that people write: configuration, calls, tests, certificates.
+//! Reads text files written by users: configuration, calls, tests and certificates.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -6,27 +6,28 @@ use std::path::Path;
 
 use conflux_core::text;
 
-/// The longest file of certificates: a chain has some kilobytes, and all authorities of the web half a megabyte.
+/// The maximum size of a certificate file. A chain takes a few kilobytes, and all web PKI roots half a megabyte.
 #[cfg(all(feature = "tls", any(feature = "tcp", feature = "websocket", feature = "redis")))]
 pub(crate) const CERTIFICATES_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Reads a text file of so many bytes at most: UTF-8 or, with its byte-order mark, UTF-16. The mark is no part of the text.
+/// Reads a text file of at most `bytes_max` bytes: UTF-8, or UTF-16 with a byte-order mark. The mark is removed.
 ///
-/// The error does not have the path, as those of the system do not: whoever asks adds it.
+/// Like the operating system's errors, the error does not include the path. The caller should add it.
 ///
 /// # Errors
-/// When the system does not let it be read; [`FileTooLarge`](io::ErrorKind::FileTooLarge) when there is more in it;
-/// [`InvalidData`](io::ErrorKind::InvalidData) when it is no text, with the place and what it seems to be.
+/// Fails if the file cannot be read, with [`FileTooLarge`](io::ErrorKind::FileTooLarge) if it is too long, or with
+/// [`InvalidData`](io::ErrorKind::InvalidData) if it is not text. The last error gives the position and the likely
+/// format.
 pub fn read(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
     text_of(&read_bytes(path, bytes_max)?)
 }
 
-/// Reads a file of any content, of so many bytes at most.
+/// Reads a file of at most `bytes_max` bytes, with any contents.
 pub(crate) fn read_bytes(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>> {
     bytes_of(&File::open(path)?, bytes_max)
 }
 
-/// The bytes of a file, which may be a pipe. Checks the length before it takes memory.
+/// Reads all bytes of a file, which may be a pipe. Checks the length before allocating.
 pub(crate) fn bytes_of(file: &File, bytes_max: u64) -> io::Result<Vec<u8>> {
     let too_long = || {
         let told = format!("it is longer than {bytes_max} bytes: is it the right file?");

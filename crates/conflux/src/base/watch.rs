@@ -1,5 +1,5 @@
-//! A value that can be waited on. Wakes its waiters in the order in which they came into being, so that one seed gives
-//! one history: tokio's own watch wakes them at random.
+//! A watch channel that wakes its receivers in creation order, so that a simulation's seed determines its history.
+//! tokio's own watch channel wakes them in random order.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -20,7 +20,7 @@ pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 struct Shared<T> {
     value: RwLock<T>,
-    /// Counts the changes; written under the value's lock.
+    /// The number of changes. Written under the value's lock.
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
@@ -29,9 +29,10 @@ struct Shared<T> {
 
 #[derive(Default)]
 struct Waiters {
-    /// The id of the next receiver: waking goes by it.
+    /// The counter for receiver ids, which determine the wake order.
     next: u64,
-    /// By those ids, ascending. Few, or in that order already, since they are woken and wait again in it.
+    /// Sorted by receiver id. Insertion is cheap: there are few waiters, or they register again in the order in which
+    /// they were woken.
     wakers: Vec<(u64, Waker)>,
 }
 
@@ -74,7 +75,7 @@ impl<T> Shared<T> {
     }
 }
 
-/// A read lock on the value: keep it short, never across an await.
+/// A read lock on the value. Hold it briefly, and never across an await.
 pub(crate) struct Ref<'a, T>(RwLockReadGuard<'a, T>);
 
 impl<T> std::ops::Deref for Ref<'_, T> {
@@ -113,7 +114,7 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Changes the value in place; wakes the waiters if `change` says that it did.
+    /// Modifies the value in place, and wakes the waiters if `change` returns `true`.
     pub(crate) fn modify(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
         let mut value = self.shared.value.write().unwrap_or_else(PoisonError::into_inner);
         let changed = change(&mut value);
@@ -180,7 +181,7 @@ impl<T> Receiver<T> {
         self.shared.borrow()
     }
 
-    /// Reads the value and takes note of having seen it.
+    /// Borrows the value and marks it as seen.
     pub(crate) fn borrow_and_update(&mut self) -> Ref<'_, T> {
         let value = self.shared.value.read().unwrap_or_else(PoisonError::into_inner);
         self.seen = self.shared.version.load(Ordering::Acquire);
@@ -197,17 +198,17 @@ impl<T> Receiver<T> {
         if self.shared.senders.load(Ordering::Acquire) == 0 {
             return Poll::Ready(Err(Gone));
         }
-        // Registered under the lock that waking takes, so no change falls between the look and the wait.
+        // Register under the lock that waking takes, so that no change is missed between the check and the wait.
         waiters.wait(self.id, context.waker());
         Poll::Pending
     }
 
-    /// Waits until the value is another than the last one seen.
+    /// Waits until the value has changed since it was last seen.
     pub(crate) async fn changed(&mut self) -> Result<(), Gone> {
         poll_fn(|context| self.poll_changed(context)).await
     }
 
-    /// Waits until `wanted` finds what it looks for.
+    /// Waits until `wanted` returns `Some` for the value.
     pub(crate) async fn find<R>(&mut self, mut wanted: impl FnMut(&T) -> Option<R>) -> Result<R, Gone> {
         loop {
             if let Some(found) = wanted(&self.borrow_and_update()) {
@@ -234,7 +235,7 @@ mod tests {
         let (sender, first) = channel(0);
         let woken = Arc::new(Mutex::new(Vec::new()));
         let mut receivers: Vec<_> = std::iter::once(first).chain((1..9).map(|_| sender.subscribe())).collect();
-        // In another order, one of them twice, and one that goes.
+        // Register out of order, one receiver twice, and one that is later dropped.
         for at in [7, 2, 5, 0, 8, 5, 3, 1, 6, 4] {
             let waker = Waker::from(Arc::new(Note(at as u64, woken.clone())));
             assert_eq!(receivers[at].poll_changed(&mut Context::from_waker(&waker)), Poll::Pending);
