@@ -13,6 +13,18 @@ use crate::steps::{Failure, feed};
 /// The prefix of the README's commands.
 const PROGRAM: &str = "cargo run --release -- ";
 
+/// The folders whose pages are checked.
+const FOLDERS: [&str; 8] = [
+    "",
+    "docs",
+    "docs/guide",
+    "docs/operating",
+    "docs/reference",
+    "docs/internals",
+    "docs/internals/decisions",
+    "bench",
+];
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Pages and the files that they quote. An earlier step compares the examples' output with these files.
@@ -20,8 +32,8 @@ const SHOWN: [(&str, &str); 5] = [
     ("README.md", "examples/words.js"),
     ("README.md", "examples/words.lines"),
     ("README.md", "examples/words.expected"),
-    ("docs/javascript.md", "examples/conflux-2016.js"),
-    ("docs/javascript.md", "examples/time/lock.js"),
+    ("docs/guide/scripts.md", "examples/conflux-2016.js"),
+    ("docs/guide/scripts.md", "examples/time/lock.js"),
 ];
 
 /// The file that includes the pages as doctests.
@@ -74,7 +86,7 @@ struct Pages(BTreeMap<String, String>);
 impl Pages {
     fn read(root: &Path) -> Result<Self, Failure> {
         let mut pages = BTreeMap::new();
-        for folder in ["", "docs", "docs/decisions", "bench"] {
+        for folder in FOLDERS {
             let entries = fs::read_dir(root.join(folder)).map_err(|error| format!("{folder}: {error}"))?;
             for entry in entries {
                 let path = entry.map_err(|error| format!("{folder}: {error}"))?.path();

@@ -104,7 +104,8 @@ fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Fail
 }
 
 /// The pages whose examples are run. Each example states its expected output.
-const PAGES: [&str; 4] = ["packages/conflux/README.md", "docs/node.md", "docs/from-redux.md", "docs/from-conflux-1.md"];
+const PAGES: [&str; 4] =
+    ["packages/conflux/README.md", "docs/guide/nodejs.md", "docs/guide/from-redux.md", "docs/guide/from-conflux-1.md"];
 
 /// The directory of example applications, each with a `package.json`.
 const EXAMPLES: &str = "examples/node";

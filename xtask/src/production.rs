@@ -1,4 +1,4 @@
-//! Runs the recipes in `docs/production.md` as written, with three loopback addresses as the machines.
+//! Runs the recipes in `docs/operating/production.md` as written, with three loopback addresses as the machines.
 
 use std::fs;
 use std::net::TcpListener;
@@ -9,7 +9,7 @@ use crate::examples::{built, read, target};
 use crate::steps::{Failure, feed};
 use crate::tools::{on_path, package};
 
-const PAGE: &str = "docs/production.md";
+const PAGE: &str = "docs/operating/production.md";
 
 /// Each recipe's file name, and text that identifies it uniquely.
 const RECIPES: [(&str, &str); 17] = [
@@ -42,7 +42,12 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         println!("     three loopback addresses, systemd's units and nginx: on Linux only");
         return Ok(());
     }
-    package(root, "nginx", on_path("nginx"), "for the recipes of docs/production.md: `sudo apt-get install nginx`")?;
+    package(
+        root,
+        "nginx",
+        on_path("nginx"),
+        "for the recipes of docs/operating/production.md: `sudo apt-get install nginx`",
+    )?;
     let page = read(&root.join(PAGE))?;
     let place = target(root).join("production");
     let failed = |error: std::io::Error| format!("{}: {error}", place.display());

@@ -159,20 +159,20 @@ pub use stop::Stop;
 mod documents {
     #[doc = include_str!("../../../README.md")]
     struct Readme;
-    #[doc = include_str!("../../../docs/calls.md")]
+    #[doc = include_str!("../../../docs/guide/calls.md")]
     struct Calls;
-    #[doc = include_str!("../../../docs/changing-a-container.md")]
+    #[doc = include_str!("../../../docs/guide/changing-a-container.md")]
     struct ChangingAContainer;
-    #[doc = include_str!("../../../docs/channels.md")]
+    #[doc = include_str!("../../../docs/operating/channels.md")]
     struct Channels;
-    #[doc = include_str!("../../../docs/containers.md")]
+    #[doc = include_str!("../../../docs/guide/rust.md")]
     struct Containers;
-    #[doc = include_str!("../../../docs/disks.md")]
+    #[doc = include_str!("../../../docs/operating/disks.md")]
     struct Disks;
-    #[doc = include_str!("../../../docs/incidents.md")]
+    #[doc = include_str!("../../../docs/operating/incidents.md")]
     struct Incidents;
-    #[doc = include_str!("../../../docs/nodes.md")]
+    #[doc = include_str!("../../../docs/reference/node-options.md")]
     struct Nodes;
-    #[doc = include_str!("../../../docs/testing.md")]
+    #[doc = include_str!("../../../docs/guide/testing.md")]
     struct Testing;
 }

@@ -6,7 +6,7 @@
 #[cfg(feature = "bugs")]
 use std::cell::Cell;
 
-/// A bug that can be planted. The parentheses name the Raft property or the numbered promise in `docs/correctness.md`
+/// A bug that can be planted. The parentheses name the Raft property or the numbered promise in `docs/internals/correctness.md`
 /// that it violates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {

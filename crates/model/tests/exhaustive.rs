@@ -1,7 +1,7 @@
 //! Explores every state within the bounds. Every promise must hold in each state, and every required situation must
 //! be reached.
 //!
-//! The number of states is asserted too. If it changes, the model has changed, and `docs/model.md` needs the new
+//! The number of states is asserted too. If it changes, the model has changed, and `docs/internals/model.md` needs the new
 //! number.
 
 use std::time::Instant;

@@ -26,7 +26,7 @@ mod tests {
     use crate::{Options, ScriptContainer};
 
     /// Expressions and their results, which depend on the engine, its tables, `libm` or the prelude. `**` appears
-    /// only with integers: see `docs/javascript.md`.
+    /// only with integers: see `docs/guide/scripts.md`.
     const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/rules.txt");
     const SEPARATOR: &str = "  =>  ";
 

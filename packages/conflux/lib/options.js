@@ -185,7 +185,7 @@ function described(options, program) {
 
 /** How to continue with changed functions. */
 const WAY_FORWARD = 'To change the code, keep the old container unedited, give the new one a higher "version", and pass both: '
-  + 'conflux({ ...next, previous: old }). See "Changing the code" in docs/node.md'
+  + 'conflux({ ...next, previous: old }). See "Changing the code" in docs/guide/nodejs.md'
 
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
 const named = (text) => text.replace('default_deadline', 'timeout')

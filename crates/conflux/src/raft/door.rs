@@ -1,6 +1,6 @@
 //! Isolates a restarted node's engine until its peers have confirmed that its data is complete.
 //!
-//! Decision record 0029 in `docs/decisions` describes the failure scenarios.
+//! Decision record 0029 in `docs/internals/decisions` describes the failure scenarios.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};

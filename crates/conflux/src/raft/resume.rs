@@ -1,7 +1,7 @@
 //! Handles members that restart with an older copy of their data. The leader notifies such a member, and a restarted
 //! node's engine waits until its peers have checked its data.
 //!
-//! Decision record 0029 in `docs/decisions` describes the failure scenarios.
+//! Decision record 0029 in `docs/internals/decisions` describes the failure scenarios.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;

@@ -1,6 +1,6 @@
 //! Tracks what other members have made durable, to detect one that restarts with less data.
 //!
-//! Decision record 0029 in `docs/decisions` describes the failure scenarios.
+//! Decision record 0029 in `docs/internals/decisions` describes the failure scenarios.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

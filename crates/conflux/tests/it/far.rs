@@ -104,7 +104,7 @@ async fn distant_nodes_and_slow_disks_serve_with_default_options() {
     }
 }
 
-/// The settings for longer ways in `docs/nodes.md`.
+/// The settings for longer ways in `docs/reference/node-options.md`.
 #[tokio::test(start_paused = true)]
 async fn nodes_further_apart_serve_with_longer_timeouts() {
     are_within(longest(150, 0, |builder| builder).await, [6_000, 1_200, 6_000]);

@@ -5,7 +5,7 @@ import { PACKAGE } from './subjects.mjs'
 
 const read = (file) => fs.readFileSync(path.join(PACKAGE, '../..', file), 'utf8')
 
-const docs = fs.readdirSync(path.join(PACKAGE, '../../docs')).filter((name) => name.endsWith('.md'))
+const docs = fs.readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true }).filter((name) => name.endsWith('.md'))
 
 const PAGES = ['README.md', 'packages/conflux/README.md', ...docs.map((name) => `docs/${name}`)]
 

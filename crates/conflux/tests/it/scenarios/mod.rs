@@ -1,5 +1,5 @@
 //! One scripted scenario for each failure that a protocol rule prevents. Each scenario provokes the failure on real
-//! nodes in simulated time and checks that it does not occur. `docs/scenarios.md` lists the rules and their tests.
+//! nodes in simulated time and checks that it does not occur. `docs/internals/scenarios.md` lists the rules and their tests.
 
 #![expect(clippy::disallowed_methods, reason = "callers have tasks of no node")]
 
@@ -18,12 +18,12 @@ mod timing;
 
 use std::path::{Path, PathBuf};
 
-/// Each test that `docs/scenarios.md` names is there, and it names each scenario.
+/// Each test that `docs/internals/scenarios.md` names is there, and it names each scenario.
 #[test]
 fn the_list_is_whole() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("it is one of several");
     let read = |path: PathBuf| std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
-    let list = read(crates.join("../docs/scenarios.md"));
+    let list = read(crates.join("../docs/internals/scenarios.md"));
     let named: Vec<_> = list.split('`').filter_map(|quoted| quoted.split_once(".rs::")).collect();
     for (file, name) in &named {
         let text = read(crates.join(format!("{file}.rs")));
