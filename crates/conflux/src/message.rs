@@ -277,7 +277,7 @@ impl Message for HandOver {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let term = reader.u64("a term")?;
-        let to = if reader.flag("whether one is named")? { Some(reader.node_name()?) } else { None };
+        let to = if reader.flag("whether a successor is named")? { Some(reader.node_name()?) } else { None };
         Ok(HandOver { term, to })
     }
 }

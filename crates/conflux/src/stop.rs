@@ -21,7 +21,8 @@ pub enum Stop {
     Save(#[from] PayloadError),
     /// This node was removed from its cluster.
     #[error(
-        "this node was removed from its cluster; to let it in again as a new one, give it an empty disk and the name a seat"
+        "this node was removed from its cluster; to rejoin as a new node, give it an empty disk and add a seat for \
+         its name"
     )]
     Removed,
     /// The disk is unusable or has failed.

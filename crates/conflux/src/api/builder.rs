@@ -36,7 +36,7 @@ pub enum OpenError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The contents of the disk cannot be used.
-    #[error("the node cannot go on from its disk: {0}")]
+    #[error("the node cannot start from its disk: {0}")]
     Stop(#[source] Stop),
 }
 
@@ -206,7 +206,7 @@ impl<C: Container> NodeBuilder<C> {
     /// invalid option gives its name, its value and the allowed values.
     pub async fn open(self) -> Result<Node<C>, OpenError> {
         let founders = self.founded_by()?;
-        let channel = self.channel.expect("it was checked");
+        let channel = self.channel.expect("the channel option was validated");
         let name: NodeName = self.id.into();
         let disk = self.disk.unwrap_or_else(|| Arc::new(MemoryDisk::new()));
         let opened = if disk.blocks() {
@@ -313,9 +313,9 @@ impl<C: Container> NodeBuilder<C> {
                 let allowed = format!("it must be 1 to {FOUNDERS_MAX}: an odd number, usually 3 or 5");
                 Err(BadOption::new("cluster_size", size, allowed))
             }
-            (None, None) => Err(BadOption::missing("cluster_size", "give it, or name the founders")),
+            (None, None) => Err(BadOption::missing("cluster_size", "set it, or name the founders")),
             (Some(_), Some(size)) => {
-                Err(BadOption::new("cluster_size", size, "it must not be given together with founders"))
+                Err(BadOption::new("cluster_size", size, "it must not be set together with founders"))
             }
         }
     }

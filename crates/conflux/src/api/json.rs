@@ -171,7 +171,7 @@ impl JsonState for Value {
 }
 
 fn own_code() -> UpgradeError {
-    UpgradeError::Refused("this node is its own code: start the new program".into())
+    UpgradeError::Refused("this node can only run its own code: start the new program".into())
 }
 
 /// An object-safe view of a node.

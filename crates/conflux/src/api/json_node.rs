@@ -178,7 +178,7 @@ impl<C: Container> JsonNode for Node<C> {
         let proposed = async move {
             let (predicted, started) =
                 perform.proposed().await.map_err(|error| JsonOutcome::from(Performed::<C>::Err(error)))?;
-            let request_id = started.request_id().expect("a call that was decided has its place").to_string();
+            let request_id = started.request_id().expect("a call that was decided has a request id").to_string();
             Ok(JsonProposal { request_id, prediction: prediction(predicted) })
         };
         Ok(proposed.boxed())

@@ -49,7 +49,7 @@ impl<C: Container> Perform<C> {
     fn request(&mut self) -> &mut CallRequest<C> {
         match &mut self.state {
             State::Waiting(request) => request,
-            _ => panic!("a perform that was polled has its place already: set its options before"),
+            _ => panic!("a perform that was polled is already queued: set its options before polling it"),
         }
     }
 
@@ -91,7 +91,7 @@ impl<C: Container> Perform<C> {
         match self.state {
             State::Waiting(request) => begin(request, None),
             State::Started(started) => started,
-            State::Over => panic!("a perform that is over cannot be started"),
+            State::Over => panic!("a completed perform cannot be started"),
         }
     }
 
@@ -101,7 +101,7 @@ impl<C: Container> Perform<C> {
     /// # Errors
     /// Fails if the call ends without a decision from the leader.
     pub async fn proposed(self) -> Result<(Prediction<C>, PerformHandle<C>), PerformError<C::Rejection>> {
-        let State::Waiting(request) = self.state else { panic!("a perform that was polled has its place already") };
+        let State::Waiting(request) = self.state else { panic!("a perform that was polled is already queued") };
         let (sender, predicted) = oneshot::channel();
         let mut started = begin(request, Some(sender));
         tokio::select! {
@@ -140,7 +140,7 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
         }
         Some(id) if id.is_empty() => return refuse("the request id is empty".into()),
         Some(id) if !matches!(RequestId::parse(&id), RequestId::Chosen(_)) => {
-            return refuse(format!("the request id {id:?} has the form of the ids that conflux gives itself"));
+            return refuse(format!("the request id {id:?} has the format reserved for ids that conflux generates"));
         }
         id => id,
     };
@@ -174,7 +174,7 @@ impl<C: Container> Future for Perform<C> {
             let State::Waiting(request) = std::mem::replace(&mut self.state, State::Over) else { unreachable!() };
             self.state = State::Started(begin(request, None));
         }
-        let State::Started(started) = &mut self.state else { panic!("a perform was polled after its end") };
+        let State::Started(started) = &mut self.state else { panic!("a perform was polled after completion") };
         let answer = Pin::new(started).poll(context);
         if answer.is_ready() {
             self.state = State::Over;

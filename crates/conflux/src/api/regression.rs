@@ -137,16 +137,16 @@ pub enum RegressionError {
     Replay(#[from] ReplayError),
     /// The incident has no action to test.
     #[error(
-        "it holds no action {}, so there is nothing to test: \
-         take an incident before the node makes a snapshot, as snapshots cut the log",
-        match index { Index(0) => "that is committed".to_owned(), index => format!("behind its snapshot at index {index}") }
+        "the incident contains no action {}, so there is nothing to test: take an incident before the node makes a \
+         snapshot, as snapshots cut the log",
+        match index { Index(0) => "that is committed".to_owned(), index => format!("after its snapshot at index {index}") }
     )]
     Empty {
         /// The index at which the incident begins.
         index: Index,
     },
     /// The requested last action is not in the incident.
-    #[error("index {to} is not in the incident: it goes from {begin} to {end}")]
+    #[error("index {to} is not in the incident: it ranges from {begin} to {end}")]
     Outside {
         /// The requested index.
         to: Index,
@@ -157,8 +157,8 @@ pub enum RegressionError {
     },
     /// Replaying with the node's own code gives a different state than the node had.
     #[error(
-        "at index {index} the state has digest {is}, and the incident recorded {recorded}: the container is not \
-         deterministic, or what the node held in memory was damaged; a test of it would pass by chance"
+        "at index {index} the state has digest {is}, but the incident recorded {recorded}: the container is not \
+         deterministic, or the node's memory was corrupted; a test made from it would be unreliable"
     )]
     Diverged {
         /// The index of the state.
@@ -169,7 +169,7 @@ pub enum RegressionError {
         recorded: Digest,
     },
     /// A state cannot be serialized, so it has no digest.
-    #[error("the state at index {index} cannot be written: {error}")]
+    #[error("the state at index {index} cannot be serialized: {error}")]
     Unwritten {
         /// The index of the state.
         index: Index,
@@ -231,7 +231,7 @@ impl Regression {
         let start = store.index();
         let mut broken = holds(&*container, store.state())
             .err()
-            .map(|said| format!("at index {start}, where it begins, the state breaks the invariant: {said}"));
+            .map(|said| format!("at index {start}, where the replay begins, the state breaks the invariant: {said}"));
         let begin = match broken {
             Some(_) => Expected::bare(start, None),
             None => Expected::of(start, None, &**store.state())?,
@@ -307,7 +307,7 @@ impl Regression {
         });
         let head = lines.next().transpose()?;
         let Some((Some(replay), begin)) = head else {
-            let error = "this is no test of a replay: its first line has no \"replay\" with the name of an incident";
+            let error = "this is not a replay test: its first line has no \"replay\" with the name of an incident";
             return Err(RegressionError::Line { path: path.to_owned(), line: 1, error: error.to_owned() });
         };
         let steps = lines.map(|line| Ok(line?.1)).collect::<Result<Vec<_>, RegressionError>>()?;
@@ -442,7 +442,7 @@ impl Expected {
                     .take(PATHS_MAX)
                     .map(|difference| {
                         let [expected, is] = difference.shown();
-                        format!("state{} is {is}, and {expected} is expected", difference.path)
+                        format!("state{} is {is}, expected {expected}", difference.path)
                     })
                     .collect::<Vec<_>>(),
             )
@@ -461,16 +461,16 @@ impl Expected {
         if let Some(key) =
             object.keys().find(|key| !["replay", "index", "action", "digest", "state"].contains(&key.as_str()))
         {
-            return Err(format!("{key:?} is no part of such a line: it has index, action, digest and state"));
+            return Err(format!("unknown key {key:?}: the valid keys are index, action, digest and state"));
         }
         let index =
-            object.get("index").and_then(Value::as_u64).ok_or("it has no \"index\", which is a whole number")?;
+            object.get("index").and_then(Value::as_u64).ok_or("\"index\" is missing or is not a whole number")?;
         let digest = object.get("digest").map(|digest| {
             let digits = digest.as_str().filter(|digits| digits.len() == 32);
             digits.and_then(|digits| u128::from_str_radix(digits, 16).ok()).map(Digest)
         });
         let digest = match digest {
-            Some(None) => return Err("its \"digest\" is none: that has 32 hexadecimal digits".to_owned()),
+            Some(None) => return Err("\"digest\" is invalid: expected 32 hexadecimal digits".to_owned()),
             digest => digest.flatten(),
         };
         Ok(Expected {
@@ -535,18 +535,18 @@ impl fmt::Display for Unmet {
         write!(f, "{line}: at index {index}")?;
         match action {
             Some(action) => write!(f, " {}: ", shown(action))?,
-            None => f.write_str(", where it begins: ")?,
+            None => f.write_str(", where the replay begins: ")?,
         }
         match what {
             Wrong::Replay(error) => write!(f, "{error}"),
-            Wrong::Action(Some(came)) => write!(f, "the incident has another action there: {}", shown(came)),
+            Wrong::Action(Some(came)) => write!(f, "the incident has a different action at this index: {}", shown(came)),
             Wrong::Action(None) => {
-                f.write_str("the incident has nothing there: is it the one that belongs to this test?")
+                f.write_str("the incident has no action at this index: does it belong to this test?")
             }
             Wrong::Reducer(failure) => write!(f, "the reducer fails: {failure}"),
             Wrong::State { paths, .. } if !paths.is_empty() => f.write_str(&paths.join("; ")),
             Wrong::State { is: Ok(is), .. } => {
-                write!(f, "the state is another one than is expected: its digest is {is}")
+                write!(f, "the state differs from the expected state: its digest is {is}")
             }
             Wrong::State { is: Err(error), .. } => write!(f, "the state cannot be compared: {error}"),
             Wrong::Invariant(said) => write!(f, "the invariant does not hold: {said}"),

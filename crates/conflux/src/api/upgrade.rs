@@ -220,13 +220,13 @@ impl<C: Container> Node<C> {
             }
             What::Code(code) => return Ok(code.clone()),
             What::Former => {
-                (self.core().published.running().former.clone(), "there is no edition before the present one")
+                (self.core().published.running().former.clone(), "there is no edition before the current one")
             }
             What::StartedWith if self.core().has_earlier_files() => {
-                (None, "the cluster ran before what this node was started with: name the file to go on with")
+                (None, "this node was started with files that the cluster ran earlier: name the file to upgrade to")
             }
             What::StartedWith => {
-                (self.core().own_edition.clone(), "this node's program is its own code: start the new program")
+                (self.core().own_edition.clone(), "this node can only run its own code: start the new program")
             }
         };
         code.ok_or_else(|| UpgradeError::Refused(none.into()))

@@ -37,10 +37,10 @@ impl Backup {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// The bytes are not a backup.
-    #[error("this is no backup of conflux: name a file that `conflux backup` wrote")]
+    #[error("this is not a conflux backup: pass a file that `conflux backup` wrote")]
     Foreign(CodecError),
     /// The bytes are an incident file.
-    #[error("this is an incident of conflux, and no backup: `conflux replay` goes through it")]
+    #[error("this is an incident file, not a backup; use `conflux replay`")]
     Incident,
     /// The backup was written by a newer program.
     #[error("the backup has format {came}, and this program reads up to {VERSION}: use a newer one")]
@@ -49,7 +49,7 @@ pub enum BackupError {
         came: u8,
     },
     /// The backup is truncated or corrupt.
-    #[error("the backup is damaged: its digest is {came} and it was taken with {is}")]
+    #[error("the backup is damaged: its digest is {came} but the recorded digest is {is}")]
     Damaged {
         /// The digest computed from the bytes.
         came: Digest,

@@ -114,10 +114,10 @@ pub struct IncidentSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IncidentError {
     /// The bytes are not an incident.
-    #[error("this is no incident of conflux: it does not begin as one; `conflux incident -o FILE` writes one")]
+    #[error("this is not a conflux incident file: its header does not match; `conflux incident -o FILE` writes one")]
     Foreign,
     /// The bytes are a backup.
-    #[error("this is a backup of conflux, and no incident: `conflux restore` begins a cluster with it")]
+    #[error("this is a backup, not an incident file; use `conflux restore` to start a cluster from it")]
     Backup,
     /// The incident was written by a newer program.
     #[error("the incident has format {came}, and this program reads up to {VERSION}: use a newer one")]
@@ -126,7 +126,8 @@ pub enum IncidentError {
         came: u8,
     },
     /// The file is truncated.
-    #[error("the incident was cut: {what} at byte {at} takes {needed} bytes, and {left} are left; fetch it again")]
+    #[error("the incident is truncated: {what} at byte {at} needs {needed} bytes, but only {left} are left; fetch it \
+        again")]
     Cut {
         /// The incomplete part.
         what: &'static str,
@@ -138,7 +139,7 @@ pub enum IncidentError {
         left: u64,
     },
     /// A part does not match its digest.
-    #[error("the incident is damaged: {what} at byte {at} has not the digest that it says it has; fetch it again")]
+    #[error("the incident is damaged: {what} at byte {at} does not match its recorded digest; fetch it again")]
     Damaged {
         /// The damaged part.
         what: &'static str,
@@ -165,7 +166,7 @@ pub enum IncidentError {
     },
     /// Entries are missing between the snapshot, or the initial state, and the start of the log.
     #[error(
-        "the incident has a hole: its log begins at entry {first}, and nothing in it has the effect of entry {missing}"
+        "the incident has a gap: its log begins at entry {first}, and nothing in it covers entry {missing}"
     )]
     Hole {
         /// The index at which the log begins.
@@ -189,8 +190,8 @@ pub enum RecordError {
     Broken(String),
     /// The incident exceeds the size limit for the file that a stopping node writes.
     #[error(
-        "the incident would have {bytes} bytes, and a node that stops writes at most {bytes_max}; its data directory holds \
-         the same"
+        "the incident would have {bytes} bytes, and a node that stops writes at most {bytes_max}; its data directory \
+         holds the same data"
     )]
     TooLarge {
         /// The combined size of the snapshot and the log.
@@ -273,7 +274,7 @@ impl Incident {
         let mut incident = read_head(&content).map_err(|error| content_error(part::HEAD, at, error))?;
         let (at, content) = walk.expect(part::STATUS)?;
         let status = std::str::from_utf8(&content)
-            .map_err(|_| content_error(part::STATUS, at, CodecError::invalid("the status", "what is no UTF-8")))?;
+            .map_err(|_| content_error(part::STATUS, at, CodecError::invalid("the status", "invalid UTF-8")))?;
         status.clone_into(&mut incident.status);
         loop {
             let (at, kind, content) = walk.next()?;
@@ -503,7 +504,7 @@ fn read_head(content: &[u8]) -> Result<Incident, CodecError> {
 fn read_snapshot(content: &Bytes) -> Result<IncidentSnapshot, CodecError> {
     let mut reader = Reader::new(content);
     let last = read_place(&mut reader)?;
-    let meta = content.slice_ref(reader.bytes("what is said of a snapshot")?);
+    let meta = content.slice_ref(reader.bytes("the metadata of a snapshot")?);
     let store = content.slice(content.len() - reader.left()..);
     Ok(IncidentSnapshot { last, meta, store })
 }

@@ -110,20 +110,20 @@ pub struct Changed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     /// There is nothing to recover from.
-    #[error("the disk is empty: there is nothing to recover; a backup is restored onto it by `restore`")]
+    #[error("the disk is empty: there is nothing to recover; use `restore` to restore a backup onto it")]
     Empty,
     /// The target disk holds data of the given cluster, which would be lost.
     #[error(
-        "the disk holds the data of cluster {0:x} already: restore onto an empty one, and move this one away first"
+        "the disk holds the data of cluster {0:x} already: restore onto an empty disk, or move these data away first"
     )]
     NotEmpty(u64),
     /// Another version or other code of the container produced the data.
-    #[error("{0}; or go on with the one at hand: see `Recovery::changed`")]
+    #[error("{0}; or continue with the current code: see `Recovery::changed`")]
     Changed(Halt),
     /// Another version or other code produced the data, and the current code cannot read or reduce it.
     #[error(
-        "this code cannot go on with what other code made: behind index {index}, {what}. Nothing was changed; the code that \
-         made it goes on as before"
+        "this code cannot continue from data that other code produced: after index {index}, {what}. Nothing was \
+         changed; the code that produced the data still works with them"
     )]
     Unfit {
         /// The index after which the failure occurred.

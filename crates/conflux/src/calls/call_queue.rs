@@ -121,7 +121,7 @@ impl<C: Container> CallQueue<C> {
         }
         if window.pending.len() >= self.in_flight_max {
             window.answers.never_proposed += 1;
-            let reason = format!("this node is overloaded: {} calls are on their way", self.in_flight_max);
+            let reason = format!("this node is overloaded: {} calls are in flight", self.in_flight_max);
             return Err(PerformError::NeverProposed { reason });
         }
         let number = window.end();
@@ -367,7 +367,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
 /// Encodes a method. Fails if it exceeds the size limit for actions.
 fn encode(method: &impl Payload) -> Result<Bytes, String> {
     let mut bytes = Vec::with_capacity(32);
-    encode_foreign(method, &mut bytes).map_err(|error| format!("the method cannot be written: {error}"))?;
+    encode_foreign(method, &mut bytes).map_err(|error| format!("the method cannot be serialized: {error}"))?;
     if bytes.len() > ACTION_BYTES_MAX {
         return Err(format!("the method has {} bytes, more than the {ACTION_BYTES_MAX} allowed", bytes.len()));
     }

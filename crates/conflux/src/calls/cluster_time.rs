@@ -41,7 +41,7 @@ impl fmt::Display for ClusterTime {
 
 /// An error from parsing a [`ClusterTime`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no time of a cluster: such a time is as 3f9a-1234567890, and a node tells it")]
+#[error("{0:?} is not a cluster time (such as 3f9a-1234567890); get one from a node (GET /time)")]
 pub struct ClusterTimeError(String);
 
 const SHOWN_CHARS: usize = 80;

@@ -60,7 +60,7 @@ pub enum PerformError<R: fmt::Debug + fmt::Display> {
     },
     /// The call is committed, but this node is behind and did not apply it before the deadline.
     /// [`Node::outcome`](crate::Node::outcome) returns the outcome, later on this node or now on another.
-    #[error("committed, judged at {index}, but not yet visible on this node; ask again by request id {request_id}")]
+    #[error("committed, decided at {index}, but not yet visible on this node; ask again by request id {request_id}")]
     NotVisible {
         /// The id for querying the outcome.
         request_id: RequestId,
@@ -167,7 +167,7 @@ pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce(
         Outcome::Nothing { index } => Ok(Done { index, action: None }),
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),
         Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index }),
-        Outcome::Void => Err(PerformError::NeverProposed { reason: "it was given up before it was decided".into() }),
+        Outcome::Void => Err(PerformError::NeverProposed { reason: "it was abandoned before it was decided".into() }),
         Outcome::Conflict => Err(PerformError::Conflict { request_id: request_id() }),
     }
 }

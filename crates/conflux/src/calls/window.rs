@@ -22,14 +22,15 @@ const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// The reason why a leader voids a call with a chosen id. The other cause of a void, an undecodable method, cannot
 /// occur within a cluster.
-const NO_ROOM_FOR_IDS: &str = "the cluster remembers as many chosen request ids as it may (`Retention::chosen_ids_max`, --request-ids-max), and \
-     forgets none before its time (`Retention::chosen_id`): perform it later, or without an id of your own";
+const NO_ROOM_FOR_IDS: &str = "the cluster already stores the maximum number of chosen request ids \
+    (`Retention::chosen_ids_max`, --request-ids-max), and forgets none before it expires (`Retention::chosen_id`): \
+    perform the call later, or without an id of your own";
 
 /// Like `NO_ROOM_FOR_IDS`, for a call with a first-try time. A leader that started from a snapshot may wrongly treat
 /// the id as forgotten, while this node knows that it is not.
-const NOT_TAKEN: &str = "the leader passed its request id over, and the call never took effect: the cluster remembers as many chosen \
-     ids as it may (`Retention::chosen_ids_max`), or that leader cannot tell whether it has forgotten this one since the first try. \
-     Perform it as a new call, or later";
+const NOT_TAKEN: &str = "the leader did not accept the request id, and the call never took effect: the cluster \
+    already stores the maximum number of chosen ids (`Retention::chosen_ids_max`), or that leader cannot tell \
+    whether it has forgotten this one since the first try. Perform it as a new call, or later";
 
 /// The reason given to a call that ends because its session expired.
 const SESSION_OVER: &str = "this node was cut off for so long that its session expired, and the call's request id with it: \

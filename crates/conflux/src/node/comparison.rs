@@ -174,7 +174,7 @@ impl Core {
                     for member in odd {
                         tracing::error!(
                             node = &*self.me().name,
-                            "{member} has another state at {} than most",
+                            "{member} has a state at {} that differs from the majority's",
                             place.index
                         );
                     }
@@ -226,7 +226,7 @@ impl Core {
         };
         if reshaped {
             let why = format!(
-                "{me} takes up the state of {}: its program changed, and made another one of what it had saved",
+                "{me} loads the state of {}: its program changed, and restored a different state from its saved data",
                 witness.name
             );
             tracing::warn!("{why}; they differ at index {index}");
@@ -237,7 +237,8 @@ impl Core {
                 .notice
                 .say(Some(format!("{parted}: it copies the majority's state, and applies nothing until then")));
             tracing::error!(
-                "{parted}: at {index} its digest is {is}, the majority's is {ought}. A reducer is not deterministic, or memory is damaged"
+                "{parted}: at {index} its digest is {is}, the majority's is {ought}. A reducer is not deterministic, \
+                 or memory is corrupted"
             );
         }
         // Hand over first: methods must not run on this state, and callers must not wait for the search below.
@@ -254,7 +255,7 @@ impl Core {
             return Err(Halt::Diverged { index, came: ought, is }.into());
         }
         self.await_state().await?;
-        tracing::warn!("{me} goes on with the state of the others, at {}", self.published.index());
+        tracing::warn!("{me} continues with the majority's state, at {}", self.published.index());
         self.comparison.notice.say(None);
         Ok(())
     }
@@ -296,10 +297,11 @@ impl Core {
     async fn first_parted(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
         let (mut same, mut differs) = (agreed.max(self.replica.history_begins()), index);
         if !self.differs(differs, there).await? {
-            return Err("made again, the state is that of the others: it does not depend on its actions alone".into());
+            return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \
+                alone".into());
         }
         if same >= differs || self.differs(same, there).await? {
-            return Err(format!("it was before {same}, and earlier states are not held any more"));
+            return Err(format!("it happened before {same}, and earlier states are no longer retained"));
         }
         while differs.0 - same.0 > 1 {
             let middle = Index(same.0 + (differs.0 - same.0) / 2);
@@ -309,13 +311,13 @@ impl Core {
             }
         }
         let action = self.replica.action_at(differs, &self.comparing);
-        action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is not held any more"))
+        action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is no longer retained"))
     }
 
     /// Returns whether the states at `index` differ here and on `there`.
     async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, String> {
         let here = self.replica.digest_at(index, &self.comparing);
-        let here = here.ok_or_else(|| format!("the state at {index} is not held any more"))?;
+        let here = here.ok_or_else(|| format!("the state at {index} is no longer retained"))?;
         let here = here.map_err(|error| error.to_string())?;
         let body = Bytes::copy_from_slice(&index.0.to_le_bytes());
         let answer = timeout(ANSWER_TIME, self.request(there, kind::DIGEST_AT, body)).await;
@@ -327,17 +329,17 @@ impl Core {
     pub(crate) fn answer_digest(self: &Arc<Self>, arrival: Arrival) {
         let Some(reply) = arrival.reply else { return };
         let Ok(index) = <[u8; 8]>::try_from(&*arrival.body).map(|bytes| Index(u64::from_le_bytes(bytes))) else {
-            return reply.refuse("an index has 8 bytes");
+            return reply.refuse("an index must have 8 bytes");
         };
         let Some(answering) = Answering::begin(self) else {
-            return reply.refuse("another one asks at the moment");
+            return reply.refuse("another digest request is in progress");
         };
         process::spawn(async move {
             let core = &answering.0;
             match core.replica.digest_at(index, &core.comparing) {
                 Some(Ok(digest)) => reply.send(digest.encode()),
                 Some(Err(error)) => reply.refuse(&error.to_string()),
-                None => reply.refuse(&format!("the state at {index} is not held any more")),
+                None => reply.refuse(&format!("the state at {index} is no longer retained")),
             }
         });
     }

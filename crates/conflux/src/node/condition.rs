@@ -89,9 +89,9 @@ impl Core {
         }
         let view = self.engine.view();
         match (view.role, view.leader) {
-            (Role::Waiting, _) => "this node has not been let into a cluster yet".into(),
+            (Role::Waiting, _) => "this node has not been admitted to a cluster yet".into(),
             (_, None) => "there was no leader".into(),
-            (_, Some(leader)) => format!("{} led, but did not reach a majority", leader.name),
+            (_, Some(leader)) => format!("{} was the leader, but did not reach a majority", leader.name),
         }
     }
 

@@ -27,7 +27,7 @@ pub enum TakeError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The state cannot be serialized.
-    #[error("the state cannot be written: {0}")]
+    #[error("the state cannot be serialized: {0}")]
     Save(String),
 }
 

@@ -24,16 +24,16 @@ const LOOK_PAUSE: Duration = Duration::from_millis(500);
 /// How long deploy news stays valid, in addition to the time that its sender may wait for answers.
 const NEWS_TIME: Duration = Duration::from_secs(2);
 
-const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs those of the cluster \
-                             (`conflux upgrade --list`): put them on this machine, too. A restart never goes back; \
-                             `conflux upgrade APP.js` does";
+const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs the cluster's \
+    current files instead (`conflux upgrade --list`): put those on this machine, too. A restart never rolls back; \
+    `conflux upgrade APP.js` does";
 
-const OVERTAKEN_FILES: &str = "the cluster was upgraded to other files than this node was started with, and this node runs those \
-                               (`conflux upgrade --list`): put them on this machine, too";
+const OVERTAKEN_FILES: &str = "the cluster was upgraded to files other than those this node was started with, and \
+    this node runs the new files (`conflux upgrade --list`): put them on this machine, too";
 
-const SETTLED_FILES: &str = "this node was started with files that the cluster does not run, and no restart deploys them: their deploy \
-                             was refused or superseded, or the cluster was restored or recovered since. Upgrade to them by `conflux \
-                             upgrade APP.js`, or put the cluster's files on this machine";
+const SETTLED_FILES: &str = "this node was started with files that the cluster does not run, and no restart deploys \
+    them: their deploy was refused or superseded, or the cluster was restored or recovered since. Upgrade to them \
+    with `conflux upgrade APP.js`, or put the cluster's files on this machine";
 
 /// A node's state for the deploy that it is part of.
 #[derive(Default)]
@@ -125,8 +125,8 @@ impl Core {
     /// Advances a deploy of this node's new code. Returns what prevents the upgrade, as far as this node knows.
     async fn advance_deploy(&self, from: Source, seen: &mut Seen) -> Option<String> {
         let (what, command) = match self.started_with.follows {
-            true => ("new files", ", or now by `conflux upgrade APP.js`"),
-            false => ("a new program", "; `conflux upgrade --without ID` does not wait for one that is gone"),
+            true => ("new files", ", or now with `conflux upgrade APP.js`"),
+            false => ("a new program", "; `conflux upgrade --without ID` does not wait for a node that is gone"),
         };
         let offers = self.offers(&[]).await;
         let missing = self.missing(&offers).join(", ");
@@ -138,8 +138,8 @@ impl Core {
             });
             let third = third.unwrap_or_default();
             return Some(format!(
-                "a deploy of {what} is under way (missing: {missing}).{third} The cluster upgrades by itself once all voters were \
-                 started with the same{command}"
+                "a deploy of {what} is under way (missing: {missing}).{third} The cluster upgrades by itself once \
+                 all voters were started with the same code{command}"
             ));
         }
         let term = self.engine.leading()?;
@@ -169,7 +169,8 @@ impl Core {
     /// it already runs.
     async fn look_at_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
         let open =
-            "the cluster keeps to the formats of the earlier release of conflux, so that release can be started again";
+            "the cluster still uses the formats of the earlier release of conflux, so that release can be started \
+             again";
         let offers = self.offers(&[]).await;
         let others = offers.iter().filter(|(_, offer)| !offer.as_ref().is_some_and(|offer| offer.follows));
         let names: Vec<&str> = others.map(|(member, _)| &*member.name).collect();

@@ -128,7 +128,7 @@ impl Core {
                     let known: BTreeSet<Member> = free.chain([me.clone()]).collect();
                     let (here, of) = (known.len(), founders.count());
                     if here < of {
-                        self.meeting.note(Some(format!("waiting for {of} nodes to found a cluster, {here} are here")));
+                        self.meeting.note(Some(format!("waiting for {of} nodes to found a cluster, {here} present")));
                     }
                     let chosen = founders.choose(&known).filter(|set| set.first() == Some(&me));
                     chosen.map(|founders| Propose {
@@ -193,7 +193,7 @@ impl Core {
                 // The founder refused or is silent. It may be pledged elsewhere, or gone.
                 answer => {
                     if let Ok(Err(error)) = answer {
-                        self.meeting.note(Some(format!("{} does not pledge itself: {error}", founder.name)));
+                        self.meeting.note(Some(format!("{} did not accept the founding proposal: {error}", founder.name)));
                     }
                     all = false;
                 }
@@ -283,7 +283,7 @@ impl Core {
             Ok(Err(error)) => {
                 // For an existing member, a refusal is not worth a notice: the peer may have just lost leadership.
                 if self.cluster() == 0 {
-                    self.meeting.hinder(format!("{leader} does not let this node in: {error}"));
+                    self.meeting.hinder(format!("{leader} did not admit this node: {error}"));
                 }
                 self.meeting.lock().leader = None;
             }
@@ -416,8 +416,9 @@ impl Core {
                 self.meeting.lock().elsewhere = Some((arrival.from.clone(), Instant::now()));
             }
             self.meeting.refuse(&arrival.from, format!(
-                "refused {}: it belongs to cluster {:x}, this node to {mine:x}; two clusters cannot share a channel. If one \
-                 of them was begun by `recover` or `restore`, start the nodes of the other with empty data directories: they join",
+                "refused {}: it belongs to cluster {:x}, this node to {mine:x}; two clusters cannot share a channel. \
+                 If one of them was created by `recover` or `restore`, start the nodes of the other with empty data \
+                 directories: they will then join",
                 arrival.from, hello.cluster
             ));
         }
@@ -432,9 +433,9 @@ impl Core {
         let id = propose.id();
         let count = self.meeting.founders.count();
         let refusal = if self.meeting.lock().formed.is_some() {
-            Some("it knows of a cluster that exists".to_owned())
+            Some("it knows of an existing cluster".to_owned())
         } else if propose.founders.first().is_none_or(|first| first.name != arrival.from) {
-            Some("only the lowest of the founders proposes".to_owned())
+            Some("only the founder with the lowest name may propose".to_owned())
         } else if let Err(refusal) = self.same_source(&arrival.from, propose.source) {
             Some(refusal)
         } else if !propose.founders.contains(self.me()) {
@@ -443,18 +444,18 @@ impl Core {
             && !propose.founders.iter().map(|founder| &founder.name).eq(names)
         {
             let told: Vec<&str> = names.iter().map(|name| &**name).collect();
-            Some(format!("it was told to found with exactly {}", told.join(", ")))
+            Some(format!("it is configured to found a cluster with exactly {}", told.join(", ")))
         } else if propose.founders.len() != count {
-            Some(format!("the proposal has {} founders, it was told to found with {count}", propose.founders.len()))
+            Some(format!("the proposal has {} founders, but it is configured for {count}", propose.founders.len()))
         } else {
             // A node abandons its own proposal for a lower node's, unless it is already founded. A founding is
             // persisted first, so it shows here.
             let saved = self.save(|identity| {
                 let other = identity.pledge.as_ref().filter(|pledge| pledge.id() != id);
                 if identity.cluster != 0 {
-                    Some("it belongs to a cluster".to_owned())
+                    Some("it already belongs to a cluster".to_owned())
                 } else if other.is_some_and(|pledge| pledge.founders.first() != Some(self.me())) {
-                    Some("it is pledged to another proposal".to_owned())
+                    Some("it has already accepted another proposal".to_owned())
                 } else {
                     identity.pledge = Some(propose);
                     None
@@ -502,7 +503,7 @@ impl Core {
         };
         self.quorum.meet(&arrival.from, join.incarnation);
         if self.engine.leading().is_none() {
-            return reply.refuse("this node does not lead");
+            return reply.refuse("this node is not the leader");
         }
         match self
             .same_source(&arrival.from, join.source)

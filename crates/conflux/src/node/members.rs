@@ -48,10 +48,10 @@ pub enum MemberError {
     #[error("refused: {0}")]
     Refused(String),
     /// No leader with a majority accepted the change before the deadline. It may still take effect.
-    #[error("no leader took it within {0:?}: {1}")]
+    #[error("no leader accepted the change within {0:?}: {1}")]
     Deadline(Duration, String),
     /// The change is recorded and will be carried out, but did not complete before the deadline.
-    #[error("it is written down, but was not done within {0:?}: {1}")]
+    #[error("the change is recorded, but did not complete within {0:?}: {1}")]
     Pending(Duration, String),
     /// The node is closed.
     #[error("the node is closed")]
@@ -232,13 +232,13 @@ impl Core {
                             Ok(Ok(answer)) if *answer == *DONE => Asked::Done,
                             Ok(Ok(answer)) => match answer.split_first() {
                                 Some((&REFUSED, why)) => Asked::Refused(String::from_utf8_lossy(why).into_owned()),
-                                _ => Asked::Refused("the leader answered in another language".into()),
+                                _ => Asked::Refused("the leader's response could not be decoded".into()),
                             },
                             Ok(Err(error)) => Asked::NotLeading(error.to_string()),
                             Err(_) => Asked::NotLeading(format!("{} did not answer", leader.name)),
                         },
                         () = leads_no_more(&mut watcher, &leader) => {
-                            Asked::NotLeading(format!("{} leads no more", leader.name))
+                            Asked::NotLeading(format!("{} is no longer the leader", leader.name))
                         }
                     }
                 }
@@ -264,7 +264,7 @@ impl Core {
     pub(crate) fn serve_members(self: &Arc<Self>, arrival: Arrival) {
         let Some(reply) = arrival.reply else { return };
         let Ok(permit) = self.joining.served.clone().try_acquire_owned() else {
-            return reply.refuse("too many changes of members are under way");
+            return reply.refuse("too many membership changes are in progress");
         };
         let core = self.clone();
         // Use a separate task: the commit depends on messages that this task must receive.
@@ -280,7 +280,7 @@ impl Core {
 
     async fn answer_members(&self, kind: Kind, body: &[u8]) -> Asked {
         if !self.engine.leads_with_all() {
-            return Asked::NotLeading(format!("{} does not lead, or not yet", self.me().name));
+            return Asked::NotLeading(format!("{} is not the leader, or is not ready yet", self.me().name));
         }
         if kind == kind::UPGRADE {
             return self.answer_upgrade(body).await;
@@ -350,7 +350,7 @@ impl Core {
                             return Asked::Refused(why);
                         }
                         if self.engine.progressed(heard_by).await.is_err() || self.engine.leading().is_none() {
-                            return Asked::NotLeading(format!("{} leads no more", self.me().name));
+                            return Asked::NotLeading(format!("{} is no longer the leader", self.me().name));
                         }
                         continue;
                     }
@@ -361,7 +361,7 @@ impl Core {
             let again = self.options.timing.heartbeat * 4;
             let _ = timeout(again, roster.changed()).await;
             if self.engine.leading().is_none() || Instant::now() > until {
-                return Asked::NotLeading("the leader did not get it committed".into());
+                return Asked::NotLeading("the leader could not commit the change".into());
             }
         }
     }
@@ -379,8 +379,8 @@ impl Core {
         }
         let stay: Vec<&str> = stay.iter().map(|voter| &*voter.name).collect();
         Err(format!(
-            "{} would be left to vote, of which {} cannot be heard: nothing could be committed; start them or remove \
-             them first",
+            "{} would be left to vote (unreachable: {}), so nothing could be committed; start or remove the \
+             unreachable voters first",
             if stay.is_empty() { "nobody".to_owned() } else { stay.join(", ") },
             if silent.is_empty() { "none".to_owned() } else { silent.join(", ") },
         ))
@@ -414,7 +414,7 @@ impl Core {
                 return Asked::Refused(unfit(&names(&view.voters), name));
             }
             if self.engine.progressed(until).await.is_err() || self.engine.leading().is_none() {
-                return Asked::NotLeading(format!("{} leads no more", self.me().name));
+                return Asked::NotLeading(format!("{} is no longer the leader", self.me().name));
             }
         }
     }
@@ -456,7 +456,7 @@ impl Core {
         }
         let mut waiting = self.joining.waiting();
         if waiting.len() >= WAITING_MAX && !waiting.contains_key(&member.name) {
-            return Err(format!("{WAITING_MAX} nodes wait to be let in already"));
+            return Err(format!("{WAITING_MAX} nodes are already waiting to join"));
         }
         waiting.insert(member.name.clone(), member);
         drop(waiting);
@@ -622,8 +622,8 @@ fn unfit(voters: &BTreeSet<NodeName>, name: Option<&str>) -> String {
             let voters: Vec<&str> = voters.iter().map(|name| &**name).collect();
             format!("{name} does not vote, so it cannot lead; the voters are {}", voters.join(", "))
         }
-        Some(name) => format!("{name} has not caught up, or cannot be heard: it could not lead now"),
-        None => "no other voter has caught up and can be heard".into(),
+        Some(name) => format!("{name} has not caught up, or is unreachable: it cannot become the leader now"),
+        None => "no other voter has caught up and is reachable".into(),
     }
 }
 

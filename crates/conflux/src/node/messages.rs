@@ -66,7 +66,7 @@ impl Core {
                         answers.begin(bytes, arrival);
                     } else {
                         // The sender treats the message as lost and resends it.
-                        tracing::debug!("a message from {from} was dropped: too many wait for their answer");
+                        tracing::debug!("a message from {from} was dropped: too many requests are waiting for a response");
                     }
                 }
                 () = answers.next() => {}
@@ -127,7 +127,7 @@ impl Core {
                     self.hear_reshaped(arrival.from, incarnation);
                 }
             }
-            other => tracing::debug!("a message of unknown kind {other:?} came from {}", arrival.from),
+            other => tracing::debug!("got a message of unknown kind {other:?} from {}", arrival.from),
         }
     }
 }

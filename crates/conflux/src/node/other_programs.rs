@@ -59,8 +59,9 @@ impl Core {
         self.meeting.refuse(
             from,
             format!(
-                "refused {from}: {from} and {me} run different programs under the same version ({}): {differences}. The program \
-                 that a majority of the voters runs serves; restart the other nodes with that one. They keep their data",
+                "refused {from}: {from} and {me} run different programs under the same version ({}): {differences}. \
+                 The cluster uses the program that a majority of the voters runs; restart the other nodes with that \
+                 program. They keep their data",
                 self.source().version
             ),
         );

@@ -53,7 +53,7 @@ impl Core {
                 index = self.read_index(view) => index,
                 // The leader that was asked may be gone.
                 changed = watcher.changed() => match changed {
-                    Ok(()) => Err(NotLeading("another leader may be known".into())),
+                    Ok(()) => Err(NotLeading("the leader may have changed".into())),
                     Err(watch::Gone) => return,
                 },
             };

@@ -63,8 +63,8 @@ impl Core {
                 if let Ok(Ok(body)) = answer.await {
                     match Resumed::decode(&body) {
                         Ok(Resumed::Complete(extent)) => drop(answered.insert(name, extent)),
-                        Ok(Resumed::Older(why)) => return Err(format!("{name} says: {why}")),
-                        Err(error) => tracing::debug!("{name} answered in another language: {error}"),
+                        Ok(Resumed::Older(why)) => return Err(format!("{name} reports: {why}")),
+                        Err(error) => tracing::debug!("cannot decode the response from {name}: {error}"),
                     }
                 }
             }
@@ -100,7 +100,7 @@ impl Core {
         let answer = match self.engine.compare_data(&member, &resume) {
             Ok(()) => Resumed::Complete(self.engine.extent()),
             Err(why) => {
-                tracing::warn!("{member} started with an older copy of its data: {why}. It gives its vote up");
+                tracing::warn!("{member} started with an older copy of its data: {why}. It gives up its vote");
                 Resumed::Older(why)
             }
         };
@@ -112,11 +112,11 @@ impl Core {
     pub(crate) fn hear_older(&self, arrival: &Arrival) {
         match Older::decode(&arrival.body) {
             Ok(Older { incarnation, why }) if incarnation == self.identity().incarnation => {
-                self.renounce(&format!("{} says: {why}", arrival.from));
+                self.renounce(&format!("{} reports: {why}", arrival.from));
             }
             // The report is for an incarnation that has already given up its vote.
             Ok(_) => {}
-            Err(error) => tracing::debug!("{} says something in another language: {error}", arrival.from),
+            Err(error) => tracing::debug!("cannot decode a message from {}: {error}", arrival.from),
         }
     }
 
@@ -128,8 +128,8 @@ impl Core {
             Ok(()) => Stop::Contents(
                 "the vote".into(),
                 format!(
-                    "the data are an older copy of what this node had; {why}. Nothing is lost, and the vote was given up: start \
-                     the node again, and it joins as a new one"
+                    "the data are an older copy of this node's data; {why}. Nothing is lost, and the vote was given \
+                     up: start the node again, and it joins as a new node"
                 ),
             ),
             Err(error) => error.into(),

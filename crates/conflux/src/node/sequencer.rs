@@ -384,7 +384,7 @@ impl<C: Container> Leadership<'_, C> {
         match made {
             Ok(batch) => {
                 tracing::info!(
-                    "{} upgrades to another edition; it took up the state in {:?}",
+                    "{} upgrades to another edition; it loaded the state in {:?}",
                     core.me().name,
                     begun.elapsed()
                 );

@@ -31,16 +31,16 @@ impl Core {
             // Closing waits for this task instead of aborting it.
             process::spawn(async move {
                 let recorded = AssertUnwindSafe(core.leave_incident(&stop)).catch_unwind().await;
-                let told = match recorded.unwrap_or_else(|_| Err("recording it broke".into())) {
+                let told = match recorded.unwrap_or_else(|_| Err("the recording panicked".into())) {
                     Ok(file) => {
                         let file = file.display();
                         format!(
-                            "{stop}; what it held is in {file}: go through it by `conflux replay {file} APP.js`, or by \
-                             `replay {file}` of a program with its own container"
+                            "{stop}; its data were recorded in {file}: inspect them with `conflux replay {file} \
+                             APP.js`, or with `replay {file}` of a program with its own container"
                         )
                     }
                     Err(why) => {
-                        tracing::error!("what {} held was not recorded: {why}", core.me());
+                        tracing::error!("the incident of {} could not be recorded: {why}", core.me());
                         stop
                     }
                 };

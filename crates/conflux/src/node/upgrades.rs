@@ -72,7 +72,7 @@ fn is_of(edition: &Edition, source: Source) -> bool {
 }
 
 fn not_done() -> Asked {
-    Asked::NotLeading("the leader did not get it committed".into())
+    Asked::NotLeading("the leader could not commit the upgrade".into())
 }
 
 /// Does the part of an upgrade that can run without blocking calls.
@@ -84,14 +84,14 @@ fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Res
     let ignored = replica.rehearse(&upgrade)?;
     if let Some((kind, count)) = ignored.kinds.first() {
         return Err(format!(
-            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does the \
-             reducer throw? If that is meant, upgrade by `conflux upgrade APP.js`"
+            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does \
+             the reducer throw? If this is intended, upgrade with `conflux upgrade APP.js`"
         ));
     }
     if let Some((kind, count)) = ignored.untried.first() {
         return Err(format!(
-            "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on the state before \
-             them. If the new code knows that type, upgrade by `conflux upgrade APP.js`"
+            "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on \
+             the state before them. If the new code knows that type, upgrade with `conflux upgrade APP.js`"
         ));
     }
     Ok(upgrade)
@@ -118,7 +118,7 @@ impl Core {
         // Another upgrade may have followed this one.
         let editions = self.published.running().editions.clone();
         let edition = editions.iter().rev().find(|edition| is_of(edition, to)).or(editions.last());
-        edition.cloned().ok_or_else(|| UpgradeError::Refused("the history tells of no edition".into()))
+        edition.cloned().ok_or_else(|| UpgradeError::Refused("the history contains no edition".into()))
     }
 
     /// Handles an [`UpgradeWanted`] request as the leader.
@@ -172,8 +172,8 @@ impl Core {
         if running.source != from || running.since() > since {
             let running = format!("{} since index {}", running.source, running.since());
             return Asked::Refused(format!(
-                "the cluster runs another edition by now than the one this upgrade was made for ({running}, instead of {from}): look \
-                 at `conflux upgrade --list`, and try again"
+                "the cluster no longer runs the edition that this upgrade was made for ({running}, instead of \
+                 {from}): check `conflux upgrade --list`, and try again"
             ));
         }
         if let Err(why) = self.check_without(&wanted.without) {
@@ -289,7 +289,7 @@ impl Core {
                 Some(started) if started.follows || started.source == to => {}
                 Some(started) if self.started_with.follows => {
                     return Err(format!(
-                        "{} runs its own code only ({}): start it by `conflux node`",
+                        "{} can only run its own code ({}): start it with `conflux node`",
                         member.name, started.source
                     ));
                 }
@@ -309,8 +309,8 @@ impl Core {
         let (able, voters) = (others + usize::from(view.voters.contains(self.me())), view.voters.len());
         if silent.is_empty() && 2 * able <= voters {
             return Err(format!(
-                "only {able} of {voters} voters would be known to go on with it, so the cluster could stop: --without has to leave a \
-                 majority"
+                "only {able} of {voters} voters are known to be able to run the new edition, so the cluster could \
+                 stop: --without has to leave a majority"
             ));
         }
         if silent.is_empty() {
@@ -318,8 +318,9 @@ impl Core {
         }
         let names = |between| silent.join(between);
         Err(format!(
-            "{}: no answer. A node that is down, or has a release of conflux without upgrades, could not go on. Start it with this \
-             release, or upgrade without it (--without {}): then it needs this release when it comes back",
+            "{}: no answer. A node that is down, or runs a release of conflux without upgrade support, could not \
+             continue after the upgrade. Start it with this release, or upgrade without it (--without {}): then it \
+             needs this release when it comes back",
             names(", "),
             names(",")
         ))
@@ -345,14 +346,14 @@ impl Core {
         let theirs = match timeout(patience, answer).await {
             Ok(Ok(body)) => Offer::decode(&body).map_err(|error| error.to_string())?,
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("{leader} runs other code than this node, and does not say which")),
+            Err(_) => return Err(format!("{leader} runs different code from this node, and does not report which")),
         };
         let mine = &self.started_with;
         if mine.methods.iter().any(|method| theirs.methods.contains(method)) {
             return Ok(());
         }
         let why = match theirs.methods.is_empty() {
-            true => "the cluster's data do not hold its script",
+            true => "the cluster's data do not contain its script",
             false => "they have no method in common",
         };
         Err(format!(

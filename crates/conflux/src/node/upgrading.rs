@@ -138,7 +138,7 @@ impl Message for UpgradeWanted {
         let since = Index(reader.u64("the index of an edition")?);
         let (from, to) = (Source::read(reader)?, Source::read(reader)?);
         let code = Bytes::copy_from_slice(reader.bytes("an edition")?);
-        let by = reader.text("who upgrades", NOTE_BYTES_MAX)?.to_owned();
+        let by = reader.text("the author of an upgrade", NOTE_BYTES_MAX)?.to_owned();
         let note = reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.to_owned();
         let count = reader.count("the members that an upgrade goes without", 2)?;
         if count > NAMES_MAX {

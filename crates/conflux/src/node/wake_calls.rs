@@ -115,11 +115,11 @@ impl<C: Container> Leadership<'_, C> {
                 let why = match self.fork.find(id, number) {
                     Found::Decided(Outcome::Failed { failure, .. }) => format!("it failed: {failure}"),
                     Found::Decided(Outcome::Rejected { rejection, .. }) => format!("it was rejected: {rejection}"),
-                    _ => "the state asks for the same again".into(),
+                    _ => "the state asks for the same call again".into(),
                 };
                 let call = wake.method.to_json().unwrap_or_default();
                 let why =
-                    format!("the call {call} that `wake` asks for came to nothing, and is tried again later: {why}");
+                    format!("the call {call} that `wake` asks for had no effect, and is retried later: {why}");
                 self.waking.stood_still(key(&wake), now, one_line(&why).into_owned());
             }
         }

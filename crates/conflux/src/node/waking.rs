@@ -15,8 +15,8 @@ const EACH: Duration = Duration::from_millis(10);
 /// The budget accumulates for at most this long, which allows a burst of 1,000 calls.
 const SAVED_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) const TOO_MANY: &str = "`wake` asks for more calls than the leader performs (100 a second at most), so they are late, and \
-                                   other calls go first. Let one call handle all that is due";
+pub(crate) const TOO_MANY: &str = "`wake` asks for more calls than the leader performs (100 a second at most), so \
+    they are late, and other calls go first. Let one call handle everything that is due";
 
 /// The interval at which a leader commits the elapsed time while a timer is pending. The next leader continues from
 /// that time instead of the last call's.

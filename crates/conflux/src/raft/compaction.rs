@@ -78,7 +78,7 @@ impl Postponed {
             pause
         };
         let notice = format!(
-            "no snapshot can be written, so the log grows: {stop}. The node goes on, and tries again in {} s",
+            "no snapshot can be written, so the log grows: {stop}. The node keeps running, and tries again in {} s",
             pause.as_secs()
         );
         tracing::warn!("{notice}");

@@ -67,7 +67,7 @@ impl Engine {
         let snapshot = Snapshot { meta, snapshot: SnapshotData { bytes: snapshot.bytes, finished: None } };
         let vote = self.raft.server_metrics().borrow().vote.clone();
         if self.leading() != Some(vote.leader_id.term) {
-            return Err(NotLeading("this node does not lead".into()));
+            return Err(NotLeading("this node is not the leader".into()));
         }
         let mut link = self.peers.clone().new_client(to.clone(), &EmptyNode {}).await;
         link.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(ANSWER_WAIT)).await?;

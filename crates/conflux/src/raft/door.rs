@@ -98,7 +98,7 @@ impl Door {
         let Known { committed, forgotten } = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let term = request.vote.leader_id.term;
         if binds && (forgotten.0 + 1..=forgotten.1).contains(&term) {
-            return Err(Refusal(format!("this node started again, and may have voted in term {term} before")));
+            return Err(Refusal(format!("this node restarted, and may have voted in term {term} before")));
         }
         match committed {
             Some(committed) if request.last_log_id.map(entry_id) < Some(committed) => {

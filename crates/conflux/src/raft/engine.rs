@@ -191,7 +191,7 @@ impl Engine {
             let leads = |what: &str, is: u64| {
                 if is == term { Ok(()) } else { Err(NotLeading(format!("{what} is of term {is}, not {term}"))) }
             };
-            leads("the leadership", self.leading().ok_or_else(|| NotLeading("this node follows".into()))?)?;
+            leads("the leadership", self.leading().ok_or_else(|| NotLeading("this node is a follower".into()))?)?;
             // Also waits for a majority if none responded recently. Without one, no batch would be accepted.
             let read = self.raft.get_read_linearizer(LinearizerOption::new(None, true)).await?;
             let read = read.await_ready(&self.raft).await?;

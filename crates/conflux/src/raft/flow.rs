@@ -86,8 +86,8 @@ impl Window {
         let permit = match bytes {
             ..SMALL => None,
             _ => {
-                let permits = u32::try_from(bytes.min(UNDER_WAY_MAX)).expect("it is a mebibyte at most");
-                Some(self.0.clone().acquire_many_owned(permits).await.expect("nobody closes it"))
+                let permits = u32::try_from(bytes.min(UNDER_WAY_MAX)).expect("the size is at most 1 MiB");
+                Some(self.0.clone().acquire_many_owned(permits).await.expect("the semaphore is never closed"))
             }
         };
         Place { bytes: bytes.max(UNDER_WAY_MAX - self.0.available_permits()), _permit: permit }

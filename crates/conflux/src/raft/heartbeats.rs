@@ -85,8 +85,8 @@ impl Engine {
             if is_alone != self.pace().is_alone.swap(is_alone, Ordering::Relaxed) {
                 match is_alone {
                     true => tracing::warn!(
-                        "no majority has answered this leader for {:?}: it sends no heartbeats until one does, so that others can \
-                         elect",
+                        "no majority has answered this leader for {:?}: it sends no heartbeats until one does, so \
+                         that the other nodes can elect a leader",
                         self.pace().timing.patience()
                     ),
                     false => tracing::info!("a majority answers this leader again"),

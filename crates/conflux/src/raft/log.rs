@@ -130,7 +130,7 @@ pub(super) fn from_disk(entry: LogEntry) -> Result<Entry, Stop> {
         MEMBERSHIP => {
             Payload::Membership(Membership::decode(&entry.bytes).map_err(|error| unusable(error.to_string()))?)
         }
-        other => return Err(unusable(format!("it is of kind {other}, which is not known"))),
+        other => return Err(unusable(format!("it has unknown kind {other}"))),
     };
     Ok(Entry { log_id: log_id(entry.id), payload })
 }

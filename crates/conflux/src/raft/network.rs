@@ -208,7 +208,7 @@ impl Link {
                 pace.took(&target, sent.elapsed());
             }
         });
-        let beats = self.beats.as_mut().expect("this is a way for heartbeats");
+        let beats = self.beats.as_mut().expect("this connection is for heartbeats");
         let beats = beats.get_mut().unwrap_or_else(PoisonError::into_inner);
         beats.push(answer.boxed());
         loop {
@@ -331,7 +331,7 @@ impl RaftNetworkV2<Types> for Link {
         let may_stand = self.peers.pace.elections().stand(term, Instant::now());
         if !may_stand {
             self.peers.pace.refused();
-            return Err(unreachable(format!("this node started again, and may have voted in term {term} before")));
+            return Err(unreachable(format!("this node restarted, and may have voted in term {term} before")));
         }
         let answer = self.ask_for_vote(kind::VOTE, rpc, &option).await?;
         if answer.vote_granted {

@@ -130,7 +130,7 @@ impl Pace {
             // The response to this request may arrive shortly after the later one.
             sleep(pause).await;
             if is_passed {
-                return format!("{member} answers what was sent later");
+                return format!("{member} answered a later request, but not this one");
             }
         }
     }

@@ -45,7 +45,7 @@ impl Engine {
     /// majority of both groups.
     async fn confirm(&self, vote: EngineVote, groups: &[BTreeSet<Member>]) -> Result<(), NotLeading> {
         if !vote.committed || vote.leader_id.voted_for != self.me {
-            return Err(NotLeading("this node does not lead".into()));
+            return Err(NotLeading("this node is not the leader".into()));
         }
         let others: BTreeSet<&Member> = groups.iter().flatten().filter(|member| **member != self.me).collect();
         let ask = |member: &Member| {
@@ -58,7 +58,7 @@ impl Engine {
             match answers.next().await {
                 None => return Err(NotLeading("no majority answers this leader".into())),
                 Some((member, Ok(AppendResponse::HigherVote(higher)))) => {
-                    return Err(NotLeading(format!("{member} has heard of {higher}")));
+                    return Err(NotLeading(format!("{member} has seen a higher vote, {higher}")));
                 }
                 Some((member, Ok(_))) => drop(follow.insert(member)),
                 // Another member may still respond.

@@ -68,7 +68,7 @@ impl Engine {
         match tokio::time::timeout(INSTALL_WAIT, outcome.clone().find(Clone::clone)).await {
             Err(_) => Ok(None),
             Ok(Ok(outcome)) => outcome.map(Some).map_err(Refusal),
-            Ok(Err(watch::Gone)) => Err(Refusal("it was not taken up".into())),
+            Ok(Err(watch::Gone)) => Err(Refusal("the snapshot was not installed".into())),
         }
     }
 
@@ -77,14 +77,14 @@ impl Engine {
         let mut receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
         match receiving.as_ref().map(|current| (current.is_of(sender, piece), &current.stage)) {
             Some((_, Stage::Writing)) => {
-                return Err(Refusal("an earlier piece of a snapshot is being written still".into()));
+                return Err(Refusal("an earlier piece of a snapshot is still being written".into()));
             }
             // This also covers a snapshot that is resent because a response was lost.
             Some((true, Stage::Installing(task, outcome))) if !task.is_finished() || piece.offset == piece.total => {
                 return Ok(Next::Wait(outcome.clone()));
             }
             Some((false, Stage::Installing(task, _))) if !task.is_finished() => {
-                return Err(Refusal("an earlier snapshot is being taken up still".into()));
+                return Err(Refusal("an earlier snapshot is still being installed".into()));
             }
             _ => {}
         }
@@ -103,7 +103,7 @@ impl Engine {
         {
             return Ok(Next::Write(Some(draft), None));
         }
-        Err(Refusal(format!("a piece at {} does not go on where the last one ended", piece.offset)))
+        Err(Refusal(format!("a piece at {} does not start where the last one ended", piece.offset)))
     }
 
     /// Records that a piece was written. After the last piece, starts the installation.
@@ -120,7 +120,7 @@ impl Engine {
                 return Err(refusal);
             }
         };
-        let current = receiving.as_mut().expect("nothing takes the place of a piece that is being written");
+        let current = receiving.as_mut().expect("a piece is never replaced while it is being written");
         current.received += piece.bytes.len() as u64;
         if current.received < current.total {
             current.stage = Stage::Collecting(draft);

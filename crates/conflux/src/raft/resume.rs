@@ -48,7 +48,7 @@ impl Link {
     fn tell_older(&self, entry: LogId) -> RpcError {
         let why = format!("it had acknowledged entry {}, and lacks it", entry_id(entry));
         if self.peers.seen.lacks(&self.target) {
-            tracing::warn!("{} has an older copy of its data: {why}. It gives its vote up", self.target);
+            tracing::warn!("{} has an older copy of its data: {why}. It gives up its vote", self.target);
         }
         let older = Older { incarnation: self.target.incarnation, why };
         self.peers.wire.post(&self.target.name, self.head(kind::OLDER), older.encode());

@@ -72,14 +72,14 @@ impl Seen {
         }
         let data = members.entry(member.clone()).or_default();
         if start.0 < data.start.0 || (start.0 == data.start.0 && start.1 != data.start.1) {
-            return Err(format!("its data are of before its start number {}", data.start.0));
+            return Err(format!("its data predate its start number {}", data.start.0));
         }
         if term < data.term {
-            return Err(format!("it had voted in term {}, and its data know of term {term}", data.term));
+            return Err(format!("it had voted in term {}, but its data only record term {term}", data.term));
         }
         if (term, last) < (data.term, data.last) {
             let entry = |id: Option<EntryId>| id.map_or_else(|| "nothing".to_owned(), |id| format!("entry {id}"));
-            return Err(format!("it had acknowledged {}, and its log ends with {}", entry(data.last), entry(last)));
+            return Err(format!("it had acknowledged {}, but its log ends with {}", entry(data.last), entry(last)));
         }
         data.start = start;
         Ok(())

@@ -48,7 +48,7 @@ impl Engine {
             _ if !self.door.is_open() => {
                 self.door.turn_away(&from, head);
                 if let Some(reply) = reply {
-                    reply.refuse("this node has started again, and asks first whether its data are complete");
+                    reply.refuse("this node has restarted, and is still checking whether its data are complete");
                 }
             }
             Some(reply) => match self.answer(head.kind, &from, &body).await {
@@ -140,7 +140,7 @@ impl Engine {
                 bytes.put_u64(index);
                 bytes.into()
             }
-            other => return Err(Refusal(format!("{other:?} is not the engine's"))),
+            other => return Err(Refusal(format!("{other:?} is not a message kind of the engine"))),
         })
     }
 

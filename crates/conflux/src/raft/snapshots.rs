@@ -123,7 +123,7 @@ impl Engine {
                 }
                 if self.is_diverged() {
                     return Err(Stop::Engine(
-                        "the state is another than that of most voters, and is being replaced".into(),
+                        "the state differs from that of most voters, and is being replaced".into(),
                     ));
                 }
                 let failures = self.log.postponed.count();

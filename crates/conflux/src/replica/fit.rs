@@ -47,7 +47,7 @@ pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converte
     if version < running.version() {
         let present = running.version();
         return Some(format!(
-            "the version falls from {present} to {version}: keep `version` and `migrate` in all later code"
+            "the version decreases from {present} to {version}: keep `version` and `migrate` in all later code"
         ));
     }
     if version > running.version() || !new.migrates() {

@@ -401,8 +401,8 @@ impl<C: Container> Local<C> {
         if took >= COPY_TOLD {
             tracing::warn!(
                 node = &**self.calls.node(),
-                "no caller was answered for {took:?}: the state was copied, because something held it (a snapshot, a comparison, a \
-                 change that was kept). Persistent collections make a copy cheap"
+                "no caller was answered for {took:?}: the state was copied, because something held it (a snapshot, a \
+                 comparison, a retained change). Persistent collections make a copy cheap"
             );
         }
     }
@@ -509,7 +509,7 @@ impl<C: Container> AnyReplica for Local<C> {
         let state = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
         next_wake(&*new, &state, store.stamps().elapsed).map_err(|failure| failure.to_string())?;
         if let Some(missing) = fit::missing_fields(&store, &new, &state) {
-            return Err(format!("{missing}. If this is intended, upgrade by `conflux upgrade APP.js`"));
+            return Err(format!("{missing}. If this is intended, upgrade with `conflux upgrade APP.js`"));
         }
         Ok(self.ignored_by(&store, &new))
     }

@@ -39,14 +39,14 @@ impl Watchdog {
         let patience = timing.election_timeout_max * 10;
         let news = self.notice.say_while(self.is_late(patience), || {
             format!(
-                "what comes after index {} has been applied for more than {patience:?}, and nothing behind it is visible here \
-                 before its reducer comes back",
+                "applying the batch after index {} has taken more than {patience:?}; later changes are not visible \
+                 on this node until the reducer returns",
                 index()
             )
         });
         match news {
             Some(Some(notice)) => tracing::warn!(node, "{notice}"),
-            Some(None) => tracing::info!(node, "the reducer came back"),
+            Some(None) => tracing::info!(node, "the reducer returned"),
             None => {}
         }
     }

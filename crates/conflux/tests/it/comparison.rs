@@ -64,7 +64,7 @@ async fn a_follower_that_parts_names_the_action_and_goes_on_with_the_state_of_th
     assert_eq!(parted(&cluster), [0, 1, 0]);
     let text = log.text();
     assert!(text.contains("b diverged from the others at action 25: 25"), "{text}");
-    assert!(text.contains("has another state at"), "{text}");
+    assert!(text.contains("that differs from the majority's"), "{text}");
     // What it had published is taken back in the open.
     let mut last = 0;
     let mut resets = 0;

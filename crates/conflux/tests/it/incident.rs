@@ -95,7 +95,7 @@ async fn other_code_goes_through_the_same_and_a_hole_is_not_passed_over() {
     assert!(matches!(error, ReplayError::Incident(IncidentError::Hole { missing: 0, .. })), "{error}");
     incident.entries.clear();
     let error = incident.store(Arc::new(Words)).err().expect("nor is there with nothing").to_string();
-    assert!(error.contains("nothing in it has the effect of entry 0"), "{error}");
+    assert!(error.contains("nothing in it covers entry 0"), "{error}");
     let mut late = beginning;
     late.entries.remove(0);
     let error = late.store(Arc::new(Words)).err().expect("the first one is missing");

@@ -130,7 +130,7 @@ async fn what_cannot_be_is_refused_with_the_reason() {
     pass_ms(2_000).await;
     let (a, c) = (cluster.node("a"), cluster.node("c"));
     let refused = why(c.remove_member("c").await);
-    assert!(refused.contains("b cannot be heard"), "{refused}");
+    assert!(refused.contains("(unreachable: b)"), "{refused}");
     c.remove_member("b").await.expect("the one that is down may go");
     c.perform(say("two of two")).await.expect("they serve");
     a.remove_member("c").await.expect("one is left");

@@ -259,7 +259,7 @@ async fn a_changed_container_goes_on_with_its_data_when_that_is_meant() {
     let refused = picky.recover(&at("b")).expect_err("it will have no two");
     assert!(matches!(&refused, RecoverError::Unfit { index: Index(1), .. }), "{refused:?}");
     let told = refused.to_string();
-    assert!(told.contains("behind index 1") && told.contains("a word begins with t"), "{told}");
+    assert!(told.contains("after index 1") && told.contains("a word begins with t"), "{told}");
     assert!(told.contains("Nothing was changed"), "{told}");
     let still = recover(Words, "b", &at("b"), true).expect("nothing was changed");
     assert_eq!((still.index, still.changed), (Index(3), None));

@@ -147,7 +147,7 @@ async fn a_late_deploy_does_not_undo_a_command() {
     machines.all_say("missing: c").await;
     machines.nodes[0].upgrade(to(3)).await.expect("it loads");
     machines.restart([2], 2).await;
-    says(&machines.nodes[0], "the cluster was upgraded to other files").await;
+    says(&machines.nodes[0], "the cluster was upgraded to files other than").await;
     says(&machines.nodes[2], "no restart deploys them").await;
     machines.restart(0..3, 2).await;
     machines.stay_with(3).await;
@@ -220,7 +220,7 @@ async fn the_way_back_is_open_for_a_day() {
 
     // New files have to wait: no node could give this one the script that runs.
     let early = machines.start("d", MemoryDisk::new(), 2).await;
-    says(&early, "do not hold its script").await;
+    says(&early, "do not contain its script").await;
     assert_eq!(early.status().role, Role::Waiting);
 
     advance(Duration::from_secs(24 * 3600)).await;

@@ -154,7 +154,7 @@ async fn a_reducer_that_does_not_come_back_is_told_of() {
     let mut watch = nodes[1].watch_status();
     let notice = watch.find(|status| status.notice.clone());
     let notice = tokio::time::timeout(Duration::from_secs(60), notice).await.expect("it is told").expect("it is open");
-    assert!(notice.contains("has been applied for more than 5s"), "{notice}");
+    assert!(notice.contains("has taken more than 5s"), "{notice}");
     nodes[0].perform(2).await.expect("two of three serve");
     gate.open();
     let goes_on = |status: &Status| (status.notice.is_none() && status.index.0 == 3).then_some(());

@@ -85,7 +85,7 @@ async fn what_cannot_be_done_changes_nothing() {
     assert!(refused(NewEdition::former()).await.contains("no edition before"));
     assert!(refused(NewEdition::new(vec![2; 12 << 20].into())).await.contains("at most 4194304"));
     // Somebody else was quicker.
-    assert!(refused(to(2).tested_on(Digest(7))).await.contains("another edition by now"));
+    assert!(refused(to(2).tested_on(Digest(7))).await.contains("no longer runs the edition"));
     let down = (leader + 1) % 3;
     let name = nodes[down].id().clone();
     nodes[down].close().await;
