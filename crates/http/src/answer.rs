@@ -108,9 +108,9 @@ pub(crate) fn outcome(outcome: JsonOutcome) -> (&'static str, Response<Body>) {
             refused.with("at", failure.at)
         }
         JsonOutcome::NeverProposed(reason) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "never_proposed", reason),
-        JsonOutcome::Unknown { request_id } => unknown("no answer came before the deadline", request_id),
+        JsonOutcome::Unknown { request_id } => unknown("no answer arrived before the deadline", request_id),
         JsonOutcome::Closed { request_id: Some(request_id) } => {
-            unknown("the node was closed while the call was on its way", request_id)
+            unknown("the node was closed while the call was in flight", request_id)
         }
         JsonOutcome::Closed { request_id: None } => {
             Refused::new(StatusCode::SERVICE_UNAVAILABLE, "closed", "the node is closed; ask another one")
@@ -122,14 +122,14 @@ pub(crate) fn outcome(outcome: JsonOutcome) -> (&'static str, Response<Body>) {
         }
         JsonOutcome::Undecided { request_id } => {
             let message = format!(
-                "the log knows no call {request_id:?}: it is on its way, was never made, or was forgotten long ago"
+                "the log has no call {request_id:?}: it is still in flight, was never made, or was forgotten long ago"
             );
             Refused::new(StatusCode::NOT_FOUND, "undecided", message).with("request_id", request_id)
         }
         JsonOutcome::Forgotten => Refused::new(
             StatusCode::GONE,
             "forgotten",
-            "it is over: it took effect or never will, and which of both is not known any more",
+            "the call's outcome is no longer known: it either took effect or never will",
         ),
     };
     (refused.code(), refused.into_response())

@@ -20,7 +20,7 @@ pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits,
     check_json(&head.headers)?;
     let bytes = collect(&head.headers, body, limits).await?;
     let text = text::decode(&bytes)
-        .map_err(|error| Refused::bad("bad_json", format!("the body is no JSON: it is {error}")))?;
+        .map_err(|error| Refused::bad("bad_json", format!("the body is not JSON: it is {error}")))?;
     if let Some(number) = too_long(&text) {
         let number = &number[..number.len().min(60)];
         let message =
@@ -31,7 +31,7 @@ pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits,
     let reader = json::arguments(&text, 2)
         .map_err(|error| Refused::bad("bad_json", format!("the body has a value that {error}")))?;
     json::whole(reader).map_err(|error| {
-        let message = format!("the body is not what is taken: {error}; it is a JSON object with {form}");
+        let message = format!("the body is invalid: {error}; expected a JSON object with {form}");
         Refused::bad(if error.is_data() { "bad_body" } else { "bad_json" }, message)
     })
 }
@@ -76,7 +76,7 @@ async fn collect(headers: &HeaderMap, body: Body, limits: &Limits) -> Result<Byt
         // The only other cause is a closed connection, and then the response is never read.
         Ok(Err(_)) => Err(too_large()),
         Err(_) => {
-            let message = format!("the body did not come within {:?}", limits.body_time);
+            let message = format!("the body did not arrive within {:?}", limits.body_time);
             Err(Refused::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message))
         }
     }

@@ -63,7 +63,7 @@ struct Transfer {
 
 /// `POST /transfer`.
 pub(crate) async fn transfer(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
-    let form = "maybe to (a node's id; without it, the one that is furthest)";
+    let form = "the optional field `to` (a node's id; by default, the most up-to-date node)";
     let Transfer { to } = body::read(request, &front.options.limits, form).await?;
     match front.node.transfer_leadership(to.as_deref()).await {
         Ok(leader) => Ok(answer::value(StatusCode::OK, &json!({"leader": &*leader}))),
@@ -112,7 +112,7 @@ struct Snapshot {}
 
 /// `POST /snapshot`.
 pub(crate) async fn snapshot(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
-    let Snapshot {} = body::read(request, &front.options.limits, "nothing in it: {}").await?;
+    let Snapshot {} = body::read(request, &front.options.limits, "no fields: {}").await?;
     match front.node.compact().await {
         Ok(compacted) => {
             let report = serde_json::to_value(SnapshotReport::from(compacted)).expect("it is made of numbers");

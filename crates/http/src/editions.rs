@@ -51,14 +51,15 @@ struct Asked {
 
 /// `POST /editions`.
 pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
-    let form = "edition (an object with entry and files; without it, what the node was started with) or back, and maybe tested_on, since, by, note, without, dry_run";
+    let form = "edition (an object with entry and files; by default, the edition that the node was started with) or \
+        back, and optionally tested_on, since, by, note, without, dry_run";
     let body_bytes_max = front.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
     let limits = Limits { body_bytes_max, ..front.options.limits.clone() };
     let Asked { edition, back, tested_on, since, by, note, without, dry_run } =
         body::read(request, &limits, form).await?;
     let mut new = match edition {
         Some(_) if back => {
-            return Err(Refused::bad("bad_body", "edition and back exclude each other"));
+            return Err(Refused::bad("bad_body", "edition and back cannot be combined"));
         }
         Some(edition) => NewEdition::new(serde_json::to_vec(&edition).expect("it was JSON").into()),
         None if back => NewEdition::former(),
@@ -66,7 +67,7 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
     };
     if let Some(code) = tested_on {
         let digits = u128::from_str_radix(&code, 16).map_err(|_| {
-            Refused::bad("bad_body", format!("tested_on is {code:?}: it is the code of an edition, 32 digits"))
+            Refused::bad("bad_body", format!("tested_on is {code:?}: expected the code of an edition, 32 hexadecimal digits"))
         })?;
         new = new.tested_on(Digest(digits));
     }

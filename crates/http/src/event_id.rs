@@ -50,7 +50,7 @@ pub struct EventId {
 
 /// The error for a string that is not a valid [`EventId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the id of an event is as 17 or 3f9a.0-17")]
+#[error("an event id must be of the form 17 or 3f9a.0-17")]
 pub struct EventIdError;
 
 impl fmt::Display for EventId {

@@ -93,7 +93,8 @@ impl Door {
             return Ok(());
         }
         let message =
-            "without tokens, pages of other origins may not ask: start the server with tokens, or allow the origin";
+            "without tokens, requests from pages of other origins are refused: start the server with tokens, or \
+             allow the origin";
         Err(Refused::new(StatusCode::FORBIDDEN, "origin_refused", message))
     }
 }
@@ -122,8 +123,8 @@ fn sign_of_proxy(request: &Request) -> Option<String> {
     // so direct clients (ab, curl --http1.0) have no reason to send that header.
     let closes = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"close");
     (request.version() == Version::HTTP_10 && headers.get(CONNECTION).is_some_and(closes)).then(|| {
-        "the request comes as nginx passes it on by its defaults (HTTP/1.0 with `Connection: close`); a program here should speak \
-         HTTP/1.1"
+        "the request looks like one forwarded by nginx with its default settings (HTTP/1.0 with `Connection: \
+         close`); a local program should use HTTP/1.1"
             .to_owned()
     })
 }
@@ -133,24 +134,24 @@ fn check_peer(request: &Request) -> Result<(), Refused> {
     let refused = |message: String| Err(Refused::new(StatusCode::FORBIDDEN, "peer_refused", message));
     let Some(ConnectInfo(peer)) = request.extensions().get::<ConnectInfo<SocketAddr>>() else {
         return refused(
-            "without tokens, only programs of this machine are answered, and the server does not say where a request \
-             comes from: serve the router with conflux_http::serve, or by axum with \
-             into_make_service_with_connect_info::<SocketAddr>(); or choose Access::Tokens, or Access::Application and \
-             guard it yourself"
+            "without tokens, only programs on this machine are served, and the server does not provide the client's \
+             address: serve the router with conflux_http::serve, or with axum and \
+             into_make_service_with_connect_info::<SocketAddr>(); or choose Access::Tokens, or Access::Application \
+             and guard it yourself"
                 .into(),
         );
     };
     if !peer.ip().to_canonical().is_loopback() {
         return refused(format!(
-            "without tokens, only programs of this machine are answered, and the request comes from {}; start the server \
-             with tokens",
+            "without tokens, only programs on this machine are served, and the request comes from {}; start the \
+             server with tokens",
             peer.ip()
         ));
     }
     if let Some(sign) = sign_of_proxy(request) {
         return refused(format!(
-            "without tokens, only programs of this machine are answered, and {sign}; behind a proxy, start the server with \
-             tokens (a file of lines `ROLE TOKEN`)"
+            "without tokens, only programs on this machine are served, and {sign}; behind a proxy, start the server \
+             with tokens (a file of lines `ROLE TOKEN`)"
         ));
     }
     Ok(())
@@ -244,9 +245,9 @@ fn pass<'a>(front: &'a Front, need: Need, headers: &HeaderMap) -> Result<Option<
 fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), Refused> {
     let Access::Tokens(tokens) = access else { return Ok(()) };
     let role = tokens.role_of(bearer(headers)?);
-    let role = role.ok_or_else(|| unauthorized("the token is not one of those that are known here"))?;
+    let role = role.ok_or_else(|| unauthorized("the token is not known to this server"))?;
     if role < needed {
-        let message = format!("the token is for {role}, and this needs {needed}");
+        let message = format!("the token has the role {role}, but this request needs {needed}");
         return Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", message));
     }
     Ok(())
@@ -287,7 +288,7 @@ fn bearer(headers: &HeaderMap) -> Result<&str, Refused> {
         .and_then(|text| text.split_once(' '))
         .ok_or_else(|| unauthorized("the header Authorization is not of the form `Bearer TOKEN`"))?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err(unauthorized("the header Authorization is of another scheme than `Bearer TOKEN`"));
+        return Err(unauthorized("the header Authorization uses a scheme other than `Bearer TOKEN`"));
     }
     Ok(token.trim_matches(' '))
 }

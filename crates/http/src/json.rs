@@ -13,7 +13,7 @@ const ARGUMENT_NESTING_MAX: usize = 500;
 
 /// The error for an argument that nests too deeply for any method.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
-#[error("nests more than {ARGUMENT_NESTING_MAX} levels deep: write its inner part as a text")]
+#[error("nests more than {ARGUMENT_NESTING_MAX} levels deep: pass its inner part as a string")]
 pub struct TooDeep;
 
 /// Parses a response body.

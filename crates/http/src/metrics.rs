@@ -70,7 +70,7 @@ fn render(front: &Front) -> String {
 
 /// Renders the node's role and progress.
 fn render_node(page: &mut Page, metrics: &Metrics) {
-    page.family("conflux_node_role", "gauge", "What the node is: 1 for its role.");
+    page.family("conflux_node_role", "gauge", "The node's role: 1 for the current role, 0 for the others.");
     for each in [Role::Waiting, Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
         let is = u8::from(each == metrics.role);
         page.sample("conflux_node_role", &[("role", &each.to_string())], is);
@@ -78,16 +78,16 @@ fn render_node(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_node_term", "The Raft term that the node is in.", metrics.term);
     let known = u8::from(metrics.leader.is_some());
     page.gauge("conflux_node_leader_known", "Whether the node knows of a leader.", known);
-    let help = "Whether a majority of the voters is heard, as far as the node can tell.";
+    let help = "Whether a majority of the voters is reachable, as far as the node can tell.";
     page.gauge("conflux_node_has_quorum", help, u8::from(metrics.has_quorum));
     page.family("conflux_node_leader", "gauge", "The leader that the node knows of: 1 for its name.");
     if let Some(leader) = &metrics.leader {
         page.sample("conflux_node_leader", &[("leader", leader)], 1);
     }
-    page.gauge("conflux_node_index", "The place of the node's committed state.", metrics.index);
-    let help = "The last place at which most voters had the same state.";
+    page.gauge("conflux_node_index", "The index of the node's committed state.", metrics.index);
+    let help = "The last index at which most voters had the same state.";
     page.gauge("conflux_node_agreed_index", help, metrics.agreed.unwrap_or_default());
-    let help = "How often the node's state was another than that of most voters, and replaced by theirs.";
+    let help = "How often the node's state diverged from that of most voters and was replaced by theirs.";
     page.counter("conflux_node_parted_total", help, metrics.parted);
     let help = "The format level of the history; 0 before its first batch.";
     page.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
@@ -97,7 +97,7 @@ fn render_node(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
 
     let LogMetrics { last, committed, applied, snapshot, purged, entries, bytes } = metrics.log;
-    let help = "Indexes of the log, by what is there: the engine's, not those of actions.";
+    let help = "Positions in the log, by kind. These are Raft log indexes, not action indexes.";
     page.family("conflux_log_index", "gauge", help);
     for (what, index) in
         [("last", last), ("committed", committed), ("applied", applied), ("snapshot", snapshot), ("purged", purged)]
@@ -127,18 +127,18 @@ fn render_load(page: &mut Page, metrics: &Metrics) {
     ] {
         page.sample("conflux_performs_total", &[("outcome", outcome)], count);
     }
-    page.gauge("conflux_performs_in_flight", "Performs of this node on their way.", metrics.calls_in_flight);
+    page.gauge("conflux_performs_in_flight", "Performs of this node that are in flight.", metrics.calls_in_flight);
     let help = "Calls from other nodes that wait for the sequencer here.";
     page.gauge("conflux_inbound_calls", help, metrics.inbound_calls);
-    page.gauge("conflux_inbound_bytes", "The bytes of those calls.", metrics.inbound_bytes);
-    let help = "Messages with calls from other nodes that found no room and are sent again.";
+    page.gauge("conflux_inbound_bytes", "Bytes of the calls from other nodes that wait for the sequencer here.", metrics.inbound_bytes);
+    let help = "Messages with calls from other nodes that were dropped because the queue was full. They are sent again.";
     page.counter("conflux_inbound_dropped_total", help, metrics.inbound_dropped);
-    let help = "Batches of this node's sequencer on their way through the log.";
+    let help = "Batches of this node's sequencer that are in flight in the log.";
     page.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
     page.histogram("conflux_batch_calls", "Calls in each batch that was proposed here.", &metrics.batch_calls, 1.0);
     let help = "How long the methods and reducers of each batch took.";
     page.histogram("conflux_batch_decide_seconds", help, &metrics.batch_decide_us, MICROS);
-    let help = "How long each batch took from then until it was committed and applied here.";
+    let help = "How long each batch took from being decided until it was committed and applied here.";
     page.histogram("conflux_batch_commit_seconds", help, &metrics.batch_commit_us, MICROS);
     page.counter("conflux_forks_total", "How often the sequencer started again from the applied state.", metrics.forks);
 }
@@ -147,27 +147,27 @@ fn render_load(page: &mut Page, metrics: &Metrics) {
 fn render_below(page: &mut Page, metrics: &Metrics) {
     if let Some(disk) = &metrics.disk {
         page.histogram("conflux_disk_sync_seconds", "How long each sync of the log took.", &disk.sync_us, MICROS);
-        let help = "Changes that went out with each write.";
+        let help = "Changes in each disk write.";
         page.histogram("conflux_disk_group_changes", help, &disk.group_changes, 1.0);
         page.gauge("conflux_disk_changes_waiting", "Changes that wait to be written.", disk.changes_waiting);
     }
-    let help = "How long each snapshot took that was built here.";
+    let help = "How long it took to build each snapshot on this node.";
     page.histogram("conflux_snapshot_build_seconds", help, &metrics.snapshot_build_us, MICROS);
     let help = "How long it took to copy the state, because it changed while something held it.";
     page.histogram("conflux_state_copy_seconds", help, &metrics.state_copy_us, MICROS);
-    let help = "How long each snapshot took to be taken up that came from the leader.";
+    let help = "How long it took to install each snapshot from the leader.";
     page.histogram("conflux_snapshot_install_seconds", help, &metrics.snapshot_install_us, MICROS);
     page.gauge("conflux_snapshot_bytes", "Bytes of the newest snapshot.", metrics.snapshot_bytes);
 
     let channel = metrics.channel;
     page.gauge("conflux_channel_connections", "Connections to other nodes.", channel.connected);
-    page.counter("conflux_channel_reconnects_total", "Connections that were made again.", channel.reconnects);
-    page.counter("conflux_channel_frames_sent_total", "Frames that were handed to the system.", channel.frames_sent);
-    let help = "Frames that are known to be lost on their way out.";
+    page.counter("conflux_channel_reconnects_total", "Connections that were re-established.", channel.reconnects);
+    page.counter("conflux_channel_frames_sent_total", "Frames that were handed to the operating system.", channel.frames_sent);
+    let help = "Outgoing frames that are known to be lost.";
     page.counter("conflux_channel_frames_lost_total", help, channel.frames_lost);
-    page.gauge("conflux_channel_frames_waiting", "Frames that wait on their way out.", channel.frames_waiting);
-    page.counter("conflux_channel_inbox_lost_total", "Frames that came and found no room.", channel.inbox_lost);
-    let help = "Frames that came and were refused: damaged, hostile, or of another version.";
+    page.gauge("conflux_channel_frames_waiting", "Outgoing frames that wait to be sent.", channel.frames_waiting);
+    page.counter("conflux_channel_inbox_lost_total", "Incoming frames that were dropped because the inbox was full.", channel.inbox_lost);
+    let help = "Incoming frames that were refused: damaged, hostile, or of another version.";
     page.counter("conflux_wire_frames_refused_total", help, metrics.wire.refused());
     let help = "Messages that were dropped half received.";
     page.counter("conflux_wire_messages_abandoned_total", help, metrics.wire.partials_abandoned);

@@ -142,7 +142,7 @@ impl Shared {
         if may_read(&self.options, headers) {
             return self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
         }
-        "the node is not open yet; a token for reading is told why".into()
+        "the node is not open yet; send a token with read access to see why".into()
     }
 }
 

@@ -41,19 +41,19 @@ struct Asked {
 }
 
 impl Asked {
-    const FORM: &str = "method (a string), and maybe args (an array), request_id (a string), first_try (a string), \
-                        timeout_ms (a number), proposed (true or false)";
+    const FORM: &str = "method (a string), and optionally args (an array), request_id (a string), first_try (a \
+        string), timeout_ms (a number), proposed (true or false)";
 
     /// Returns the time of the call's first attempt, if the caller sent it.
     fn first_try(&self) -> Result<Option<ClusterTime>, Refused> {
         let Some(text) = &self.first_try else { return Ok(None) };
         let bad = |message: String| Refused::bad("bad_first_try", message);
         let time = text.parse().map_err(|error: ClusterTimeError| {
-            bad(format!("first_try cannot be used: {error}; GET /time, before the first try of the call"))
+            bad(format!("first_try cannot be used: {error}; get its value from GET /time before the first try of the call"))
         })?;
         match (&self.request_id, self.proposed.unwrap_or_default()) {
-            (None, _) => Err(bad("first_try came without request_id: give all tries of one call the same id".into())),
-            (_, true) => Err(bad("first_try came with proposed: leave one of them away".into())),
+            (None, _) => Err(bad("first_try requires request_id: give all tries of one call the same id".into())),
+            (_, true) => Err(bad("first_try and proposed cannot be combined".into())),
             (Some(_), false) => Ok(Some(time)),
         }
     }
@@ -65,7 +65,7 @@ impl Asked {
         if let Some(came) = self.timeout_ms
             && !(1..=TIMEOUT_MS_MAX).contains(&came)
         {
-            let message = format!("timeout_ms is {came}: it is a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
+            let message = format!("timeout_ms is {came}: it must be a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
             return Err(Refused::bad("bad_timeout", message));
         }
         Ok(())
@@ -78,7 +78,7 @@ fn check_chosen(id: &str) -> Result<(), Refused> {
         "" => "it is empty".into(),
         id if id.len() > REQUEST_ID_BYTES_MAX => format!("it has {} bytes", id.len()),
         id if !matches!(RequestId::parse(id), RequestId::Chosen(_)) => {
-            "it has the form of the ids that conflux gives itself (ask /outcome for what became of those)".into()
+            "it has the form of the ids that conflux generates (ask /outcome for the outcome of such a call)".into()
         }
         _ => return Ok(()),
     };
@@ -136,9 +136,9 @@ pub(crate) async fn outcome(
     match path {
         Ok(Path(id)) if id.len() <= bytes_max => answer::outcome(front.node.outcome(&id).await).1,
         Ok(Path(id)) => {
-            let message = format!("the request id has {} bytes, at most {bytes_max} are possible", id.len());
+            let message = format!("the request id has {} bytes, at most {bytes_max} are allowed", id.len());
             Refused::bad("bad_request_id", message).into_response()
         }
-        Err(_) => Refused::bad("bad_request_id", "the request id is no UTF-8 text").into_response(),
+        Err(_) => Refused::bad("bad_request_id", "the request id is not valid UTF-8").into_response(),
     }
 }

@@ -23,11 +23,11 @@ pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<
     let mut found = [const { None }; N];
     for (name, value) in pairs.0 {
         let Some(place) = known.iter().position(|known| *known == name) else {
-            let known = if N == 0 { "there are none here".into() } else { format!("known is {}", known.join(", ")) };
+            let known = if N == 0 { "this path takes no parameters".into() } else { format!("this path takes {}", known.join(", ")) };
             return Err(Refused::bad("bad_query", format!("there is no parameter {name:?}; {known}")));
         };
         if found[place].replace(value).is_some() {
-            return Err(Refused::bad("bad_query", format!("the parameter {name} came twice")));
+            return Err(Refused::bad("bad_query", format!("the parameter {name} was given twice")));
         }
     }
     Ok(found)
@@ -45,7 +45,7 @@ pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
         None | Some("false") => false,
         Some("true") => true,
         Some(other) => {
-            let message = format!("linearizable is true or false, but {other:?} came");
+            let message = format!("linearizable must be true or false, got {other:?}");
             return Err(Refused::bad("bad_query", message));
         }
     };
@@ -81,13 +81,13 @@ async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send
 pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [index] = parameters(&uri, ["index"])?;
     let index = index.and_then(|text| text.parse().ok()).map(Index).ok_or_else(|| {
-        Refused::bad("bad_query", "index is missing or no number: it is the place whose state is asked for")
+        Refused::bad("bad_query", "index is missing or not a number: pass the index of the state whose digest you want")
     })?;
     let node = front.node.clone();
     match heavy(&front, move || node.digest_at(index)).await? {
         Some(digest) => Ok(answer::value(StatusCode::OK, &json!({"index": index, "digest": digest.to_string()}))),
         None => {
-            let message = format!("the state at {index} is not held here: it is too old, or has not come yet");
+            let message = format!("the state at {index} is not held here: it is too old, or the node has not reached it yet");
             Err(Refused::new(StatusCode::NOT_FOUND, "not_held", message))
         }
     }
@@ -96,7 +96,7 @@ pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<
 /// `GET /time`.
 pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     let (Some(time), Some(elapsed)) = (front.node.time(), front.node.elapsed()) else {
-        return Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "this node does not tell the cluster's time"));
+        return Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "this node does not report the cluster's time"));
     };
     let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     Ok(answer::value(StatusCode::OK, &json!({"time": time.to_string(), "elapsed_ms": elapsed_ms})))
@@ -128,7 +128,7 @@ pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMa
     let status = front.node.status();
     let why = match status.role {
         Role::Stopped => status.stopped.unwrap_or_else(|| "the node stopped".into()),
-        Role::Waiting => status.notice.unwrap_or_else(|| "the node has not been let into a cluster yet".into()),
+        Role::Waiting => status.notice.unwrap_or_else(|| "the node has not been admitted to a cluster yet".into()),
         _ if status.is_mending => status.notice.unwrap_or_else(|| "the node's state is being replaced".into()),
         _ if !status.has_quorum => status.notice.unwrap_or_else(|| "no contact with a majority of the voters".into()),
         _ if status.leader.is_none() => "there is no leader".into(),
@@ -143,6 +143,6 @@ pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMa
 
 /// Builds a 503 response. The reason may name nodes, files and addresses, so it requires read access.
 fn not_well(front: &Front, headers: &HeaderMap, code: &'static str, why: String) -> Response<Body> {
-    let told = if may_read(&front.options, headers) { why } else { "no; a token for reading is told why".into() };
+    let told = if may_read(&front.options, headers) { why } else { "the check failed; send a token with read access to see why".into() };
     Refused::new(StatusCode::SERVICE_UNAVAILABLE, code, told).into_response()
 }

@@ -48,7 +48,7 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     }
     router
         .fallback(|| async {
-            let message = "there is nothing here; /openapi.json says what there is";
+            let message = "no such path; /openapi.json lists all paths";
             (Extension(NoSuchPath), Refused::new(StatusCode::NOT_FOUND, "no_such_path", message))
         })
         .method_not_allowed_fallback(|| async {

@@ -144,7 +144,7 @@ pub async fn serve(
     let all = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(limits.grace, all).await.is_err() {
         tracing::warn!(
-            "{} connections were cut at the end: they took longer than {:?}",
+            "{} connections were closed forcibly at shutdown: they took longer than {:?}",
             connections.len(),
             limits.grace
         );

@@ -95,7 +95,7 @@ impl Drop for Waiting<'_> {
 }
 
 fn busy() -> Refused {
-    Refused::busy("too many states are on their way to readers; try again in a moment")
+    Refused::busy("too many states are being sent to readers; try again in a moment")
 }
 
 fn written(index: Index, state: &dyn JsonState) -> Vec<u8> {

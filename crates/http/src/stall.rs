@@ -34,7 +34,7 @@ impl<S> Stalling<S> {
         let waiting = self.waiting.get_or_insert_with(|| Box::pin(sleep(patience)));
         ready!(waiting.as_mut().poll(context));
         waiting.as_mut().reset(Instant::now() + patience);
-        let message = format!("the client took nothing for {patience:?}");
+        let message = format!("the client read nothing for {patience:?}");
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)))
     }
 }

@@ -113,7 +113,8 @@ pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<EventId>, Refu
 fn event_id(name: &str, text: &str) -> Result<EventId, Refused> {
     EventId::parse(text).ok_or_else(|| {
         let message = format!(
-            "{name} is the index of the last action that you know, or the id of the last event, as 17 or 3f9a.0-17, but {text:?} came"
+            "{name} must be the index of the last action that you know, or the id of the last event, such as 17 or \
+             3f9a.0-17; got {text:?}"
         );
         Refused::bad("bad_event_id", message)
     })

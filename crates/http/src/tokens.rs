@@ -134,10 +134,10 @@ impl Tokens {
         let mut words = line.split_whitespace();
         // An invalid role may be a token, so do not show it.
         let role = words.next().and_then(|word| Role::ALL.into_iter().find(|role| role.name() == word));
-        let role = role.ok_or("the first word is no role")?;
+        let role = role.ok_or("the first word is not a role")?;
         let token = words.next().ok_or("the token is missing")?;
         if words.next().is_some() {
-            return Err("something follows the token".into());
+            return Err("there is extra text after the token".into());
         }
         if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
             let bytes = token.len();
@@ -147,7 +147,7 @@ impl Tokens {
             return Err("the token has characters other than visible ASCII".into());
         }
         if self.tokens.iter().any(|(_, known)| **known == *token) {
-            return Err("the token was given before".into());
+            return Err("the token is a duplicate".into());
         }
         if self.tokens.len() == TOKENS_MAX {
             return Err(format!("there are more than {TOKENS_MAX} tokens"));
@@ -202,12 +202,12 @@ mod tests {
     fn a_bad_line_is_named_and_its_token_is_not_shown() {
         let error = |text: &str| Tokens::parse(text).expect_err("the line is bad").to_string();
         assert!(
-            error(&format!("read {A}\n{B}")).starts_with("line 2 of the tokens: the first word is no role; a line")
+            error(&format!("read {A}\n{B}")).starts_with("line 2 of the tokens: the first word is not a role; a line")
         );
         assert!(error("read").starts_with("line 1 of the tokens: the token is missing"));
         assert!(error("read short").contains("the token has 5 bytes, 16 to 512 are allowed"));
-        assert!(error(&format!("read {A} {B}")).contains("something follows the token"));
-        assert!(error(&format!("read {A}\nadmin {A}")).contains("line 2 of the tokens: the token was given before"));
+        assert!(error(&format!("read {A} {B}")).contains("there is extra text after the token"));
+        assert!(error(&format!("read {A}\nadmin {A}")).contains("line 2 of the tokens: the token is a duplicate"));
         assert!(error("read ääääääääääääääää").contains("visible ASCII"));
         assert!(error("# nothing\n").starts_with("there is no token"));
         for text in [format!("root {A}"), format!("read {A} {B}"), format!("read {A}\nread {A}")] {

@@ -18,9 +18,9 @@ impl Address {
             parsed => parsed,
         };
         let parsed = parsed.map_err(|error| match error {
-            AddressError::Password => bad("it has a name or a password before @; give a token by --token-file"),
+            AddressError::Password => bad("it has a user name or password before @; pass a token with --token-file instead"),
             AddressError::Scheme { came, .. } if came == "https" => {
-                bad("https is not spoken here; reach the node by http, through a tunnel if need be")
+                bad("https is not supported; connect to the node over http, through a tunnel if necessary")
             }
             error => bad(&error.to_string()),
         })?;
@@ -86,8 +86,8 @@ mod tests {
         for (text, problem) in [
             ("", "it is empty"),
             ("ftp://x", "ftp:// is not spoken here: write http://x"),
-            ("https://x", "https is not spoken here"),
-            ("http://me:secret@x", "a name or a password"),
+            ("https://x", "https is not supported"),
+            ("http://me:secret@x", "a user name or password"),
             ("http://x?token=secret", "it has a query"),
             ("ws://x/words?token=secret", "ws:// is not spoken here: write http://x/words"),
             ("http://x y", "more than one address"),

@@ -9,7 +9,7 @@ use crate::json;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ClientError {
     /// An address is invalid.
-    #[error("{address:?} is no address of a node: {problem}")]
+    #[error("{address:?} is not a valid node address: {problem}")]
     Address {
         /// The given address.
         address: String,
@@ -39,7 +39,7 @@ pub enum ClientError {
         why: String,
     },
     /// A cluster change was requested, but no response arrived.
-    #[error("{address}: {why}; it may have been done, or may still: look at the status before asking again")]
+    #[error("{address}: {why}; it may have been done, or may still: check the status before retrying")]
     Lost {
         /// The address that the request was sent to.
         address: String,
@@ -47,7 +47,7 @@ pub enum ClientError {
         why: String,
     },
     /// The call is committed, but the queried node has not applied it yet.
-    #[error("committed, judged at {index}, but the node has not come so far yet; ask again by request id {request_id}")]
+    #[error("committed, decided at {index}, but the node has not applied it yet; ask again by request id {request_id}")]
     NotVisible {
         /// The request id with which to look up the outcome.
         request_id: String,
@@ -55,7 +55,7 @@ pub enum ClientError {
         index: Index,
     },
     /// The response is not a valid conflux response.
-    #[error("{address}: {problem}; is it the address of a node of conflux?")]
+    #[error("{address}: {problem}; is it the address of a conflux node?")]
     BadAnswer {
         /// The address that responded.
         address: String,
@@ -90,7 +90,7 @@ impl std::fmt::Display for Refusal {
 impl Refusal {
     /// Parses the body of an error response.
     pub(super) fn parse(status: u16, body: &[u8]) -> Result<Refusal, String> {
-        let bad = || format!("status {status} came with a body that is no error of conflux");
+        let bad = || format!("got status {status} with a body that is not a conflux error");
         let mut value: Value = json::read(body).map_err(|_| bad())?;
         let Some(Value::Object(mut details)) = value.get_mut("error").map(Value::take) else { return Err(bad()) };
         let mut text = |name| match details.remove(name) {

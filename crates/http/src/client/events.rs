@@ -204,7 +204,7 @@ impl Events {
             return;
         }
         if let Err(ClientError::Refused { address, refusal }) = self.client.clone().within(HEAD_TIME).status() {
-            tracing::warn!("{address} is not ready, and is waited for: {}", refusal.message);
+            tracing::warn!("{address} is not ready; waiting for it: {}", refusal.message);
         }
     }
 }
@@ -256,7 +256,7 @@ impl Source {
                 return Ok(Frame::End);
             }
             line.pop();
-            let line = String::from_utf8(line).map_err(|_| self.bad("an event is no UTF-8 text"))?;
+            let line = String::from_utf8(line).map_err(|_| self.bad("an event is not valid UTF-8"))?;
             match line.split_once(':') {
                 None if line.is_empty() => {
                     let event = if data.is_empty() { None } else { Some(self.event(&kind, &data, *last)?) };
@@ -285,7 +285,7 @@ impl Source {
 
     fn place_of(&self, id: &str) -> Result<Index, ClientError> {
         let place = id.split_once('-').and_then(|(_, place)| place.parse().ok());
-        place.map(Index).ok_or_else(|| self.bad(format!("the id {id:?} of an event is not as 3f9a.0-17")))
+        place.map(Index).ok_or_else(|| self.bad(format!("the event id {id:?} is not of the form 3f9a.0-17")))
     }
 
     fn event(&self, kind: &str, data: &str, last: Option<Index>) -> Result<JsonEvent, ClientError> {
@@ -295,7 +295,7 @@ impl Source {
                 let ChangeData { index, action, origin, time_ms } = json::read(data.as_bytes()).map_err(bad)?;
                 if last.is_some_and(|last| last.0.checked_add(1) != Some(index.0)) {
                     let last = last.unwrap_or_default();
-                    return Err(self.bad(format!("the action {index} came after {last}: that is not the next one")));
+                    return Err(self.bad(format!("got action {index} after {last}: the indexes are not consecutive")));
                 }
                 Ok(JsonEvent::Change(JsonChange { index, action, origin, time_ms }))
             }
@@ -303,7 +303,7 @@ impl Source {
                 let ResetData { index, state } = json::read(data.as_bytes()).map_err(bad)?;
                 Ok(JsonEvent::Reset { index, state })
             }
-            kind => Err(self.bad(format!("an event is of the kind {kind:?}: it is newer than this client"))),
+            kind => Err(self.bad(format!("unknown event kind {kind:?}: the node is newer than this client"))),
         }
     }
 }

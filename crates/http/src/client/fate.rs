@@ -103,7 +103,7 @@ impl Fate {
         match &self.known {
             Known::Committed(index) => ClientError::NotVisible { request_id, index: *index },
             Known::Sent(why) => ClientError::Unknown { request_id, why: why.clone() },
-            Known::Nothing => ClientError::Unknown { request_id, why: "no node told its outcome".into() },
+            Known::Nothing => ClientError::Unknown { request_id, why: "no node reported the call's outcome".into() },
         }
     }
 }

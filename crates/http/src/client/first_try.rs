@@ -80,7 +80,8 @@ pub(super) fn untold(address: &Address, error: ClientError) -> ClientError {
         error => return error,
     };
     let problem = format!(
-        "it does not tell the cluster's time (GET /time), without which a later try could take effect a second time: {why}"
+        "it does not report the cluster's time (GET /time), without which a retry could take effect a second time: \
+         {why}"
     );
     ClientError::BadAnswer { address: address.to_string(), problem }
 }

@@ -206,7 +206,7 @@ impl Client {
         let addresses: Vec<Address> =
             addresses.into_iter().map(|address| Address::parse(address.as_ref())).collect::<Result<_, _>>()?;
         if addresses.is_empty() {
-            return Err(ClientError::Address { address: String::new(), problem: "there is not one".into() });
+            return Err(ClientError::Address { address: String::new(), problem: "no address was given".into() });
         }
         let config = Agent::config_builder()
             .http_status_as_error(false)
@@ -652,7 +652,7 @@ fn read_good<T: DeserializeOwned>(address: &Address, answer: &Answer) -> Result<
 fn parse<T: DeserializeOwned>(address: &Address, body: &[u8]) -> Result<T, ClientError> {
     crate::json::read(body).map_err(|error| ClientError::BadAnswer {
         address: address.to_string(),
-        problem: format!("what it answered is not what was asked for: {error}"),
+        problem: format!("unexpected response: {error}"),
     })
 }
 

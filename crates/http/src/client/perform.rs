@@ -158,7 +158,7 @@ impl Client {
                 ClientError::Unknown { .. } | ClientError::NotVisible { .. } => error,
                 error if is_outcome(&error) => error,
                 error => {
-                    let why = format!("an earlier try may have arrived, and this one came to nothing: {error}");
+                    let why = format!("an earlier try may have arrived, and this one failed: {error}");
                     ClientError::Unknown { request_id: request_id.clone(), why }
                 }
             });

@@ -341,7 +341,7 @@ fn what_one_node_does_not_know_is_asked_of_the_next() {
 
 #[test]
 fn what_is_no_node_is_told() {
-    let hint = "is it the address of a node of conflux?";
+    let hint = "is it the address of a conflux node?";
     for (status, page) in [(404, "nope"), (403, "{\"error\": 1}"), (302, "")] {
         let client = client([&Server::start(move |_| Some(answer(status, page)))]);
         let error = perform(&client, SECOND).expect_err("it is no node");
@@ -370,11 +370,11 @@ fn what_is_no_node_is_told() {
 #[test]
 fn events_that_leave_a_hole_are_an_error() {
     for (text, problem) in [
-        (format!("id: 3f.0-3\n\n{}{}", change(4), change(6)), "the action 6 came after 4"),
-        (format!("id: 3f.0-3\n\n{}", change(3)), "the action 3 came after 3"),
+        (format!("id: 3f.0-3\n\n{}{}", change(4), change(6)), "got action 6 after 4"),
+        (format!("id: 3f.0-3\n\n{}", change(3)), "got action 3 after 3"),
         ("id: 3f.0-3\nevent: change\ndata: {\n\n".to_owned(), "an event cannot be read"),
-        ("id: 3f.0-3\nevent: novelty\ndata: {}\n\n".to_owned(), "it is newer than this client"),
-        ("id: x\n\n".to_owned(), "the id \"x\" of an event"),
+        ("id: 3f.0-3\nevent: novelty\ndata: {}\n\n".to_owned(), "the node is newer than this client"),
+        ("id: x\n\n".to_owned(), "the event id \"x\""),
     ] {
         let server = Server::start(move |_| Some(events(&text)));
         let last = client([&server]).subscribe(None).expect("it answers").last().expect("an error comes");

@@ -34,7 +34,7 @@ async fn a_token_allows_what_its_role_does() {
     world.server().get("/outcome/x").await.error(401, "unauthorized");
     world.server().get("/subscribe").await.error(401, "unauthorized");
     let forbidden = as_bearer(&world, READ, "POST", "/perform").await.error(403, "forbidden");
-    assert_eq!(forbidden["message"], "the token is for read, and this needs perform");
+    assert_eq!(forbidden["message"], "the token has the role read, but this request needs perform");
     assert_eq!(world.nodes[0].state().index().0, 0);
     as_bearer(&world, PERFORM, "POST", "/perform").await.json(200);
     as_bearer(&world, ADMIN, "POST", "/perform").await.json(200);
