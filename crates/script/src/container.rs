@@ -293,7 +293,7 @@ impl Container for ScriptContainer {
 
     fn of_edition(&self, edition: &[u8]) -> Result<ScriptContainer, String> {
         if self.edition.is_none() {
-            return Err("this program runs its own files only".into());
+            return Err("this program can only run the files that it was started with".into());
         }
         Self::of_history(edition, self.options.clone()).map_err(|error| error.to_string())
     }

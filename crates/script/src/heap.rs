@@ -57,7 +57,7 @@ impl Heap {
     ) -> Result<(Heap, Tree), ScriptError> {
         let engine = |error: rquickjs::Error| ScriptError::Limit {
             at: shown(sources.entry()),
-            message: format!("no JavaScript heap could be made: {error}"),
+            message: format!("cannot create a JavaScript heap: {error}"),
         };
         let memory = Arc::<Memory>::default();
         let runtime = Runtime::new_with_alloc(Counting(memory.clone())).map_err(engine)?;

@@ -79,7 +79,7 @@ impl Sources {
     pub(crate) fn on_disk(path: &Path) -> Result<Sources, String> {
         let path = path.canonicalize().map_err(|error| said(&error))?;
         let entry =
-            path.file_name().and_then(|name| name.to_str()).ok_or("it has no file name that is UTF-8")?.to_owned();
+            path.file_name().and_then(|name| name.to_str()).ok_or("its file name is missing or not valid UTF-8")?.to_owned();
         if path.is_dir() {
             return Err("it is a directory; name the JavaScript file in it".into());
         }
@@ -139,9 +139,9 @@ impl Sources {
     /// Reads what [`to_edition`](Self::to_edition) wrote.
     pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, String> {
         let Edition { entry, files, rules } =
-            serde_json::from_slice::<Edition<String>>(edition).map_err(|error| format!("it is no edition: {error}"))?;
+            serde_json::from_slice::<Edition<String>>(edition).map_err(|error| format!("it is not a valid edition: {error}"))?;
         if !files.contains_key(&entry) {
-            return Err(format!("it is no edition: the file {entry:?} is missing"));
+            return Err(format!("it is not a valid edition: the file {entry:?} is missing"));
         }
         if let Some(rules) = rules.filter(|rules| *rules != IMMER_RULES) {
             return Err(format!(
@@ -209,8 +209,8 @@ impl Sources {
     pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, String> {
         if specifier == "conflux" || specifier.starts_with("conflux/") {
             return Err(format!(
-                "{base} imports the package conflux: it opens nodes itself, so run it by node. To run its container here, put initialState, methods \
-                 and reduce into a file of their own, and export them"
+                "{base} imports the package conflux: it opens nodes itself, so run it with node. To run its \
+                 container here, put initialState, methods and reduce into a file of their own, and export them"
             ));
         }
         if !specifier.starts_with("./") && !specifier.starts_with("../") {
@@ -242,7 +242,7 @@ impl Sources {
         let file = std::fs::File::open(&path).map_err(|error| said(&error))?;
         file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| said(&error))?;
         if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(format!("it has more than {FILE_BYTES_MAX} bytes, which is the most that is read"));
+            return Err(format!("it has more than {FILE_BYTES_MAX} bytes, which is the limit for a file"));
         }
         let text = Text::new(&text::decode(&bytes).map_err(|error| error.to_string())?);
         let runs = text.runs.clone();
@@ -326,9 +326,9 @@ impl Hashed {
 pub(crate) fn supported(name: &str) -> Result<(), String> {
     match name.rsplit_once('.') {
         Some((_, "ts" | "mts" | "cts")) => {
-            Err("it is TypeScript; run conflux from its npm package, or make JavaScript of it with".into())
+            Err("it is TypeScript; run conflux from its npm package, or compile it to JavaScript with".into())
         }
-        Some((_, "tsx" | "jsx")) => Err("it has JSX syntax; make JavaScript of it with".into()),
+        Some((_, "tsx" | "jsx")) => Err("it has JSX syntax; compile it to JavaScript with".into()),
         _ => Ok(()),
     }
 }
@@ -359,7 +359,7 @@ mod tests {
         for (base, specifier, part) in [
             ("main.js", "../main.js", "outside"),
             ("lib/a.js", "../../../etc/passwd", "outside"),
-            ("main.js", "conflux", "run it by node"),
+            ("main.js", "conflux", "run it with node"),
             ("main.js", "immer", "npx esbuild main.js --bundle"),
             ("main.js", "/etc/passwd", "by ./ or ../"),
             ("main.js", "./types.ts", "TypeScript"),

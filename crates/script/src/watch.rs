@@ -119,7 +119,7 @@ impl Watch {
         }
         if task.limit.is_none() && runs >= APPLY_REPORT && !task.is_reported {
             task.is_reported = true;
-            tracing::warn!("a script has been applying one batch for {APPLY_REPORT:?}; it goes on");
+            tracing::warn!("a script has been applying one batch for {APPLY_REPORT:?}; it is still running");
         }
         task.is_late = self.is_late(&task) || task.limit.is_some() && self.counts && runs >= COUNTED_REAL_MAX;
         let stops = task.limit.is_some() && (task.is_late || self.memory.was_hit() || task.stack.is_some());

@@ -20,8 +20,8 @@ fn every_error_names_the_file_and_says_what_to_do() {
         ("module.exports = {}\nreturn with (x) {}", "bad.js:2: it does not parse", ""),
         ("\n\nthrow new Error('at once')", "bad.js:3: threw while it loaded: Error: at once", ""),
         ("export default 1\n\nnull.x", "bad.js:3: threw while it loaded: TypeError", ""),
-        ("throw 7", "bad.js: threw 7 while it loaded, which is no Error", "throw an Error"),
-        ("throw null", "bad.js: threw null while it loaded, which is no Error", "throw an Error"),
+        ("throw 7", "bad.js: threw 7 while it loaded, which is not an Error", "throw an Error"),
+        ("throw null", "bad.js: threw null while it loaded, which is not an Error", "throw an Error"),
         (
             "setTimeout(() => {}, 1)",
             "bad.js:1: threw while it loaded: ReferenceError: setTimeout is not defined",
@@ -128,7 +128,7 @@ fn files_on_disk() {
     assert!(said(&write("zero.js", b"a\0b")).contains("byte 0"));
     let typed = write("app.ts", b"const a: number = 1");
     assert!(said(&typed).ends_with(
-        "npm package, or make JavaScript of it with: npx esbuild app.ts --bundle --format=esm --outfile=app.bundle.js"
+        "npm package, or compile it to JavaScript with: npx esbuild app.ts --bundle --format=esm --outfile=app.bundle.js"
     ));
     let broken = write("broken.js", b"\n\nlet let = 1");
     assert!(said(&broken).starts_with(&format!("{}:3: it does not parse", shown(&broken))), "{}", said(&broken));
