@@ -225,7 +225,7 @@ impl Container for JsContainer {
     }
 
     fn sample(&self, _: &mut Random) -> Result<Option<Method>, String> {
-        Err("no calls can be made up for a container in an application".into())
+        Err("calls cannot be generated for a container in an application".into())
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<JsState, PayloadError> {

@@ -88,7 +88,7 @@ struct Tls {
 
 fn milliseconds(name: &str, time: f64) -> Result<Duration, String> {
     Duration::try_from_secs_f64(time / 1000.0)
-        .map_err(|_| format!("{name} is {time}, which is no number of milliseconds"))
+        .map_err(|_| format!("{name} is {time}, which is not a valid number of milliseconds"))
 }
 
 /// Returns the in-process channel with this name, creating it on first use.

@@ -39,7 +39,7 @@ impl JsState {
     fn text(&self, is_shown: bool) -> Result<String, PayloadError> {
         let Held { queue, number } = &*self.0;
         let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown}]")));
-        let said = said.map_err(|_| PayloadError::new("the thread of JavaScript has ended"))?;
+        let said = said.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
         // An empty answer means that the state does not exist because its reducer failed.
         if said.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(said) }
     }
