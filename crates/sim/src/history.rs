@@ -292,7 +292,7 @@ impl<C: Container> History<C> {
             judged_on(index, *seen, there)?;
             let action = words::action(&*change.action);
             if let Err(failure) = change.reduce(&self.container, &mut state) {
-                let what = format!("the reducer failed at {index}, and had not on the leader: {failure}");
+                let what = format!("the reducer failed at {index}, but not on the leader: {failure}");
                 return Err(Wrong::new(Promise::OneHistory, what));
             }
             self.trails.push(state.trail);

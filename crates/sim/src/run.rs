@@ -93,7 +93,7 @@ fn catch_panics() {
                     let whose = if conflux::process::is_within() {
                         "a task of a node panicked"
                     } else {
-                        "the simulation panicked, or what it called of a node"
+                        "the simulation, or node code that it called, panicked"
                     };
                     panics.all.push(format!("{whose}: {info}"));
                     if let Some(alarm) = &panics.alarm {
@@ -125,7 +125,7 @@ pub(crate) fn run_and_look<C: Container, R>(
     PANICS.set(Some(Panics::default()));
     conflux::seed_thread(schedule.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let runtime = runtime.map_err(|error| format!("there is no runtime: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot create the async runtime: {error}"))?;
     let whole_run = async {
         let begun = Instant::now();
         let trace = Arc::new(Trace::new(looked.view, looked.print));
@@ -173,14 +173,14 @@ pub(crate) fn run_and_look<C: Container, R>(
     let panics = PANICS.take().unwrap_or_default();
     let (mut run, seen) = report.unwrap_or_else(|_| {
         let said = panics.all.last().map_or("", String::as_str);
-        Err(format!("seed {}: a mistake in the simulation, or in what it calls of a node: {said}", schedule.seed))
+        Err(format!("seed {}: a bug in the simulation, or in node code that it calls: {said}", schedule.seed))
     })?;
     if let Err(wrong) = no_panic(&panics.all) {
         run.wrong.get_or_insert(wrong);
     }
     // A failure to generate calls says nothing about conflux, so it is an error, not a violation.
     if let Some(Wrong { promise: Promise::Samples, what }) = &run.wrong {
-        return Err(format!("seed {}: no call could be made up: {what}", schedule.seed));
+        return Err(format!("seed {}: no call could be generated: {what}", schedule.seed));
     }
     Ok((run, seen))
 }
@@ -258,7 +258,7 @@ async fn recover<C: Container>(
     let patience = Instant::now() + BACK_WITHIN;
     while busy(world) {
         if Instant::now() > patience {
-            return Err(stuck("a node does not come back, or not to its seat", BACK_WITHIN, &how_they_are(world)));
+            return Err(stuck("a node does not come back, or does not become a voter again", BACK_WITHIN, &how_they_are(world)));
         }
         sleep(Duration::from_millis(50)).await;
     }
@@ -267,7 +267,7 @@ async fn recover<C: Container>(
     world.known().weather.clear();
     for node in world.open_nodes() {
         if timeout(WITHIN, breaker::reseat(world, node)).await.is_err() {
-            let what = format!("{} does not get its seat again", name(node));
+            let what = format!("{} does not become a voter again", name(node));
             return Err(stuck(&what, WITHIN, &how_they_are(world)));
         }
     }
@@ -398,7 +398,7 @@ async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by:
             return Ok(());
         }
         if Instant::now() > by {
-            let what = format!("{} has its seat, and does not serve", name(at));
+            let what = format!("{} is a voter, but does not serve calls", name(at));
             return Err(stuck(&what, WITHIN, &how_they_are(world)));
         }
         // The node may be overloaded.

@@ -196,7 +196,7 @@ impl Schedule {
     /// Returns a description of the selection that is out of range.
     pub fn has(&self, kept: &Kept) -> Result<(), String> {
         if let Some(nodes) = kept.nodes.filter(|nodes| *nodes > self.settings.nodes) {
-            return Err(format!("nodes={nodes}, and it has {}", self.settings.nodes));
+            return Err(format!("nodes={nodes}, but the schedule has {}", self.settings.nodes));
         }
         let lists = [("faults", &kept.faults, self.faults.len()), ("asks", &kept.asks, self.asks.len())];
         for (what, numbers, count) in lists {
@@ -204,9 +204,9 @@ impl Schedule {
             if let Some(end) = end.filter(|end| *end > count) {
                 let there = match count {
                     0 => "none".to_owned(),
-                    count => format!("those from 0 to {}", count - 1),
+                    count => format!("only 0 to {}", count - 1),
                 };
-                return Err(format!("{what} goes to {}, and it has {there}", end - 1));
+                return Err(format!("{what} includes {}, but the schedule has {there}", end - 1));
             }
         }
         Ok(())
@@ -396,10 +396,10 @@ impl FromStr for Numbers {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let number = |text: &str| text.parse::<usize>().map_err(|_| format!("{text:?} is no number, nor a range"));
+        let number = |text: &str| text.parse::<usize>().map_err(|_| format!("{text:?} is not a number or a range"));
         let range = |text: &str| match text.split_once('-') {
             Some((from, to)) => match number(from)?..number(to)?.saturating_add(1) {
-                range if range.is_empty() => Err(format!("{text:?} goes down: a range is FROM-TO, as in 3-9")),
+                range if range.is_empty() => Err(format!("{text:?} is in descending order: a range is FROM-TO, as in 3-9")),
                 range => Ok(range),
             },
             None => number(text).map(|one| one..one.saturating_add(1)),
@@ -443,11 +443,11 @@ impl FromStr for Kept {
             match part.split_once('=') {
                 Some(("nodes", nodes)) => match nodes.parse() {
                     Ok(nodes @ 1..=NODES_MAX) => kept.nodes = Some(nodes),
-                    _ => return Err(format!("nodes is 1 to {NODES_MAX}, not {nodes:?}")),
+                    _ => return Err(format!("nodes must be 1 to {NODES_MAX}, not {nodes:?}")),
                 },
                 Some(("faults", faults)) => kept.faults = Some(faults.parse()?),
                 Some(("asks", asks)) => kept.asks = Some(asks.parse()?),
-                _ => return Err(format!("{part:?} is none of nodes=N, faults=LIST and asks=LIST")),
+                _ => return Err(format!("{part:?} is not nodes=N, faults=LIST or asks=LIST")),
             }
         }
         Ok(kept)

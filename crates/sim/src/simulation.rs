@@ -76,12 +76,12 @@ impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Progress::Seeds { held, of } => write!(f, "{held} of {of} seeds hold"),
-            Progress::Broken { seed, wrong } => write!(f, "seed {seed} breaks {}, and is made shorter", wrong.promise),
+            Progress::Broken { seed, wrong } => write!(f, "seed {seed} breaks {}; shrinking its schedule", wrong.promise),
             Progress::Shrinking { seed, tries, nodes, faults, asks } => {
                 let parts =
                     [(nodes, "node"), (faults, "fault"), (asks, "ask")].map(|(count, what)| counted(*count, what));
                 let tries = if *tries == 1 { "1 try".to_owned() } else { format!("{tries} tries") };
-                write!(f, "seed {seed} made shorter: {} after {tries}", parts.join(", "))
+                write!(f, "seed {seed} shrunk to {} after {tries}", parts.join(", "))
             }
         }
     }
@@ -161,7 +161,7 @@ impl<C: Container> Simulation<C> {
     /// # Panics
     /// Panics if `nodes` is outside that range.
     pub fn nodes(mut self, nodes: usize) -> Self {
-        assert!((1..=NODES_MAX).contains(&nodes), "a simulation has 1 to {NODES_MAX} nodes, and {nodes} came");
+        assert!((1..=NODES_MAX).contains(&nodes), "a simulation has 1 to {NODES_MAX} nodes, got {nodes}");
         self.wanted.nodes = Some(nodes);
         self
     }
@@ -322,7 +322,7 @@ impl<C: Container> Simulation<C> {
     /// Reproduces the run named in a failure report and prints its full trace.
     fn again(&self, again: &str) -> Result<Passed, Failed> {
         let (seed, kept) = again.split_once(';').unwrap_or((again, ""));
-        let unusable = |why: String| Failed::Unusable(format!("{AGAIN} is SEED or SEED;PART, not {again:?}: {why}"));
+        let unusable = |why: String| Failed::Unusable(format!("{AGAIN} must be SEED or SEED;PART, not {again:?}: {why}"));
         let seed = seed.parse().map_err(|error| unusable(format!("{error}")))?;
         let kept: Kept = kept.parse().map_err(unusable)?;
         let looked = Looked { messages: true, view: self.view, print: true };
@@ -416,7 +416,7 @@ impl Passed {
         let mut text = format!("{actions} actions in {:.0} simulated seconds", simulated.as_secs_f64());
         if let Some(first) = &failures.first {
             let (calls, of) = (failures.calls, tally.get("perform"));
-            text += &format!("\n{calls} of {of} calls FAILED, as this one: {first}");
+            text += &format!("\n{calls} of {of} calls FAILED, for example: {first}");
         }
         if *actions == 0 {
             let calls = if tally.get("perform") > 0 { "no call made an action" } else { "there was no call" };
@@ -429,7 +429,8 @@ impl Passed {
             if missing.len() > names.len() {
                 text += &format!(", and {} more", missing.len() - names.len());
             }
-            text += "\nMore seeds may have them: what goes wrong is drawn, and some runs have disks in memory, which do not fail";
+            text += "\nMore seeds may trigger them: faults are chosen at random, and some runs use in-memory disks, \
+                which do not fail";
         }
         text
     }
@@ -451,23 +452,24 @@ impl fmt::Display for Broken {
         let Broken { seed, wrong, schedule, run, .. } = self;
         writeln!(f, "seed {seed} breaks {wrong}")?;
         if run.wrong.is_none() {
-            let why = "run again, it did not: something besides the seed has a say, a clock of the container's perhaps";
+            let why = "a second run did not reproduce this: something besides the seed affects the run, perhaps a \
+                clock in the container";
             return writeln!(f, "{why}");
         }
         let (nodes, asks) = (schedule.settings.nodes, schedule.asks.len());
         writeln!(
             f,
-            "\nThe shortest schedule found that does: {}, {}, {}",
+            "\nThe shortest schedule found that reproduces it: {}, {}, {}",
             counted(nodes, "node"),
             counted(schedule.faults.len(), "fault"),
             counted(asks, "ask")
         )?;
         let at_the_end = TAGS_AT_THE_END.to_string();
         if wrong.what.contains(&at_the_end) || run.tail.iter().any(|line| line.contains(&at_the_end)) {
-            writeln!(f, "(Calls from {at_the_end} on are none of these: they are made once the faults are over)")?;
+            writeln!(f, "(Calls from {at_the_end} on are not in the schedule: they are made after the faults end)")?;
         }
         if !self.found.reads_like(wrong) {
-            writeln!(f, "(The whole one says: {})", self.found.what)?;
+            writeln!(f, "(The full schedule reports: {})", self.found.what)?;
         }
         for fault in &schedule.faults {
             writeln!(f, "{:>9.3}  {}", fault.at.as_secs_f64(), fault.what)?;
@@ -492,9 +494,9 @@ impl fmt::Display for Failed {
                     Some(test) => format!("cargo test {test} -- --exact --nocapture"),
                     None => "cargo run".into(),
                 };
-                write!(f, "{broken}\nTo run it again, with all that happens in it:\n  {AGAIN}='{seed}{part}' {test}")
+                write!(f, "{broken}\nTo run it again, with a full trace:\n  {AGAIN}='{seed}{part}' {test}")
             }
-            Failed::NeverHappened(passed) => write!(f, "{passed}. Take more seeds, or ask for other ones"),
+            Failed::NeverHappened(passed) => write!(f, "{passed}. Run more seeds, or choose other faults"),
             Failed::NothingDone(passed) => write!(f, "{passed}"),
             Failed::Unusable(why) => f.write_str(why),
         }

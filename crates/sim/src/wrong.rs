@@ -60,8 +60,8 @@ impl fmt::Display for Promise {
             Promise::WholeDisks => "the rule that a disk holds what it said it holds",
             Promise::Liveness => "the rule that the cluster serves after the faults",
             Promise::Invariant => "the container's own invariant",
-            Promise::Samples => "the rule that the container makes calls up",
-            Promise::CallsEnd => "the rule that the container's calls come to an end",
+            Promise::Samples => "the rule that the container generates calls",
+            Promise::CallsEnd => "the rule that the container's calls terminate",
             Promise::Upgrades => "the rules of upgrades",
             Promise::Timers => "the rule that timers are late by at most the time without a leader",
         })
@@ -134,7 +134,7 @@ mod tests {
         assert!(twice.is_like(&invariant("at 5: key 1 is held twice")));
         assert!(!twice.is_like(&invariant("at 5: key 1 is held by nobody")));
         let stuck = |how: &str| {
-            Wrong::new(Promise::Liveness, format!("a does not get its seat again, within 20s after the faults: {how}"))
+            Wrong::new(Promise::Liveness, format!("a does not become a voter again, within 20s after the faults: {how}"))
         };
         assert!(stuck("b is down").is_like(&stuck("c leads")));
         assert!(!stuck("b is down").is_like(&Wrong::new(Promise::Liveness, "the run does not end")));

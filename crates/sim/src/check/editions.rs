@@ -40,7 +40,7 @@ impl Editions {
 
     /// Checks that an automatic upgrade did not deploy files that a command had superseded (`is_settled`).
     pub(crate) fn unsettled(edition: EditionNumber, is_settled: bool) -> Checked {
-        hold!(Upgrades, !is_settled, "restarts deployed edition {edition}, which a command had overtaken")
+        hold!(Upgrades, !is_settled, "restarts deployed edition {edition}, which a command had superseded")
     }
 
     pub(crate) fn committed(&mut self, index: u64, edition: EditionNumber) -> Checked {
@@ -63,6 +63,6 @@ impl Editions {
     /// Called when a node writes a snapshot that the previous release, which founded the cluster, cannot read. This is
     /// only allowed after an upgrade.
     pub(crate) fn new_layout(&self, name: &str) -> Checked {
-        hold!(Upgrades, self.last().is_some(), "{name} closes the way back to the last release before any upgrade")
+        hold!(Upgrades, self.last().is_some(), "{name} wrote a snapshot that the previous release cannot read, before any upgrade")
     }
 }

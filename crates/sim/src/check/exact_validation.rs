@@ -18,7 +18,7 @@ pub(crate) type Again<C> = Decision<Tagged<<C as Container>::Action>, Tagged<<C 
 
 /// Checks that an action is applied to the state that its method saw.
 pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
-    hold!(ExactValidation, seen == there, "the action at {index} was judged on {seen}, and is applied to {there}")
+    hold!(ExactValidation, seen == there, "the action at {index} was decided on {seen}, but is applied to {there}")
 }
 
 /// Checks that running a batch's calls again on the preceding state reproduced the recorded verdicts.
@@ -27,7 +27,7 @@ pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'
     hold!(
         ExactValidation,
         was == now,
-        "batch {batch} has {was} decided calls, and comes to {now} when they are run again"
+        "batch {batch} has {was} decided calls, but {now} when they are run again"
     )?;
     for (Judged { session, number, verdict }, again) in judged.iter().zip(again) {
         let (was, now) = (verdict_in_words(verdict), decision_in_words::<C>(again));
@@ -35,7 +35,7 @@ pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'
         hold!(
             ExactValidation,
             was.0 == now.0,
-            "call {number} of {session} came to {}; run again on the state before batch {batch}, it comes to {}",
+            "call {number} of {session} resulted in {}; run again on the state before batch {batch}, it results in {}",
             was.1,
             now.1
         )?;

@@ -28,19 +28,19 @@ pub(crate) fn answered(tag: u64, claim: &Claim, fates: &Fates) -> Checked {
     }
     let what = match known {
         None => "nothing about it is committed".to_owned(),
-        Some(known) => format!("what is committed about it is {known:?}"),
+        Some(known) => format!("its committed outcomes are {known:?}"),
     };
     Err(Wrong::new(promise, format!("call {tag} was told '{claim}', and {what}")))
 }
 
 /// Checks an "undecided" answer. `decided` is whether the history had an outcome before the query.
 pub(crate) fn undecided(tag: u64, decided: bool) -> Checked {
-    hold!(HonestRejections, !decided, "call {tag} was decided, and whoever asked after that was told that it is open")
+    hold!(HonestRejections, !decided, "call {tag} was decided, but a later query reported it as undecided")
 }
 
 /// Checks a new outcome. `over` means the call was already reported as forgotten, so its caller may have repeated it.
 pub(crate) fn stays_over(tag: u64, over: bool) -> Checked {
-    hold!(ExactlyOnce, !over, "call {tag} was decided after whoever asked for it was told that it is forgotten")
+    hold!(ExactlyOnce, !over, "call {tag} was decided after a query had reported it as forgotten")
 }
 
 /// Checks a "forgotten" answer, which asserts that the call was decided or that its session has ended. A node can never
@@ -49,6 +49,6 @@ pub(crate) fn forgotten(tag: u64, may_be: bool) -> Checked {
     hold!(
         HonestRejections,
         may_be,
-        "whoever asked for call {tag} was told that it was forgotten, and it may be yet to come"
+        "a query reported call {tag} as forgotten, but it may still be decided"
     )
 }

@@ -19,7 +19,7 @@ pub(crate) fn unreadable(entry: EntryId, why: &str) -> Wrong {
 
 /// Checks that the decided call is the one that the caller sent.
 pub(crate) fn what_was_asked(tag: u64, asked: Option<Digest>, decided: Option<Digest>) -> Checked {
-    hold!(HostileBytes, asked == decided, "call {tag} was asked for as {asked:?}, and decided as {decided:?}")
+    hold!(HostileBytes, asked == decided, "call {tag} was sent as {asked:?}, but decided as {decided:?}")
 }
 
 /// The violation for a node whose startup ended without returning a result.

@@ -26,17 +26,17 @@ impl LogMatching {
                 Some(before) => index == before.index + 1,
                 None => index <= step.log.last().map_or(0, |last| last.index + 1) || step.log.lines.is_empty(),
             };
-            hold!(LogMatching, follows, "{member} appends {} behind a hole", line.id)?;
+            hold!(LogMatching, follows, "{member} appends {} after a gap in its log", line.id)?;
             if before.is_none() && index > 0 {
                 before = step.log.id_at(index - 1);
             }
             let after_term = before.is_none_or(|before| before.term <= line.id.term);
-            hold!(LogMatching, after_term, "{member} appends {} behind {before:?}", line.id)?;
+            hold!(LogMatching, after_term, "{member} appends {} after {before:?}, which has a later term", line.id)?;
             let (digest, follows) = self.entries.entry(line.id).or_insert((line.digest, before));
-            hold!(LogMatching, *digest == line.digest, "there are two entries {}: {member} has another", line.id)?;
+            hold!(LogMatching, *digest == line.digest, "two different entries have the id {}: {member} has the second", line.id)?;
             // The preceding entry may be unknown after a snapshot.
             if let (Some(one), Some(other)) = (*follows, before) {
-                hold!(LogMatching, one == other, "{} follows {one}, and at {member} {other}", line.id)?;
+                hold!(LogMatching, one == other, "{} follows {one}, but on {member} it follows {other}", line.id)?;
             }
             before = Some(line.id);
         }

@@ -18,10 +18,10 @@ pub(crate) struct Stand {
 pub(crate) fn is_one(name: &str, shown: Stand, committed: Stand) -> Checked {
     let said = |Stand { index, trail, digest }: Stand| {
         let digest = digest.map_or_else(|| "no digest".to_owned(), |digest| format!("digest {digest}"));
-        format!("{index}, by the way {trail}, with {digest}")
+        format!("{index}, on trail {trail}, with {digest}")
     };
     let (node, history) = (said(shown), said(committed));
-    hold!(OneHistory, shown == committed, "{name} is at {node}; what is committed comes to {history}")
+    hold!(OneHistory, shown == committed, "{name} is at {node}; the committed history is at {history}")
 }
 
 /// Checks that reducing actions one by one gives the same state as reducing them as a batch.
@@ -31,5 +31,5 @@ pub(crate) fn one_by_one(one: Trail, other: Trail) -> Checked {
 
 /// Checks that a node of a different version loaded nothing from this version's data.
 pub(crate) fn of_another_version(name: &str, index: u64) -> Checked {
-    hold!(OneHistory, index == 0, "{name}, of another version, took up what this one's had left, and came to {index}")
+    hold!(OneHistory, index == 0, "{name}, of another version, loaded this version's data and reached index {index}")
 }

@@ -45,7 +45,7 @@ impl OneVote {
         hold!(
             OneVote,
             durable == Some(&vote.candidate),
-            "{name} tells its vote for {candidate} in term {term}, which is not on its disk"
+            "{name} sends its vote for {candidate} in term {term}, which is not on its disk"
         )
     }
 }

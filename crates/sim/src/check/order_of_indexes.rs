@@ -22,7 +22,7 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
         }
         Noted::Committed(id) => {
             let last = log.last().max(snapshot);
-            hold!(OrderOfIndexes, Some(*id) <= last, "{member} takes {id} for committed, its log ends at {last:?}")?;
+            hold!(OrderOfIndexes, Some(*id) <= last, "{member} considers {id} committed, but its log ends at {last:?}")?;
             let before = log.committed;
             hold!(OrderOfIndexes, Some(*id) >= before, "{member} knew {before:?} to be committed, and now {id}")?;
         }
@@ -54,6 +54,6 @@ pub(crate) fn kept(member: &MemberId, log: &Log, taken: &Taken, committed: Optio
     hold!(
         OrderOfIndexes,
         last <= committed,
-        "{member} keeps a snapshot up to {last:?}, and what is committed ends at {committed:?}"
+        "{member} keeps a snapshot up to {last:?}, but the committed log ends at {committed:?}"
     )
 }

@@ -10,6 +10,6 @@ pub(crate) fn provisional(name: &str, shown: (u64, Trail), expected: (u64, Trail
     hold!(
         Provisional,
         shown == expected,
-        "{name} shows {state} at {index} as its provisional state; its log comes to {known} at {end}"
+        "{name} shows {state} at {index} as its provisional state; its log results in {known} at {end}"
     )
 }

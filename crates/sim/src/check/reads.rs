@@ -9,10 +9,10 @@ use crate::wrong::{Checked, Promise, Wrong, hold};
 pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> Checked {
     let Some(known) = trails.get(index as usize) else {
         let committed = trails.len() - 1;
-        let what = format!("{name} shows a state at {index}, and what is committed ends at {committed}");
+        let what = format!("{name} shows a state at {index}, but the committed history ends at {committed}");
         return Err(Wrong::new(Promise::Reads, what));
     };
-    hold!(OneHistory, *known == state, "{name} shows {state} at {index}, where {known} is")
+    hold!(OneHistory, *known == state, "{name} shows {state} at {index}, but the committed state is {known}")
 }
 
 /// Checks that a node's index has not decreased.
@@ -22,5 +22,5 @@ pub(crate) fn went_on(name: &str, before: u64, now: u64) -> Checked {
 
 /// Checks that a linearizable read is at least at `told`, the highest index reported before it began.
 pub(crate) fn linearizable(name: &str, index: u64, told: u64) -> Checked {
-    hold!(Reads, index >= told, "{name} read {index} by a linearizable read, when {told} had been told before it began")
+    hold!(Reads, index >= told, "{name} read {index} by a linearizable read, but index {told} had been reported before it began")
 }

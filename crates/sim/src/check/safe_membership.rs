@@ -19,12 +19,12 @@ impl SafeMembership {
         hold!(
             SafeMembership,
             known == disk,
-            "{name}#{incarnation} is on another disk than it was: it has lost its memory"
+            "{name}#{incarnation} is on a different disk than before: it has lost its data"
         )
     }
 }
 
 /// Checks that a node of a different version received no batches when it tried to join.
 pub(crate) fn not_let_in(name: &str, has_any: bool) -> Checked {
-    hold!(SafeMembership, !has_any, "{name}, of another version, was let in, and holds batches of this one's")
+    hold!(SafeMembership, !has_any, "{name}, of another version, was admitted, and holds batches of this version")
 }

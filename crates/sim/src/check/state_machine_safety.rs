@@ -15,7 +15,7 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
         hold!(
             StateMachineSafety,
             committed == line,
-            "{member} takes {} for committed, where {} is",
+            "{member} considers {} committed, but the committed entry is {}",
             line.id,
             committed.id
         )?;

@@ -19,13 +19,13 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
             hold!(
                 Subscriptions,
                 last == Some(previous) && index == previous + 1,
-                "after {last:?} a subscriber hears of {index}, the one after {previous}"
+                "after {last:?} a subscriber receives {index}, the one after {previous}"
             )?;
             let known = actions.get(previous as usize);
             hold!(
                 Subscriptions,
                 known == Some(&tag),
-                "a subscriber hears that {index} is call {tag}; committed is {known:?}"
+                "a subscriber receives {index} as call {tag}; the committed call is {known:?}"
             )?;
             (index, state)
         }
@@ -39,7 +39,7 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
         }
     };
     let known = trails.get(index as usize);
-    hold!(Subscriptions, known == Some(&state), "a subscriber is given {state} at {index}; committed is {known:?}")?;
+    hold!(Subscriptions, known == Some(&state), "a subscriber is given {state} at {index}; the committed state is {known:?}")?;
     listener.last = Some(index);
     Ok(())
 }

@@ -33,7 +33,7 @@ pub(crate) fn reopened(name: &str, shelf: &Shelf, found: &Log) -> Checked {
         )
     };
     let what = format!(
-        "{name} said that this is durable: {}; and finds: {}; {} changes were not durable yet",
+        "{name} reported as durable: {}; but found on reopening: {}; {} changes were not durable yet",
         told(&shelf.durable),
         told(found),
         shelf.waiting.len()
