@@ -88,7 +88,7 @@ impl<Old: Container, New: Container> fmt::Debug for After<Old, New> {
 
 /// The reason a container cannot replace an earlier version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("version {new} of the container cannot take the place of version {old}: {why}")]
+#[error("version {new} of the container cannot replace version {old}: {why}")]
 pub struct CannotFollow {
     old: u32,
     new: u32,
@@ -105,7 +105,7 @@ impl<Old: Container, New: Container> After<Old, New> {
         let (before, after) = (old.version(), new.version());
         let fails = |why| CannotFollow { old: before, new: after, why };
         if after <= before {
-            return Err(fails("raise `version()` of the new one".into()));
+            return Err(fails("increase `version()` of the new container".into()));
         }
         check::<Old::Method, New::Method>("method").map_err(fails)?;
         check::<Old::Action, New::Action>("action").map_err(fails)?;
@@ -152,7 +152,7 @@ impl<Old: Container, New: Container> After<Old, New> {
 fn check<Old: Payload, New: Payload>(role: &str) -> Result<(), String> {
     let has = New::variants();
     if let Some(gone) = Old::variants().into_iter().find(|name| !has.is_empty() && !has.contains(name)) {
-        return Err(format!("it has no {role} `{gone}`. Keep it: calls from before may still refer to it"));
+        return Err(format!("it has no {role} `{gone}`. Keep it: earlier calls may still refer to it"));
     }
     for seed in 0..SAMPLES {
         let Ok(value) = Old::sample(&mut Random::new(seed)) else { return Ok(()) };
@@ -366,7 +366,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
             Some(version) if version == new => Ok(self.running(false)),
             Some(version) if version == old => Ok(self.running(true)),
             _ => Err(format!(
-                "this program has versions {old} and {new} of the container, and no other: start the new one"
+                "this program has only versions {old} and {new} of the container: start the new program"
             )),
         }
     }

@@ -180,8 +180,8 @@ pub enum BatchError {
     Layout(#[from] CodecError),
     /// A value in the batch does not match this container's types.
     #[error(
-        "a batch holds {what} that this container cannot read: {error}. If a newer program wrote it, start that one: the data \
-         are as they were"
+        "a batch holds {what} that this container cannot read: {error}. If a newer program wrote it, start that \
+         program: the data is unchanged"
     )]
     Payload {
         /// The kind of value.

@@ -141,7 +141,7 @@ impl Call<'_> {
             return Ok(());
         }
         let s = if count == 1 { "" } else { "s" };
-        Err(de::Error::custom(format!("takes {count} argument{s}, but {} came", self.arguments.len())))
+        Err(de::Error::custom(format!("takes {count} argument{s}, but got {}", self.arguments.len())))
     }
 }
 
@@ -280,9 +280,9 @@ mod tests {
         let text = |name, arguments| call(name, arguments).unwrap_err().to_string();
         assert_eq!(text("apend", json!([])), "there is no method \"apend\"; did you mean append?");
         assert_eq!(text("x", json!([])), "there is no method \"x\"; the methods are clear, append, swap, move");
-        assert_eq!(text("append", json!([])), "append: takes 1 argument, but 0 came");
+        assert_eq!(text("append", json!([])), "append: takes 1 argument, but got 0");
         assert_eq!(text("append", json!([1])), "append: invalid type: integer `1`, expected a string");
-        assert_eq!(text("clear", json!([1])), "clear: takes 0 arguments, but 1 came");
+        assert_eq!(text("clear", json!([1])), "clear: takes 0 arguments, but got 1");
         assert_eq!(text("move", json!([{}])), "move: missing field `from`");
         assert_eq!(text("swap", json!([0, -1])), "swap: argument 2: invalid value: integer `-1`, expected u32");
         assert_eq!(text("move", json!(["x", 1])), "move: argument `from`: invalid type: string \"x\", expected u32");

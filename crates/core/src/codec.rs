@@ -9,7 +9,7 @@ use crate::ids::{BatchId, Incarnation, NODE_NAME_BYTES_MAX, NodeName, SessionId}
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The input ends too early.
-    #[error("the bytes end inside {what}: {needed} are needed, {left} are left")]
+    #[error("the data ends inside {what}: {needed} bytes are needed, {left} are left")]
     Short {
         /// The item being read.
         what: &'static str,
@@ -19,7 +19,7 @@ pub enum CodecError {
         left: u64,
     },
     /// A value that the layout does not allow.
-    #[error("{what} holds {came}, which is not allowed")]
+    #[error("invalid value for {what}: {came}")]
     Invalid {
         /// The item being read.
         what: &'static str,

@@ -148,7 +148,7 @@ pub trait Container: Send + Sync + 'static {
         Self: Sized,
     {
         let _ = edition;
-        Err("this program is its own code: start the new program".into())
+        Err("this program's code is compiled in and cannot be replaced at run time: start the new program".into())
     }
 
     /// Returns the other version of the container, if the program contains two: see [`After`](crate::After). A node

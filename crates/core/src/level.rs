@@ -110,7 +110,7 @@ pub(crate) fn read_level(reader: &mut Reader<'_>) -> Result<u8, CodecError> {
         FORMAT_LEVEL => Ok(FORMAT_LEVEL),
         level => {
             let supported =
-                format!("{level}, and this release supports {FORMAT_LEVEL}: install a newer release of conflux");
+                format!("{level}, but this release supports {FORMAT_LEVEL}: install a newer release of conflux");
             Err(CodecError::invalid("the format level", supported))
         }
     }

@@ -165,7 +165,7 @@ pub trait Payload: Sized + Send + Sync + 'static {
     /// Fails if no value can be generated.
     fn sample(random: &mut Random) -> Result<Self, PayloadError> {
         let _ = random;
-        Err(PayloadError::new("no value of it can be made up; give the container a `sample` of its own"))
+        Err(PayloadError::new("cannot generate a value of this type; implement `sample` for the container"))
     }
 }
 

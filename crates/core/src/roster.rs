@@ -54,10 +54,10 @@ pub enum RosterChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
     /// The change would remove the last voter.
-    #[error("{0} is the only voter: give another node a seat first")]
+    #[error("{0} is the only voter: make another node a voter first")]
     LastSeat(NodeName),
     /// The change would exceed `SEATS_MAX` voters.
-    #[error("{SEATS_MAX} nodes have a seat already, which is the most: take one away first")]
+    #[error("there are already {SEATS_MAX} voters, which is the maximum: remove or demote one first")]
     Full,
 }
 

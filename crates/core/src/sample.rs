@@ -53,7 +53,7 @@ pub(crate) fn sample<T: DeserializeOwned>(random: &mut Random) -> Result<T, Payl
         LEARNT.with_borrow_mut(|learnt| learnt.given.clear());
     }
     Err(PayloadError(format!(
-        "no value of it could be made up: all {TRIES_MAX} were refused, the last one with: {said}"
+        "cannot generate a value of this type: all {TRIES_MAX} attempts were rejected, the last one with: {said}"
     )))
 }
 

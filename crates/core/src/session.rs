@@ -31,7 +31,7 @@ pub enum Corrupt {
         next: u64,
     },
     /// The batch opens a session that is already open.
-    #[error("a batch opens session {0}, which is open")]
+    #[error("a batch opens session {0}, which is already open")]
     OpenTwice(SessionId),
     /// The batch marks a request id as already used, but the table has no matching entry.
     #[error("a batch repeats request id {0:?}, which is not remembered for this call")]
@@ -43,7 +43,7 @@ pub enum Corrupt {
     #[error("batch {0} names itself as its predecessor")]
     OwnPredecessor(BatchId),
     /// The elapsed time went backwards.
-    #[error("a batch was made at {came:?}, its predecessor at {is:?}")]
+    #[error("a batch has the elapsed time {came:?}, which is before its predecessor's {is:?}")]
     Clock {
         /// The batch's elapsed time.
         came: Duration,
@@ -51,7 +51,7 @@ pub enum Corrupt {
         is: Duration,
     },
     /// The batch does not start at the index where its predecessor ended.
-    #[error("a batch starts at index {came}, its predecessor ended at {is}")]
+    #[error("a batch starts at index {came}, but its predecessor ended at {is}")]
     Place {
         /// The batch's base index.
         came: Index,

@@ -171,7 +171,7 @@ impl Shape {
                 let missing = has.parts.iter().filter(|(name, _)| at(lacks, name).is_none());
                 found.extend(missing.map(|(name, _)| {
                     let path = [path.as_slice(), &[name.as_str()]].concat();
-                    format!("{who} has the {}, which {whom} has not", place(&path, noun))
+                    format!("{who} has the {}, which {whom} lacks", place(&path, noun))
                 }));
             }
             for (name, mine) in &mine.parts {

@@ -65,7 +65,7 @@ pub enum RestoreError {
     #[error("a snapshot cannot be read: {0}")]
     Input(String),
     /// The bytes do not follow a known layout.
-    #[error("a snapshot is not in a layout that is known: {0}")]
+    #[error("a snapshot has an unknown layout: {0}")]
     Layout(#[from] CodecError),
     /// A value in the snapshot cannot be decoded.
     #[error("a snapshot cannot be read: {0}")]

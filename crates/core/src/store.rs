@@ -163,8 +163,8 @@ pub enum Applied<C: Container> {
 pub enum Halt {
     /// The batch comes from a different version of the container.
     #[error(
-        "a batch of version {came} of the container came, this node has version {is}: \
-         start it with the version that the cluster runs"
+        "got a batch of version {came} of the container, but this node has version {is}: start it with the version \
+         that the cluster runs"
     )]
     Version {
         /// The batch's version.
@@ -173,7 +173,7 @@ pub enum Halt {
         is: u32,
     },
     /// The batch was produced by different code.
-    #[error("a batch made by code {came} came, this node runs code {is}: start it with the same source")]
+    #[error("got a batch made by code {came}, but this node runs code {is}: start it with the same source")]
     Code {
         /// The batch's code digest.
         came: Digest,
@@ -182,8 +182,8 @@ pub enum Halt {
     },
     /// The state's digest differs from the expected one.
     #[error(
-        "at index {index} the state here has digest {is}, and it ought to be {came}: \
-         a reducer is not deterministic, or memory is damaged"
+        "at index {index} the state here has digest {is}, but it should be {came}: a reducer is not deterministic, or \
+         memory is damaged"
     )]
     Diverged {
         /// The index of the state.
@@ -195,8 +195,9 @@ pub enum Halt {
     },
     /// The voters' states differ, and none has a majority.
     #[error(
-        "at index {index} the state here has digest {is}, those of the other voters differ, and none is that of most: \
-         a reducer is not deterministic, or there is a HashSet in the state. Start a new cluster from the correct state (recover)"
+        "at index {index} the state here has digest {is}, the other voters' digests differ, and no digest has a \
+         majority: a reducer is not deterministic, or there is a HashSet in the state. Start a new cluster from the \
+         correct state (recover)"
     )]
     Divided {
         /// The index of the state.

@@ -109,8 +109,9 @@ impl<C: Container> Store<C> {
             let (is, comes) = (self.container.version(), next.version());
             if is_trial && comes < is && self.editions.ran.iter().any(|edition| edition.has_converted) {
                 let message = format!(
-                    "the new code has version {comes}, and the state was converted for version {is}: is it from an old branch? If it \
-                     knows the present shape, keep `migrate` and `version` {is} in it; if it converts the state, give it a higher one"
+                    "the new code has version {comes}, and the state was converted for version {is}: is it from an \
+                     old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
+                     it; if it converts the state, give it a higher version"
                 );
                 return Err(Failure { message, at: None });
             }
@@ -218,7 +219,7 @@ impl<C: Container> Fork<C> {
         let methods = now.methods();
         let gone: Vec<String> = before.container.methods().into_iter().filter(|name| !methods.contains(name)).collect();
         let lost = match gone.is_empty() {
-            false => format!("these methods would go: {}", gone.join(", ")),
+            false => format!("these methods would be removed: {}", gone.join(", ")),
             true if !now.extends(&before.state, &self.store.state) => "`migrate` changes what is in the state".into(),
             true if self.store.editions.ran.last().is_some_and(|edition| edition.has_converted) => {
                 "there is no way back after a `migrate` for a new `version`".into()
@@ -229,6 +230,6 @@ impl<C: Container> Fork<C> {
             },
         };
         self.go_on_with(before);
-        Err(Failure { message: format!("{lost}. If that is meant, upgrade by `conflux upgrade APP.js`"), at: None })
+        Err(Failure { message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"), at: None })
     }
 }

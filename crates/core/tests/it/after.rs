@@ -181,7 +181,7 @@ fn a_version_that_cannot_read_the_earlier_one_is_refused() {
     {
         After::new(old(), new(version, method), counted).expect_err("it cannot take its place").to_string()
     }
-    assert!(refused(1, || More::Clear).contains("raise `version()`"));
+    assert!(refused(1, || More::Clear).contains("increase `version()`"));
     let fewer = refused(2, || Fewer::Add { word: String::new() });
     assert!(fewer.contains("no method `Take`"), "{fewer}");
     let needs = refused(2, || Needs::Take);

@@ -112,12 +112,12 @@ fn what_differs_is_named() {
     assert_eq!(between::<old::Act, old::Act>(), "");
     assert_eq!(between::<old::Item, BTreeSet<u8>>(), "the value is struct in a and list in b");
     let said = between::<old::Act, new::Act>();
-    assert!(said.contains("b has the value variant `Clear`, which a has not"), "{said}");
-    assert!(said.contains("b has the value field `Both.1.note`, which a has not"), "{said}");
+    assert!(said.contains("b has the value variant `Clear`, which a lacks"), "{said}");
+    assert!(said.contains("b has the value field `Both.1.note`, which a lacks"), "{said}");
     let said = between::<old::Tagged, new::Tagged>();
     assert!(said.contains("Undo") && said.contains("Add with 2 fields"), "{said}");
     let said = between::<old::Flat, new::Flat>();
-    assert!(said.contains("b has the value field `more`, which a has not"), "{said}");
+    assert!(said.contains("b has the value field `more`, which a lacks"), "{said}");
 }
 
 /// The same encoding, from a program that orders everything differently and names and shares its types differently.
@@ -229,7 +229,7 @@ fn the_fields_behind_a_map_are_not_the_maps() {
         map: BTreeMap<String, u8>,
         list: Vec<old::Flat>,
     }
-    assert_eq!(between::<Behind, Less>(), "a has the value field `number`, which b has not");
+    assert_eq!(between::<Behind, Less>(), "a has the value field `number`, which b lacks");
 }
 
 /// Types that are impossible or awkward to probe.
