@@ -210,12 +210,12 @@ pub fn lets_one_node_in(disk: &dyn Disk) {
     assert!(matches!(second, Some(DiskError::InUse { .. })), "opened twice: {second:?}");
     journal.close();
     let (_, next) = open(disk);
-    assert_eq!(journal.write_now(entries(1, 0..1)), Err(DiskError::Closed), "one that was closed has written");
+    assert_eq!(journal.write_now(entries(1, 0..1)), Err(DiskError::Closed), "a closed journal accepted a write");
     assert!(journal.failure().is_some() && next.failure().is_none());
     journal.close();
     drop(journal);
     let second = disk.open(NODE).err();
-    assert!(matches!(second, Some(DiskError::InUse { .. })), "the one before has let it go: {second:?}");
+    assert!(matches!(second, Some(DiskError::InUse { .. })), "closing an earlier journal again released the lock: {second:?}");
     // Dropping a journal also closes it.
     drop(next);
     assert_eq!(open(disk).0, model);
@@ -237,7 +237,7 @@ pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
     let unkept = unkept.finish().expect("nothing is wrong with the disk");
     assert!(unkept.bytes().read_all().expect("it can be read").as_ref() == &content[..], "it is not what was written");
     drop(unkept);
-    assert!(journal.snapshot().is_none(), "one that was not kept is the disk's snapshot");
+    assert!(journal.snapshot().is_none(), "a snapshot that was not kept became the disk's snapshot");
 
     assert!(keep(&*journal, &mut model, early, &content), "the first one was not kept");
     let first = journal.snapshot().expect("one was kept");
@@ -253,12 +253,12 @@ pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
         let read = first.bytes.read(offset, max).expect("it can be read still");
         let from = usize::try_from(offset).expect("it is small").min(content.len());
         let rest = &content[from..];
-        assert!(read.len() <= max && rest.starts_with(&read), "{} bytes at {offset} are others", read.len());
+        assert!(read.len() <= max && rest.starts_with(&read), "{} bytes at {offset} differ from what was written", read.len());
         assert!(!read.is_empty() || rest.is_empty(), "nothing at {offset}");
     }
     drop((first, second));
     let journal = reopened(disk, journal, &model);
-    assert!(keep(&*journal, &mut model, late, b"the same again"), "one that is as new was not kept");
+    assert!(keep(&*journal, &mut model, late, b"the same again"), "an equally new snapshot was not kept");
     reopened(disk, journal, &model);
 }
 

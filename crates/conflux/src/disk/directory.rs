@@ -39,7 +39,7 @@ impl Directory {
         let handle = self.files.open(&file, Open::Read).map_err(&failed)?;
         let length = handle.length().map_err(&failed)?;
         if length > max {
-            let what = format!("it has {length} bytes, more than {max} cannot be");
+            let what = format!("it has {length} bytes, more than the maximum of {max}");
             return Err(DiskError::damaged(&file, 0, None, what));
         }
         let mut bytes = vec![0; usize::try_from(length).expect("it was compared with a limit")];

@@ -110,7 +110,7 @@ impl FileDisk {
                 "" => String::new(),
                 // Process ids start at 1 in each container, so they are not unique.
                 id if id == std::process::id().to_string() => {
-                    format!(" by process {id}, which is this one or one in another container")
+                    format!(" by process {id}, which is either this process or one in another container")
                 }
                 id => format!(" by process {id}"),
             };
@@ -133,7 +133,7 @@ impl Disk for FileDisk {
         let made = missing(files, path);
         files.create_directory(path).map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {
-                DiskError::Foreign { disk: self.path.clone(), what: "it is no directory".into() }
+                DiskError::Foreign { disk: self.path.clone(), what: "it is not a directory".into() }
             }
             _ => DiskError::io("create", path)(error),
         })?;
@@ -142,7 +142,7 @@ impl Disk for FileDisk {
         if let (false, Some(foreign)) =
             (names.iter().any(|name| name == place::NAME), names.iter().find(|name| !is_ours(name)))
         {
-            let what = format!("it holds {foreign:?}, and no node's data");
+            let what = format!("it contains {foreign:?} and no node data");
             return Err(DiskError::Foreign { disk: self.path.clone(), what });
         }
         let exclusive = self.lock(&directory)?;
@@ -158,7 +158,7 @@ impl Disk for FileDisk {
             // The first log file is created before the file `disk`, so a blank one may exist without it.
             if numbers != [1] || !snapshots.is_empty() || !Segments::is_blank(&directory) {
                 let file = directory.file(place::NAME);
-                return Err(DiskError::damaged(&file, 0, None, "it is missing, although files of a log are there"));
+                return Err(DiskError::damaged(&file, 0, None, "it is missing, although log files exist"));
             }
             numbers.clear();
         }
@@ -198,7 +198,7 @@ impl Disk for FileDisk {
             place.write(&directory)?;
             segments
         } else if numbers.is_empty() {
-            let what = "it says that there is a log, but all files of the log are gone";
+            let what = "it records that a log exists, but all log files are missing";
             return Err(DiskError::damaged(&directory.file(place::NAME), 0, None, what));
         } else {
             let OpenLog { segments, replayed } =
@@ -209,7 +209,7 @@ impl Disk for FileDisk {
         let held = contents.snapshot.as_ref().and_then(|snapshot| snapshot.head.last);
         if contents.purged.map(|id| id.index) > held.map(|id| id.index) {
             let index = contents.purged.map(|id| id.index);
-            let what = "the snapshot that holds what was before the log is missing";
+            let what = "the snapshot that covers the entries before the log is missing";
             return Err(DiskError::damaged(path, 0, index, what));
         }
         if !is_new && moved.is_none() {

@@ -300,11 +300,11 @@ pub enum DiskError {
     },
     /// Data that was durable is corrupt or missing.
     #[error(
-        "{} is damaged at byte {offset}{}: {what}. What follows cannot be relied on. Move the directory away and open the node on \
-         an empty one: it joins as a new node, while the others serve. A backup of the directory may take its place as well, \
-         if you open it with `moved`",
+        "{} is damaged at byte {offset}{}: {what}. The data after that point is unreliable. Move the directory away \
+         and open the node on an empty one: it joins as a new node while the others keep serving. You can also \
+         replace the directory with a backup of it, and open it with `moved`",
         file.display(),
-        index.map_or_else(String::new, |index| format!(", in or behind the entry with index {index}"))
+        index.map_or_else(String::new, |index| format!(", in or after the entry with index {index}"))
     )]
     Damaged {
         /// The damaged file.
@@ -317,7 +317,7 @@ pub enum DiskError {
         what: String,
     },
     /// The file has an unsupported format version.
-    #[error("{} has format {came}, this version reads format {allowed}: use the version that wrote it", file.display())]
+    #[error("{} has format {came}, but this version reads format {allowed}: use the version that wrote it", file.display())]
     Version {
         /// The file's path.
         file: PathBuf,
@@ -337,7 +337,7 @@ pub enum DiskError {
         asked: String,
     },
     /// The path is neither a data directory nor an empty directory.
-    #[error("{} is no data directory: {what}; name one that is empty, or not there yet", disk.display())]
+    #[error("{} is not a data directory: {what}; specify a directory that is empty or does not exist yet", disk.display())]
     Foreign {
         /// The disk's path.
         disk: PathBuf,
@@ -346,8 +346,9 @@ pub enum DiskError {
     },
     /// The directory was copied or moved.
     #[error(
-        "the disk {} was made {what}: if it is a copy, the node may run twice, and must not. If the original is gone for \
-         good, open it with `moved`: it joins as a new node, which keeps the data but not the vote{}",
+        "the disk {} was made {what}: if it is a copy, the same node could run twice, which must not happen. If the \
+         original is permanently gone, open it with `moved`: it joins as a new node, which keeps the data but not the \
+         vote{}",
         disk.display(),
         advice_on_place(what)
     )]
@@ -359,8 +360,8 @@ pub enum DiskError {
     },
     /// A completion callback or the writer thread panicked, so the outcome of a change is unknown.
     #[error(
-        "what became of a change on the disk {} was not heard: {reason}. Nothing more is written there; nothing that was \
-         answered is lost: open the node again, and report this",
+        "the result of a change on the disk {} could not be delivered: {reason}. Nothing more is written there, and \
+         no acknowledged write is lost: open the node again, and report this",
         disk.display()
     )]
     Unheard {
@@ -376,7 +377,7 @@ pub enum DiskError {
 
 fn advice_on_place(what: &str) -> &'static str {
     if what == ON_ANOTHER_MACHINE {
-        ". Where a container has another /etc/machine-id at each start, name the machine by `machine`"
+        ". If a container gets a different /etc/machine-id at each start, set the machine's name with `machine`"
     } else {
         ""
     }
@@ -385,7 +386,7 @@ fn advice_on_place(what: &str) -> &'static str {
 fn advice(kind: io::ErrorKind) -> &'static str {
     match kind {
         kind if files::is_full(kind) => {
-            ". Nothing that was answered is lost: make room, and open the node again if it has stopped"
+            ". No acknowledged write is lost: make room, and open the node again if it has stopped"
         }
         io::ErrorKind::PermissionDenied => ". The node must be allowed to read and write there",
         _ => "",

@@ -39,7 +39,7 @@ impl Place {
     /// Returns the directory's current location. `named` is the configured machine name.
     pub(super) fn of(directory: &Directory, node: &str, disk: u128, named: Option<&str>) -> Result<Place, DiskError> {
         let Directory { files, path } = directory;
-        let looked = DiskError::io("look at", path);
+        let looked = DiskError::io("read the metadata of", path);
         let digest = |id: &str| Digest::of_bytes(format!("conflux {id}").as_bytes()).0;
         let written = match files.born(&directory.file(NAME)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
@@ -70,7 +70,7 @@ impl Place {
         } else if differ(self.inode, here.inode) || differ(self.born, here.born) {
             Some("as another directory")
         } else if differ(self.written, here.written) {
-            Some("of other files, and these are a copy of them")
+            Some("with other files, of which these are copies")
         } else {
             None
         }
@@ -97,28 +97,28 @@ impl Place {
 
     pub(super) fn decode(file: &Path, bytes: &[u8]) -> Result<Place, DiskError> {
         let damaged = |what: &str| DiskError::damaged(file, 0, None, what);
-        let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is no text"))?;
+        let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not UTF-8 text"))?;
         let (line, checksum) = text.split_once('\n').ok_or_else(|| damaged("it has no second line"))?;
         if format!("{:08x}\n", crc32fast::hash(line.as_bytes())) != checksum {
-            return Err(damaged("it does not have its checksum"));
+            return Err(damaged("its checksum does not match"));
         }
-        let value: Value = serde_json::from_str(line).map_err(|_| damaged("its first line is no JSON"))?;
+        let value: Value = serde_json::from_str(line).map_err(|_| damaged("its first line is not valid JSON"))?;
         match value["format"].as_u64() {
             Some(format) if format == u64::from(VERSION) => {}
             Some(format) => {
                 let came = u32::try_from(format).unwrap_or(u32::MAX);
                 return Err(DiskError::Version { file: file.to_owned(), came, allowed: VERSION });
             }
-            None => return Err(damaged("it does not say its format")),
+            None => return Err(damaged("it has no format version")),
         }
         let number = |name: &str| match &value[name] {
             Value::Null => Ok(None),
-            Value::String(text) => u128::from_str_radix(text, 16).map(Some).map_err(|_| damaged("an id is no number")),
-            _ => Err(damaged("an id is no number")),
+            Value::String(text) => u128::from_str_radix(text, 16).map(Some).map_err(|_| damaged("an id is not a number")),
+            _ => Err(damaged("an id is not a number")),
         };
         Ok(Place {
-            disk: number("disk")?.ok_or_else(|| damaged("it does not say the disk's id"))?,
-            node: value["node"].as_str().ok_or_else(|| damaged("it does not say the node's id"))?.to_owned(),
+            disk: number("disk")?.ok_or_else(|| damaged("it has no disk id"))?,
+            node: value["node"].as_str().ok_or_else(|| damaged("it has no node id"))?.to_owned(),
             machine: number("machine")?,
             named: number("named")?,
             inode: value["inode"].as_u64(),
@@ -137,7 +137,7 @@ impl Place {
             let _ = directory.files.remove(&directory.temporary(NAME));
         })?;
         let file = directory.file(NAME);
-        let born = directory.files.born(&file).map_err(DiskError::io("look at", &file))?;
+        let born = directory.files.born(&file).map_err(DiskError::io("read the metadata of", &file))?;
         // Some file systems give a renamed file the creation time of the file it replaced. Omit the time in that case.
         if written == born { Ok(()) } else { self.put(directory, false).map(drop) }
     }
@@ -146,7 +146,7 @@ impl Place {
     fn put(&self, directory: &Directory, dated: bool) -> Result<Option<u64>, DiskError> {
         let temporary = directory.temporary(NAME);
         let handle = directory.files.open(&temporary, Open::Create).map_err(DiskError::io("create", &temporary))?;
-        let written = directory.files.born(&temporary).map_err(DiskError::io("look at", &temporary))?;
+        let written = directory.files.born(&temporary).map_err(DiskError::io("read the metadata of", &temporary))?;
         let written = written.filter(|_| dated);
         let bytes = Place { written, ..self.clone() }.encode();
         handle.write_at(0, &bytes).map_err(DiskError::io("write to", &temporary))?;
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(made.differs(&Place { inode: Some(9), ..made.clone() }), Some("as another directory"));
         assert_eq!(made.differs(&Place { born: Some(9), ..made.clone() }), Some("as another directory"));
         let copied = made.differs(&Place { written: Some(9), ..made.clone() });
-        assert_eq!(copied, Some("of other files, and these are a copy of them"));
+        assert_eq!(copied, Some("with other files, of which these are copies"));
     }
 
     #[test]

@@ -58,19 +58,19 @@ impl Header {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Header, BadHeader> {
-        let Some(bytes) = bytes.get(..HEADER_BYTES) else { return Err(BadHeader::Damaged("it ends in its header")) };
+        let Some(bytes) = bytes.get(..HEADER_BYTES) else { return Err(BadHeader::Damaged("its header is truncated")) };
         if !bytes.starts_with(MAGIC) {
-            return Err(BadHeader::Damaged("it does not begin as a log file does"));
+            return Err(BadHeader::Damaged("it does not start with the magic bytes of a log file"));
         }
         let (content, checksum) = bytes.split_at(HEADER_BYTES - 4);
         let mut reader = Reader::new(&content[MAGIC.len()..]);
-        let wrong = |_| BadHeader::Damaged("its header holds what it cannot");
+        let wrong = |_| BadHeader::Damaged("its header contains an invalid value");
         let version = reader.u32("a version").map_err(wrong)?;
         let whole = crc32fast::hash(content).to_le_bytes() == checksum;
         match (whole, version) {
             (true, VERSION) => {}
             (true, other) => return Err(BadHeader::Version(other)),
-            (false, _) => return Err(BadHeader::Damaged("its header does not have its checksum")),
+            (false, _) => return Err(BadHeader::Damaged("its header checksum does not match")),
         }
         let header = Header {
             disk: reader.digest("a disk's id").map_err(wrong)?.0,
@@ -84,7 +84,7 @@ impl Header {
         if counted(header.number) && counted(header.sequence) {
             Ok(header)
         } else {
-            Err(BadHeader::Damaged("its header holds what it cannot"))
+            Err(BadHeader::Damaged("its header contains an invalid value"))
         }
     }
 

@@ -109,7 +109,7 @@ impl Replayed {
     pub(super) fn take_record(&mut self, record: &Record<'_>) -> Result<(), String> {
         let id = EntryId { term: record.term, index: record.index };
         if record.index == u64::MAX {
-            return Err("an index of 2^64 - 1".into());
+            return Err("a record has the invalid index 2^64 - 1".into());
         }
         let change = match record.kind {
             RecordKind::Commit => return Ok(()),
@@ -122,7 +122,7 @@ impl Replayed {
             RecordKind::Entry => {
                 let entry = record.entry().ok_or("an entry has no kind")?;
                 if record.index > self.summary.next {
-                    return Err(format!("entry {id} follows entries up to {} only", self.summary.next));
+                    return Err(format!("gap in the log: found entry {id}, expected index {}", self.summary.next));
                 }
                 Change::Append(vec![entry])
             }
@@ -185,7 +185,7 @@ pub(super) fn groups<'a>(
     let damaged = |at: usize, index: Option<u64>, what: String| Err(DiskError::damaged(file, at as u64, index, what));
     let limit = end.unwrap_or(bytes.len());
     if limit > bytes.len() || limit < start {
-        return damaged(bytes.len(), None, format!("it has {} bytes, the file behind it counts {limit}", bytes.len()));
+        return damaged(bytes.len(), None, format!("it has {} bytes, but the next log file expects {limit}", bytes.len()));
     }
     let bytes = &bytes[..limit];
     let mut read = Groups { groups: Vec::new(), torn: None };
@@ -196,7 +196,7 @@ pub(super) fn groups<'a>(
             Read::Record(record) if record.kind == RecordKind::Commit => {
                 if record.index != next || record.term >= next {
                     let what =
-                        format!("group {} (durable: {}) is where group {next} should be", record.index, record.term);
+                        format!("found group {} (durable: {}), expected group {next}", record.index, record.term);
                     return damaged(at, last, what);
                 }
                 at += record.length;
@@ -215,14 +215,14 @@ pub(super) fn groups<'a>(
                 return damaged(at, last, format!("a record is of kind {kind}, which only another version can write"));
             }
             Read::Nothing if end.is_some() => {
-                return damaged(at, last, "a record is not what was written there".into());
+                return damaged(at, last, "a record is corrupt".into());
             }
             Read::Nothing => {
                 let rest = &bytes[begin..];
                 if record::commits(rest, salt).any(|(_, durable)| durable >= next) && !bugs::is(Bug::DamageTakenForTear)
                 {
                     let what =
-                        "a record is not what was written there, and what was written later says that it was durable";
+                        "a record is corrupt, and later records show that it was durable";
                     return damaged(at, last, what.into());
                 }
                 // Only preallocated zeros follow the end of a log that is not torn.

@@ -136,7 +136,7 @@ impl Segments {
         for pair in read.windows(2) {
             if pair[0].header.number + 1 != pair[1].header.number {
                 let missing = directory.file(&name_of(pair[0].header.number + 1));
-                let what = "it is missing, although the files around it are there";
+                let what = "it is missing, although the log files before and after it exist";
                 return Err(DiskError::damaged(&missing, 0, None, what));
             }
         }
@@ -158,7 +158,7 @@ impl Segments {
             let mut highest = None;
             durable_summary.clone_from(&replayed.summary);
             if groups.groups.is_empty() {
-                let what = "its first group is not what was written there";
+                let what = "its first group of records is corrupt";
                 return Err(DiskError::damaged(&source.path, HEADER_BYTES as u64, None, what));
             }
             for group in &groups.groups {
@@ -184,8 +184,8 @@ impl Segments {
             }
             if let Some(torn) = groups.torn {
                 tracing::warn!(
-                    "{}: what was being written when the node ended, {} bytes at {torn}, is torn and was cut: nothing \
-                     of it was answered",
+                    "{}: truncated a torn write of {} bytes at offset {torn}, left from when the node stopped: none \
+                     of it was acknowledged",
                     source.path.display(),
                     source.bytes[torn..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1),
                 );
@@ -194,7 +194,7 @@ impl Segments {
         }
         if let Some(index) = replayed.hole() {
             let file = read.first().map_or_else(|| directory.file(&name_of(1)), |source| source.path.clone());
-            let what = format!("entry {index} is missing before what is there: a file before this one is gone");
+            let what = format!("entry {index} is missing before the remaining entries: an earlier log file is gone");
             return Err(DiskError::damaged(&file, 0, Some(index), what));
         }
 
@@ -451,7 +451,7 @@ impl Source {
             return Err(DiskError::damaged(&path, 0, None, "it belongs to another disk"));
         }
         if header.number != number {
-            let what = format!("it is file {:x} of the log by its content, and {number:x} by its name", header.number);
+            let what = format!("its header says that it is log file {:x}, but its name says {number:x}", header.number);
             return Err(DiskError::damaged(&path, 0, None, what));
         }
         Ok(Source { path, header, bytes })

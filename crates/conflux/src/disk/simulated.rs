@@ -271,7 +271,7 @@ impl World {
                 match fault {
                     Fault::Error(kind) => {
                         self.failures += 1;
-                        Err(io::Error::new(kind, "a fault was asked for"))
+                        Err(io::Error::new(kind, "injected fault"))
                     }
                     Fault::Crash(keep) => {
                         self.crash(keep);

@@ -112,9 +112,9 @@ impl Writing {
 
     fn put_chunk(&mut self) -> Result<(), DiskError> {
         let Directory { files, path } = &self.file.writer.directory;
-        let room = files.room(path).map_err(DiskError::io("look at", path))?;
+        let room = files.room(path).map_err(DiskError::io("read the metadata of", path))?;
         if let Some(room) = room.filter(|room| *room < LEFT_BYTES + self.rest.len() as u64) {
-            let left = format!("{room} bytes are free, and {LEFT_BYTES} are left to the log");
+            let left = format!("{room} bytes are free, and {LEFT_BYTES} are reserved for the log");
             return Err(DiskError::io("write to", &self.file.path)(io::Error::new(io::ErrorKind::StorageFull, left)));
         }
         let mut bytes = Vec::with_capacity(4 + self.rest.len());
@@ -217,9 +217,9 @@ pub(super) fn open(directory: &Directory, last: EntryId, disk: u128) -> Result<K
     let size = handle.length().map_err(&failed)?;
     let mut fixed = [0; FIXED_BYTES];
     if handle.read_at(0, &mut fixed).map_err(&failed)? < FIXED_BYTES || !fixed.starts_with(MAGIC) {
-        return Err(damaged("it does not begin as a snapshot does"));
+        return Err(damaged("it does not start with the magic bytes of a snapshot"));
     }
-    let short = |_| damaged("it ends in its header");
+    let short = |_| damaged("its header is truncated");
     let mut reader = Reader::new(&fixed[MAGIC.len()..]);
     let version = reader.u32("a version").map_err(short)?;
     let owner = reader.digest("a disk's id").map_err(short)?.0;
@@ -227,21 +227,21 @@ pub(super) fn open(directory: &Directory, last: EntryId, disk: u128) -> Result<K
     let last = EntryId { term: reader.u64("a term").map_err(short)?, index: reader.u64("an index").map_err(short)? };
     let meta_length = reader.u32("a length").map_err(short)? as usize;
     if meta_length > META_BYTES_MAX {
-        return Err(damaged("its header holds what it cannot"));
+        return Err(damaged("its header contains an invalid value"));
     }
     let mut all = vec![0; FIXED_BYTES + meta_length + 12];
     if handle.read_at(0, &mut all).map_err(&failed)? < all.len() {
-        return Err(damaged("it ends in its header"));
+        return Err(damaged("its header is truncated"));
     }
     let (head, sum) = all.split_at(all.len() - 4);
     if crc32fast::hash(head).to_le_bytes() != sum {
-        return Err(damaged("its header does not have its checksum"));
+        return Err(damaged("its header checksum does not match"));
     }
     if version != VERSION {
         return Err(DiskError::Version { file: path.to_owned(), came: version, allowed: VERSION });
     }
     if last.index == u64::MAX {
-        return Err(damaged("its header holds what it cannot"));
+        return Err(damaged("its header contains an invalid value"));
     }
     if owner != disk {
         return Err(damaged("it belongs to another disk"));
@@ -251,7 +251,7 @@ pub(super) fn open(directory: &Directory, last: EntryId, disk: u128) -> Result<K
     let chunks = length.div_ceil(CHUNK_BYTES as u64);
     let expected = chunks.checked_mul(4).and_then(|sums| sums.checked_add(length)?.checked_add(all.len() as u64));
     if expected != Some(size) {
-        return Err(damaged("it does not have the length that its header says"));
+        return Err(damaged("its length does not match its header"));
     }
     let head = SnapshotHead { last: (has_last == 1).then_some(last), meta: Bytes::copy_from_slice(meta) };
     let bytes = Arc::new(Content { path: path.to_owned(), handle, content: all.len() as u64, length });
@@ -296,7 +296,7 @@ impl SnapshotBytes for Content {
         for (number, chunk) in (first..).zip(raw.chunks(4 + CHUNK_BYTES)) {
             let (sum, chunk) = chunk.split_at(4);
             if checksum(number, chunk) != sum {
-                let what = "a piece does not have its checksum";
+                let what = "the checksum of a chunk does not match";
                 return Err(DiskError::damaged(&self.path, place_of(number), None, what));
             }
             content.extend_from_slice(chunk);

@@ -180,7 +180,7 @@ impl Writer {
             let told = result.clone();
             // A panic leaves the callback's work in an unknown state, but does not affect the other callbacks.
             if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| done(told))) {
-                let reason = Failure::of_panic("what was told of it", &*panic).message;
+                let reason = Failure::of_panic("the completion callback", &*panic).message;
                 self.fail(&DiskError::Unheard { disk: self.directory.path.clone(), reason });
             }
         }

@@ -168,7 +168,7 @@ async fn a_file_that_is_gone_is_noticed() {
         files.remove(file).expect("it was listed");
     }
     let error = open(&files).expect_err("the log is missing").to_string();
-    assert!(error.contains("all files of the log are gone"), "{error}");
+    assert!(error.contains("all log files are missing"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,7 +176,7 @@ async fn without_its_snapshot_a_log_is_of_no_use() {
     let (files, _) = written();
     files.remove(&Path::new(DIRECTORY).join("snapshot-0000000000000009-0000000000000002")).expect("it is there");
     let error = open(&files).expect_err("the snapshot is missing").to_string();
-    assert!(error.contains("the snapshot that holds what was before the log is missing"), "{error}");
+    assert!(error.contains("the snapshot that covers the entries before the log is missing"), "{error}");
 }
 
 #[cfg(feature = "bugs")]

@@ -55,7 +55,7 @@ async fn an_older_copy_put_back_in_place_is_refused() {
     // The names are there, so the older content is written into the same files.
     files.copy(copy, place);
     let Err(error) = simulated(&files).open("a") else { panic!("an older copy was opened") };
-    assert!(error.to_string().contains("of other files, and these are a copy of them"), "{error}");
+    assert!(error.to_string().contains("with other files, of which these are copies"), "{error}");
     assert!(error.to_string().contains("open it with `moved`"), "{error}");
 }
 
@@ -89,7 +89,7 @@ async fn another_machine_is_refused_unless_it_has_the_name_of_the_old_one() {
     files.set_machine(Some("another image"));
     let refused = open(None).expect_err("it is another machine").to_string();
     assert!(refused.contains("was made on another machine"), "{refused}");
-    assert!(refused.contains("name the machine by `machine`"), "{refused}");
+    assert!(refused.contains("set the machine's name with `machine`"), "{refused}");
     open(Some("one")).expect("it is called so from now on");
     files.set_machine(Some("a third image"));
     open(Some("one")).expect("it is the same");
@@ -138,7 +138,7 @@ fn real_directories_are_told_apart() {
     let Err(error) = FileDisk::new(&path).open("a") else { panic!("it was opened twice") };
     let process = std::process::id();
     let told = format!(
-        "the disk {} is in use by process {process}, which is this one or one in another container: close that node first",
+        "the disk {} is in use by process {process}, which is either this process or one in another container: close that node first",
         path.display()
     );
     assert!(error.to_string().starts_with(&told), "{error}");
