@@ -89,7 +89,7 @@ pub async fn keeps_order(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let heard = settle(&a.port, &mut b, "after").await;
     assert!(!heard.is_empty(), "none of 1000 messages on a live link arrived");
     assert_in_order(&heard);
-    assert!(heard.iter().all(|message| message.from == *a.port.name()), "a message came under another node's name");
+    assert!(heard.iter().all(|message| message.from == *a.port.name()), "a message arrived under another node's name");
 }
 
 /// Checks that a node can send to itself.
@@ -120,7 +120,7 @@ pub async fn broadcasts_to_all_others(fresh: impl AsyncFn() -> Arc<dyn Channel>)
     }
     for heard in &heard {
         assert_in_order(heard);
-        assert!(heard.iter().all(|message| message.from == *a.port.name()), "a broadcast came under another name");
+        assert!(heard.iter().all(|message| message.from == *a.port.name()), "a broadcast arrived under another name");
     }
     let heard = settle(&a.port.clone(), &mut a, "itself").await;
     assert!(heard.is_empty(), "a node heard its own broadcast: {heard:?}");
@@ -141,9 +141,9 @@ pub async fn keeps_messages_apart(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     }
     settle(&a.port, &mut b, "after").await;
     let heard = settle(&a.port, &mut c, "after").await;
-    assert!(heard.is_empty(), "a node heard what was for another: {heard:?}");
+    assert!(heard.is_empty(), "a node received a message addressed to another node: {heard:?}");
     let heard = settle(&a.port.clone(), &mut a, "after").await;
-    assert!(heard.is_empty(), "the sender heard what was for another: {heard:?}");
+    assert!(heard.is_empty(), "the sender received a message addressed to another node: {heard:?}");
 }
 
 /// Checks that a name can be reused, for sending and receiving, after its node was closed or dropped.
@@ -182,7 +182,7 @@ pub async fn closes(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     }
     drained.retain(|message| !is_probe(&message.frame));
     assert_in_order(&drained);
-    assert!(b.inbox.recv().await.is_none(), "an inbox that had ended went on");
+    assert!(b.inbox.recv().await.is_none(), "an inbox delivered a message after it had ended");
 
     b.port.send(a.port.name(), numbered(0));
     b.port.broadcast(numbered(1));

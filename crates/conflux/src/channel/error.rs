@@ -15,7 +15,7 @@ pub enum ChannelError {
         name: Name,
     },
     /// The name is empty or too long.
-    #[error("a node's name has 1 to {NAME_BYTES_MAX} bytes, but {len} bytes came: choose another name")]
+    #[error("a node's name must have 1 to {NAME_BYTES_MAX} bytes, but got {len} bytes: choose another name")]
     BadName {
         /// The length of the requested name, in bytes.
         len: usize,
@@ -76,7 +76,7 @@ mod of_tcp {
             came: String,
         },
         /// A peer's name is invalid.
-        #[error("the name of a peer cannot be: {error}")]
+        #[error("invalid peer name: {error}")]
         BadPeer {
             /// Why the name is invalid.
             error: Box<ChannelError>,
@@ -100,9 +100,9 @@ mod of_tcp {
         },
         /// Other machines could connect to the listen address, and there is no TLS to authenticate them.
         #[error(
-            "{address} can be reached from other machines, and without TLS anyone who reaches it can pose as a node: give \
-             certificates (TcpOptions::tls; --tls-cert, --tls-key and --tls-ca; `conflux tls init` makes some), or say that \
-             the network is safe (TcpOptions::insecure; --insecure), or listen at 127.0.0.1"
+            "{address} can be reached from other machines, and without TLS anyone who reaches it can pose as a node: \
+             give certificates (TcpOptions::tls; --tls-cert, --tls-key and --tls-ca; `conflux tls init` makes some), \
+             or declare the network safe (TcpOptions::insecure; --insecure), or listen at 127.0.0.1"
         )]
         Insecure {
             /// The listen address.
@@ -131,9 +131,9 @@ mod of_tcp {
 
     fn listen_hint(error: &io::Error) -> &'static str {
         match error.kind() {
-            io::ErrorKind::AddrInUse => "another process listens there: end it, or choose another port",
+            io::ErrorKind::AddrInUse => "another process listens there: stop it, or choose another port",
             io::ErrorKind::AddrNotAvailable => {
-                "the address is none of this machine's: listen at one that is, or at 0.0.0.0"
+                "the address does not belong to this machine: listen at one that does, or at 0.0.0.0"
             }
             io::ErrorKind::PermissionDenied => "ports below 1024 are reserved: choose a higher one",
             _ => "choose another address",

@@ -40,7 +40,7 @@ impl Default for Faults {
 impl Faults {
     pub(super) fn assert_valid(&self) {
         for (name, probability) in [("loss", self.loss), ("duplicate", self.duplicate), ("corrupt", self.corrupt)] {
-            assert!((0.0..=1.0).contains(&probability), "Faults::{name} must be 0 to 1, but {probability} came");
+            assert!((0.0..=1.0).contains(&probability), "Faults::{name} must be 0 to 1, but got {probability}");
         }
     }
 

@@ -77,8 +77,8 @@ fn problem(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
-            "the server's certificate was signed by an authority that this node does not know: name the file of that \
-             authority's certificate (--tls-ca)"
+            "the server's certificate was signed by an authority that this node does not know: specify the file with \
+             that authority's certificate (--tls-ca)"
                 .to_owned()
         }
         _ => error.to_string(),

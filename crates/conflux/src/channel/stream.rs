@@ -23,7 +23,7 @@ const ADDRESS_TIME: Duration = Duration::from_secs(3);
 #[cfg(any(feature = "websocket", feature = "redis"))]
 pub(super) async fn connect(address: &str) -> Result<TcpStream, String> {
     let found = lookup_host(address).await.map_err(|error| format!("{address} cannot be resolved: {error}"))?;
-    let mut failed = format!("{address}: it resolves to nothing");
+    let mut failed = format!("{address}: it resolves to no address");
     for socket in found {
         failed = match timeout(ADDRESS_TIME, TcpStream::connect(socket)).await {
             Ok(Ok(stream)) => {

@@ -312,7 +312,7 @@ async fn closing_the_channel_detaches_everyone() {
 }
 
 #[test]
-#[should_panic(expected = "Faults::loss must be 0 to 1, but 1.5 came")]
+#[should_panic(expected = "Faults::loss must be 0 to 1, but got 1.5")]
 fn a_probability_over_one_is_refused() {
     MemoryChannel::new().set_faults(Faults { loss: 1.5, ..Faults::default() });
 }

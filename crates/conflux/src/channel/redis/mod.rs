@@ -64,8 +64,8 @@ const BEAT: &[u8] = b"beat";
 const ESCAPED_FORM: &str = "redis://[USER:PASSWORD@]HOST[:PORT]/[DB]?channel=NAME, where PORT is a number from 1 to 65535, and \
                             #, /, ?, @, : and % in a password are written %23, %2F, %3F, %40, %3A and %25";
 
-const FORM: &str = "redis://[USER:PASSWORD@]HOST[:PORT]/[DB]?channel=NAME, as in redis://127.0.0.1/?channel=words, or \
-                    rediss:// for TLS; the name of letters, digits and -_.:/";
+const FORM: &str = "redis://[USER:PASSWORD@]HOST[:PORT]/[DB]?channel=NAME, as in redis://127.0.0.1/?channel=words, or rediss:// for \
+     TLS; NAME consists of letters, digits and -_.:/";
 
 /// Options for a [`RedisChannel`].
 #[derive(Clone)]
@@ -248,7 +248,7 @@ impl Server {
             None => Ok(Box::new(stream)),
             Some(tls) => match timeout(ANSWER_TIME, tls.connect(stream)).await {
                 Ok(connected) => connected.map_err(|error| format!("{address}: {error}")),
-                Err(_) => Err(format!("{address} took the connection, but does not speak TLS")),
+                Err(_) => Err(format!("{address} accepted the connection, but does not speak TLS")),
             },
         }
     }
@@ -257,7 +257,7 @@ impl Server {
     async fn answered<T>(&self, step: impl Future<Output = RedisResult<T>>) -> Result<T, String> {
         match timeout(ANSWER_TIME, step).await {
             Ok(done) => done.map_err(|error| format!("{}: {}", self.address, told(&error))),
-            Err(_) => Err(format!("{} took the connection, but said nothing", self.address)),
+            Err(_) => Err(format!("{} accepted the connection, but sent nothing", self.address)),
         }
     }
 
@@ -274,8 +274,8 @@ impl Server {
         let address = self.address.clone();
         let caution = is_replica.then(|| {
             format!(
-                "{address} is a replica: nodes that are connected to its primary, or to another replica, do not hear this \
-                 one; give all nodes the address of the primary"
+                "{address} is a replica: nodes that are connected to its primary, or to another replica, do not \
+                 receive this node's messages; give all nodes the address of the primary"
             )
         });
         // Keep the sink alive: dropping it would end the subscription.
@@ -307,7 +307,7 @@ impl Medium for Server {
 /// parse.
 fn told(error: &RedisError) -> String {
     match error.kind() {
-        ErrorKind::Parse => "something answers there that is no Redis server".to_owned(),
+        ErrorKind::Parse => "the server at that address is not a Redis server".to_owned(),
         _ => error.to_string().split_whitespace().collect::<Vec<_>>().join(" "),
     }
 }

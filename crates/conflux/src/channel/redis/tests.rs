@@ -253,5 +253,5 @@ async fn what_is_no_redis_server_is_told_on_one_line() {
     let options = RedisOptions::new(format!("redis://127.0.0.1:{port}/?channel=words")).key(key());
     let attached = RedisChannel::new(options).expect("the options are good").attach("a".into()).await;
     let Err(ChannelError::Unreachable { reason }) = attached else { panic!("nobody is there") };
-    assert_eq!(reason, format!("127.0.0.1:{port}: something answers there that is no Redis server"));
+    assert_eq!(reason, format!("127.0.0.1:{port}: the server at that address is not a Redis server"));
 }

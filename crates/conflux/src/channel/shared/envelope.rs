@@ -76,7 +76,7 @@ pub struct Envelope {
 #[non_exhaustive]
 pub enum EnvelopeError {
     /// The version is not supported, or the bytes are not an envelope.
-    #[error("envelopes of version {VERSION} are understood, but {came} came: run the same release on all nodes")]
+    #[error("envelope version {VERSION} is supported, but got version {came}: run the same release on all nodes")]
     Version {
         /// The first byte received.
         came: u8,
@@ -89,7 +89,8 @@ pub enum EnvelopeError {
     },
     /// The envelope was signed with another key, or modified in transit.
     #[error(
-        "what says to be from {from:?} is not signed with this cluster's key: give all nodes the same key and place"
+        "a message that claims to be from {from:?} is not signed with this cluster's key: give all nodes the same key \
+         and place"
     )]
     Signature {
         /// The claimed sender, which is not verified.
@@ -161,7 +162,7 @@ impl Envelope {
         let rest = &mut &*rest;
         let from = take_name(rest)?;
         if from.is_empty() {
-            return Err(EnvelopeError::Malformed { why: "it is from nobody" });
+            return Err(EnvelopeError::Malformed { why: "it has no sender" });
         }
         let (to, from) = ((!to.is_empty()).then(|| Name::from(to)), Name::from(from));
         let body = bytes.len().checked_sub(TAG_BYTES).ok_or(TOO_SHORT)?;
@@ -169,13 +170,13 @@ impl Envelope {
             return Err(EnvelopeError::Signature { from });
         }
         let kind = KINDS.into_iter().find(|kind| *kind as u8 == bytes[1]);
-        let kind = kind.ok_or(EnvelopeError::Malformed { why: "it is of no known kind" })?;
+        let kind = kind.ok_or(EnvelopeError::Malformed { why: "its kind is unknown" })?;
         let life = rest.try_get_u128_le().map_err(|_| TOO_SHORT)?;
         let number = rest.try_get_u64_le().map_err(|_| TOO_SHORT)?;
         let about = rest.try_get_u128_le().map_err(|_| TOO_SHORT)?;
         let len = rest.len().checked_sub(TAG_BYTES).ok_or(TOO_SHORT)?;
         if len > 0 && kind != Kind::Frame || len > FRAME_BYTES_MAX {
-            return Err(EnvelopeError::Malformed { why: "it carries too much" });
+            return Err(EnvelopeError::Malformed { why: "its payload is too large" });
         }
         let frame = bytes.slice(body - len..body);
         Ok(Envelope { kind, to, from, life, number, about, frame })

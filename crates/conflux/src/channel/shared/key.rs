@@ -79,8 +79,8 @@ impl fmt::Debug for ClusterKey {
 pub enum KeyError {
     /// The key is short enough to be guessed.
     #[error(
-        "a cluster key has at least {KEY_BYTES_MIN} bytes, but {len} came: make one with `openssl rand -hex 32`, the same \
-         for all nodes"
+        "a cluster key must have at least {KEY_BYTES_MIN} bytes, but got {len}: make one with `openssl rand -hex 32`, \
+         and use it on all nodes"
     )]
     TooShort {
         /// The key's length in bytes.
@@ -127,7 +127,7 @@ mod tests {
 
         std::fs::write(&path, "secret\n").expect("it is writable");
         let error = ClusterKey::from_file(&path).expect_err("it is short").to_string();
-        assert!(error.contains("key: a cluster key has at least 16 bytes, but 6 came"), "{error}");
+        assert!(error.contains("key: a cluster key must have at least 16 bytes, but got 6"), "{error}");
         std::fs::write(&path, vec![b'x'; FILE_BYTES_MAX as usize + 1]).expect("it is writable");
         assert!(ClusterKey::from_file(&path).is_err());
         let error = ClusterKey::from_file(directory.path().join("none")).expect_err("it is missing").to_string();

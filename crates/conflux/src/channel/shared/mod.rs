@@ -345,7 +345,7 @@ impl Station {
     fn note(&self, trouble: String) {
         let mut state = lock(&self.state);
         if state.trouble.as_ref() != Some(&trouble) {
-            tracing::warn!(node = &*self.name, "not connected, and it is tried again: {trouble}");
+            tracing::warn!(node = &*self.name, "not connected, retrying: {trouble}");
             state.trouble = Some(trouble);
         }
     }
@@ -390,7 +390,7 @@ async fn keep(station: Arc<Station>, first: Link) {
                 station.note(match error {
                     ChannelError::Unreachable { reason } => reason,
                     _ => format!(
-                        "another process has the name {:?}, and is alive: end one of the two, or give it another name",
+                        "another process has the name {:?}, and is alive: stop one of the two, or give it another name",
                         station.name
                     ),
                 });
@@ -531,7 +531,8 @@ pub enum SharedError {
     /// Other machines could send on the medium, and there is no cluster key to authenticate the nodes.
     #[error(
         "{host} is not this machine, and without a cluster key anyone there can pose as a node: give all nodes one \
-         (--cluster-key-file; `openssl rand -hex 32` makes one), or say that you trust everyone there (--insecure)"
+         (--cluster-key-file; `openssl rand -hex 32` makes one), or declare that you trust everyone there \
+         (--insecure)"
     )]
     NoKey {
         /// The host of the medium.

@@ -40,7 +40,7 @@ pub(super) async fn accept(endpoint: Arc<Endpoint>, listener: Arc<TcpListener>, 
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                let why = format!("no connection can be taken: {error}");
+                let why = format!("cannot accept connections: {error}");
                 if endpoint.is_news("accept", &why) {
                     tracing::warn!(node = &*endpoint.name, "{why}");
                 }
@@ -75,7 +75,7 @@ async fn serve(endpoint: Arc<Endpoint>, stream: TcpStream, from: SocketAddr, ope
                     tracing::warn!(
                         node = &*endpoint.name,
                         peer = &*peer.name,
-                        "what came from {from} is no good: {error}"
+                        "invalid data from {from}: {error}"
                     );
                     return;
                 }
@@ -98,16 +98,16 @@ impl Unwanted {
         match self {
             Unwanted::Stranger(why) => {
                 if endpoint.is_news(&from.ip().to_string(), &why) {
-                    tracing::warn!(node, "a connection from {from} was not taken: {why}");
+                    tracing::warn!(node, "a connection from {from} was not accepted: {why}");
                 }
             }
             // The dialling process has already opened a newer connection.
             Unwanted::Refused { why, stale: true, .. } => {
-                tracing::debug!(node, "a connection from {from} was not taken: {why}");
+                tracing::debug!(node, "a connection from {from} was not accepted: {why}");
             }
             Unwanted::Refused { about, why, .. } => {
                 if endpoint.is_news(&about, &why) {
-                    tracing::error!(node, "a connection from {from} was not taken: {why}");
+                    tracing::error!(node, "a connection from {from} was not accepted: {why}");
                 }
             }
         }
@@ -146,7 +146,7 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
             let about = format!("refused by {}", from.ip());
             return Err(Unwanted::Refused { about, why: format!("it refuses this node: {refusal}"), stale: false });
         }
-        Opening::Welcome(_) => return Err(Unwanted::Stranger("it began with a welcome".into())),
+        Opening::Welcome(_) => return Err(Unwanted::Stranger("it began with a welcome message instead of a hello".into())),
     };
 
     let wanted = async {
@@ -154,16 +154,16 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
             tls.check_name(certificates, &hello.from)?;
         }
         if hello.to != endpoint.name {
-            let reason = format!("{:?} was dialled, but {:?} is here", hello.to, endpoint.name);
+            let reason = format!("{:?} was dialled, but this node is {:?}", hello.to, endpoint.name);
             return Err(Refusal { kind: RefusalKind::WrongName, reason });
         }
         if hello.from == endpoint.name {
-            let reason = format!("{:?} is this node's own name: give one of the two another", hello.from);
+            let reason = format!("{:?} is this node's own name: rename one of the two nodes", hello.from);
             return Err(Refusal { kind: RefusalKind::NameTaken, reason });
         }
         let Some(address) = whole_address(&hello.address, from) else {
             let reason =
-                format!("{:?} says that it is dialled at {:?}, which is no HOST:PORT", hello.from, hello.address);
+                format!("{:?} advertises the address {:?}, which is not HOST:PORT", hello.from, hello.address);
             return Err(Refusal { kind: RefusalKind::Malformed, reason });
         };
         let peer = endpoint.learn(&hello.from, &address, true)?;
@@ -215,8 +215,8 @@ async fn receive(
     loop {
         let due = tokio::select! {
             biased;
-            () = peer.stopped() => return Ok("this node let it go"),
-            _ = &mut claim.superseded => return Ok("a newer one took its place"),
+            () = peer.stopped() => return Ok("this node dropped the peer"),
+            _ = &mut claim.superseded => return Ok("a newer connection replaced it"),
             Some(answer) = claim.asks.recv() => {
                 asked.retain(|(_, answer)| !answer.is_closed());
                 nonce += 1;
@@ -239,7 +239,7 @@ async fn receive(
                 let held = claim.hold(|| good = take_in(endpoint, peer, &mut records, &mut asked));
                 good?;
                 if !held {
-                    return Ok("a newer one took its place");
+                    return Ok("a newer connection replaced it");
                 }
                 continue;
             }
@@ -250,7 +250,7 @@ async fn receive(
         };
         match timeout(silence_max, writing).await {
             Ok(written) => written?,
-            Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "it does not read").into()),
+            Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "the other side is not reading").into()),
         }
     }
 }
@@ -273,7 +273,7 @@ fn take_in(
                 }
             }
             Record::Ask(_) | Record::Introduce(_) => {
-                return Err(LayoutError::Malformed { what: "a record", why: "only who was dialled sends such" });
+                return Err(LayoutError::Malformed { what: "a record", why: "only the accepting side may send this kind" });
             }
         }
     }

@@ -74,7 +74,7 @@ pub fn certificate_name(node: &str) -> CertificateName {
 #[non_exhaustive]
 pub enum TlsError {
     /// A file cannot be read.
-    #[error("{}: {error}; name the file of the {what}", secret::shown(.file))]
+    #[error("{}: {error}; specify the file with the {what}", secret::shown(.file))]
     Read {
         /// The file.
         file: PathBuf,
@@ -94,7 +94,7 @@ pub enum TlsError {
         error: String,
     },
     /// The key does not match the certificate.
-    #[error("{}: not the key of the certificate in {}: give the two that were made together", .key.display(), .cert.display())]
+    #[error("{}: not the key of the certificate in {}: use a matching key and certificate", .key.display(), .cert.display())]
     KeyMismatch {
         /// The key's file.
         key: PathBuf,
@@ -102,7 +102,7 @@ pub enum TlsError {
         cert: PathBuf,
     },
     /// The other nodes would reject the certificate.
-    #[error("{}: {reason} (the authority is that in {})", .cert.display(), .ca.display())]
+    #[error("{}: {reason} (the authority's certificate is in {})", .cert.display(), .ca.display())]
     NotAccepted {
         /// The certificate's file.
         cert: PathBuf,
@@ -120,7 +120,7 @@ pub enum TlsError {
         reason: String,
     },
     /// A reload was requested, but the channel was opened without certificates.
-    #[error("the channel was opened without certificates, and cannot begin with them: restart the node with them")]
+    #[error("the channel was opened without certificates, and cannot enable TLS while it runs: restart the node with them")]
     NotConfigured,
     /// Certificates were given, but the library was built without the `tls` feature.
     #[error("this program was built without TLS: build `conflux` with its feature `tls`")]

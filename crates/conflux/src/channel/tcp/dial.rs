@@ -99,7 +99,7 @@ impl Trouble {
         if refused {
             tracing::error!(node, peer, "no connection: {why}");
         } else {
-            tracing::info!(node, peer, "no connection yet, and it is tried again: {why}");
+            tracing::info!(node, peer, "no connection yet, retrying: {why}");
         }
     }
 }
@@ -134,7 +134,7 @@ async fn open_at(
     let stream = connect(address, patience).await.map_err(Trouble::unreachable)?;
     match timeout(HANDSHAKE_TIME, greet(endpoint, peer, number, stream, address)).await {
         Ok(opened) => opened,
-        Err(_) => Err(Trouble::unreachable(format!("{address} took the connection, but said nothing"))),
+        Err(_) => Err(Trouble::unreachable(format!("{address} accepted the connection, but sent nothing"))),
     }
 }
 
@@ -209,7 +209,7 @@ async fn greet(
         }
         Opening::Refusal(refusal) => Err(Trouble::refused(format!("{address} refuses this node: {refusal}"))),
         Opening::Hello(_) => {
-            Err(Trouble::refused(format!("{address} answered as only one who dials would: it is no conflux node")))
+            Err(Trouble::refused(format!("{address} answered with a hello instead of a welcome: it is not a conflux node")))
         }
     }
 }
@@ -291,7 +291,7 @@ async fn listen(endpoint: &Arc<Endpoint>, peer: &Peer, mut read: ReadHalf<Box<dy
                 Record::Ask(_) => {}
                 Record::Introduce(nodes) => endpoint.introduced(nodes),
                 Record::Frame(_) | Record::Answer(_) => {
-                    return Err(LayoutError::Malformed { what: "a record", why: "only who dials sends such" }.into());
+                    return Err(LayoutError::Malformed { what: "a record", why: "only the dialling side may send this kind" }.into());
                 }
             }
         }

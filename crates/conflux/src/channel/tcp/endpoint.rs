@@ -125,7 +125,7 @@ impl Endpoint {
             let idle = peers.values().find(|peer| peer.is_learned() && peer.is_idle()).map(|peer| peer.name.clone());
             let Some(peer) = idle.filter(|_| from_itself).and_then(|idle| peers.remove(&idle)) else {
                 let reason =
-                    format!("{:?} knows {max} nodes beside those in its options, and takes no more", self.name);
+                    format!("{:?} already knows {max} nodes besides those in its options, and accepts no more", self.name);
                 return Err(Refusal { kind: RefusalKind::TooMany, reason });
             };
             peer.stop();
@@ -260,7 +260,7 @@ impl Port for TcpPort {
                 (false, _) => trouble?,
                 (true, true) => return None,
                 (true, false) => {
-                    format!("{address} is reached, but does not connect to this node at {}", self.0.advertised)
+                    format!("{address} is reachable, but does not connect to this node at {}", self.0.advertised)
                 }
             };
             Some(Trouble::new(Some(name), why))

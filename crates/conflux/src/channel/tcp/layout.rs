@@ -131,17 +131,17 @@ pub struct Refusal {
 #[non_exhaustive]
 pub enum LayoutError {
     /// The magic bytes are wrong, so the other side is not a conflux node.
-    #[error("a connection begins with {MAGIC:02x?}, but {came:02x?} came: what speaks there is no conflux node")]
+    #[error("a connection must begin with {MAGIC:02x?}, but got {came:02x?}: the other side is not a conflux node")]
     Magic {
         /// The first bytes received.
         came: [u8; 4],
     },
     /// The bytes look like the start of a TLS connection.
-    #[error("TLS came where none was expected: give all nodes certificates, or none")]
+    #[error("got an unexpected TLS handshake: give all nodes certificates, or none")]
     Tls,
     /// The protocol version is not supported.
     #[error(
-        "version {VERSION} of the protocol is understood, but version {came} came: run the same release everywhere"
+        "protocol version {VERSION} is supported, but got version {came}: run the same release everywhere"
     )]
     Version {
         /// The received version.
@@ -156,7 +156,7 @@ pub enum LayoutError {
         came: u8,
     },
     /// The announced length exceeds the limit.
-    #[error("{what} has at most {limit} bytes, but {came} were announced")]
+    #[error("{what} may have at most {limit} bytes, but {came} were announced")]
     TooLong {
         /// The item being decoded.
         what: &'static str,

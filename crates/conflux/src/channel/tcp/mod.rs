@@ -210,7 +210,7 @@ impl TcpChannel {
                     return Err(ChannelError::NameTaken { name });
                 }
                 let reason =
-                    format!("{:?} is attached to it, and it serves one node: make a channel for each", attached.name);
+                    format!("{:?} is already attached to it, and it serves only one node: create a channel for each node", attached.name);
                 return Err(ChannelError::Unreachable { reason });
             }
             state.ended.take()

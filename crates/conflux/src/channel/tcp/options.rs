@@ -133,7 +133,7 @@ mod tests {
             (TcpOptions::new("127.0.0.1:70001"), "\"127.0.0.1:70001\""),
             (good().peer("b", "host:0"), "the address of \"b\" is \"host:0\""),
             (good().peer("b", ":7001"), "the address of \"b\" is \":7001\""),
-            (good().peer("", "host:7001"), "1 to 256 bytes, but 0 bytes came"),
+            (good().peer("", "host:7001"), "1 to 256 bytes, but got 0 bytes"),
             (good().advertise("0.0.0.0:1"), "0.0.0.0 stands for all addresses"),
             (good().advertise("nowhere"), "the advertised address is \"nowhere\""),
             (good().queue(QueueLimits { frames_max: 0, bytes_max: 1 }), "frames_max: 0"),

@@ -286,8 +286,8 @@ impl Claim {
             match timeout(ANSWER_TIME, asking).await {
                 Ok(Some(())) => {
                     let reason = format!(
-                        "another process is connected as {:?} from {at}, and alive: end one of the two, or give it \
-                         another name",
+                        "another process is connected as {:?} from {at}, and is alive: stop one of the two, or give \
+                         it another name",
                         peer.name
                     );
                     return Err(Refusal { kind: RefusalKind::NameTaken, reason });
@@ -381,7 +381,7 @@ mod tests {
         first.asks.recv().await.expect("a question").send(()).expect("it is waited for");
         let refusal = taking.await.expect("no panic").expect("the name is taken");
         assert_eq!(refusal.kind, RefusalKind::NameTaken);
-        let reason = "another process is connected as \"b\" from somewhere, and alive: end one of the two, or give it another name";
+        let reason = "another process is connected as \"b\" from somewhere, and is alive: stop one of the two, or give it another name";
         assert_eq!(refusal.reason, reason);
 
         // The first connection no longer answers.

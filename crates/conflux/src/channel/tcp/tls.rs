@@ -256,11 +256,11 @@ fn rustls_text(error: &rustls::Error, certificate: &str) -> String {
                 "cannot verify this node's certificate: another authority of the same name may have signed it"
             }
             AlertDescription::CertificateExpired => "says that this node's certificate has expired",
-            AlertDescription::CertificateRequired => "wants a certificate, and this node shows none",
+            AlertDescription::CertificateRequired => "requires a certificate, but this node presents none",
             AlertDescription::BadCertificate
             | AlertDescription::CertificateUnknown
             | AlertDescription::UnsupportedCertificate
-            | AlertDescription::AccessDenied => "does not take this node's certificate",
+            | AlertDescription::AccessDenied => "does not accept this node's certificate",
             _ => return format!("the other side ended TLS: {alert:?}"),
         },
         rustls::Error::InvalidCertificate(bad) => {
@@ -285,14 +285,14 @@ fn rustls_text(error: &rustls::Error, certificate: &str) -> String {
                 ),
                 // The webpki error is boxed, so match on its text.
                 Bad::Other(_) if error.to_string().contains("CaUsedAsEndEntity") => format!(
-                    "{certificate} is an authority's own, and not a node's: the node's certificate comes first in the file, and \
-                     those between it and the authority follow"
+                    "{certificate} is a CA certificate, not a node's: put the node's certificate first in the file, \
+                     followed by any intermediate certificates"
                 ),
                 _ => format!("{certificate} cannot be used: {error}"),
             };
         }
         rustls::Error::InvalidMessage(_) => "does not speak TLS: give all nodes certificates, or none",
-        rustls::Error::NoCertificatesPresented => "shows no certificate",
+        rustls::Error::NoCertificatesPresented => "presents no certificate",
         _ => return format!("TLS failed: {error}"),
     };
     format!("the other side {what}")

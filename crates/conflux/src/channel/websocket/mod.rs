@@ -209,7 +209,7 @@ impl Room {
                 let reason = response.body().as_deref().map(String::from_utf8_lossy).unwrap_or_default();
                 Err(format!("{address} refuses this node: {}: {}", response.status(), reason.trim()))
             }
-            Err(error) => Err(format!("{address} is no relay: {error}")),
+            Err(error) => Err(format!("{address} is not a relay: {error}")),
         }
     }
 }

@@ -105,15 +105,15 @@ impl RelayOptions {
                 _ => return Err(bad("it must be a room, a space, and a token")),
             };
             if token.len() < TOKEN_BYTES_MIN {
-                return Err(bad("the token has fewer than 16 characters: draw a longer one"));
+                return Err(bad("the token has fewer than 16 characters: generate a longer one"));
             }
             if self.tokens.as_ref().is_some_and(|tokens| tokens.contains_key(room.trim_matches('/'))) {
-                return Err(bad("the room had a token already: take one of the two lines away"));
+                return Err(bad("the room already has a token: remove one of the two lines"));
             }
             self = self.room(room, token);
         }
         if self.tokens.as_ref().is_some_and(BTreeMap::is_empty) {
-            let what = "there is no room in it: write a line `ROOM TOKEN` for each";
+            let what = "the file lists no rooms: write a line `ROOM TOKEN` for each room";
             return Err(RelayError::BadLine { file: file(), line: 1, what });
         }
         Ok(self)
@@ -178,8 +178,8 @@ pub enum RelayError {
     },
     /// Other machines could reach the relay, and there are no tokens.
     #[error(
-        "{address} can be reached from other machines: give the rooms tokens (--token-file), or say that anyone who reaches it \
-         may use it (--insecure), or listen at 127.0.0.1"
+        "{address} can be reached from other machines: give the rooms tokens (--token-file), or allow anyone who \
+         reaches it to use it (--insecure), or listen at 127.0.0.1"
     )]
     Insecure {
         /// The listen address.
@@ -266,14 +266,14 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!("no connection can be taken: {error}");
+                tracing::warn!("cannot accept connections: {error}");
                 sleep(EXHAUSTED_PAUSE).await;
                 continue;
             }
         };
         // Drop the connection instead of waiting for a slot, so that slow handshakes do not block the accept loop.
         let Ok(waiting) = doorstep.clone().try_acquire_owned() else {
-            tracing::debug!("{from} is let go: {HANDSHAKES_MAX} handshakes are under way");
+            tracing::debug!("dropped the connection from {from}: {HANDSHAKES_MAX} handshakes are already in progress");
             continue;
         };
         let server = server.clone();
@@ -282,12 +282,12 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
             drop(waiting);
             match welcomed {
                 Err(_) => tracing::debug!("{from} did not finish the handshake"),
-                Ok(Err(error)) => tracing::info!("{from} was not let in: {error}"),
-                Ok(Ok(None)) => tracing::debug!("{from} asked by HTTP, and was answered"),
+                Ok(Err(error)) => tracing::info!("{from} was rejected: {error}"),
+                Ok(Ok(None)) => tracing::debug!("answered a plain HTTP request from {from}"),
                 Ok(Ok(Some((socket, Entry { room, name, seat, inbox })))) => {
-                    tracing::info!(room, node = &*name, guests = server.rooms.guests(), "{from} came");
+                    tracing::info!(room, node = &*name, guests = server.rooms.guests(), "{from} connected");
                     let end = attend(socket, seat, inbox).await;
-                    tracing::info!(room, node = &*name, "{from} went: {}", end.err().unwrap_or_default());
+                    tracing::info!(room, node = &*name, "{from} disconnected: {}", end.err().unwrap_or_default());
                 }
             }
         });
@@ -328,11 +328,11 @@ impl Server {
     fn admit(&self, path: &str, headers: &HeaderMap) -> Result<Entry, (StatusCode, &'static str)> {
         // Browsers send `Origin`, and nodes do not. A web page could otherwise reach a local relay that has no tokens.
         if headers.contains_key("Origin") {
-            return Err((StatusCode::FORBIDDEN, "pages in a browser are not let in"));
+            return Err((StatusCode::FORBIDDEN, "connections from browser pages are not allowed"));
         }
         let room = path.trim_matches('/');
         if room.is_empty() || path.len() > ROOM_BYTES_MAX {
-            return Err((StatusCode::NOT_FOUND, "a room is named by the path, as in /words"));
+            return Err((StatusCode::NOT_FOUND, "the path must name a room, as in /words"));
         }
         if let Some(tokens) = &self.options.tokens {
             let shown = headers.get("Authorization").and_then(|value| value.to_str().ok());
@@ -340,14 +340,14 @@ impl Server {
             let good = tokens.get(room).is_some_and(|token| token.as_bytes().ct_eq(shown.as_bytes()).into());
             if !good {
                 // An unknown room gets the same answer.
-                return Err((StatusCode::UNAUTHORIZED, "the token is not that of the room"));
+                return Err((StatusCode::UNAUTHORIZED, "the token is not valid for this room"));
             }
         }
         let name = headers.get(NODE_HEADER).map(|value| value.as_bytes()).unwrap_or_default();
         let name = from_hex(name).ok_or((StatusCode::BAD_REQUEST, "the node's name is not in hexadecimal digits"))?;
         // A node without a name would receive messages meant for others.
         if name.is_empty() {
-            return Err((StatusCode::BAD_REQUEST, "the node does not say its name"));
+            return Err((StatusCode::BAD_REQUEST, "the node did not send its name"));
         }
         let entered = self.rooms.enter(room, name.clone());
         let (seat, inbox) = entered.map_err(|full| (StatusCode::SERVICE_UNAVAILABLE, full))?;
@@ -422,7 +422,7 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
                 Ok(None) => return Ok(()),
                 Ok(Some(Err(error))) => return Err(error.to_string()),
                 Ok(Some(Ok(Message::Binary(bytes)))) if !seat.pass_on(&bytes) => {
-                    return Err("what it sent is none of ours".to_owned());
+                    return Err("it sent a message that is not a conflux envelope".to_owned());
                 }
                 Ok(Some(Ok(_))) => {}
             }
@@ -444,7 +444,7 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
             let sending = send_with_more(&mut sink, first, &mut inbox);
             match timeout(SILENCE_MAX, sending).await {
                 Ok(sent) => sent.map_err(|error| error.to_string())?,
-                Err(_) => return Err("it does not read".to_owned()),
+                Err(_) => return Err("the other side is not reading".to_owned()),
             }
         }
     };

@@ -59,10 +59,10 @@ impl Rooms {
         let (deliver, inbox) = Inbox::within(InboxLimits::default(), Some(self.waiting.clone()));
         let mut inner = lock(&self.inner);
         if inner.guests() >= self.connections_max {
-            return Err("there are as many connections as the relay takes");
+            return Err("the relay has reached its connection limit");
         }
         if inner.rooms.get(room).map_or(0, BTreeMap::len) >= self.guests_max {
-            return Err("there are as many in the room as the relay takes");
+            return Err("the room has reached the relay's limit of nodes per room");
         }
         inner.entered += 1;
         let number = inner.entered;

@@ -74,7 +74,7 @@ async fn rooms_keep_apart_and_tokens_let_in() {
         let mut options = WebsocketOptions::new(format!("ws://{address}/{path}")).key(key());
         options.token = token.map(String::from);
         let error = channel(options).attach("d".into()).await.err().expect("it is not let in").to_string();
-        assert!(error.contains("refuses this node: 401 Unauthorized: the token is not that of the room"), "{error}");
+        assert!(error.contains("refuses this node: 401 Unauthorized: the token is not valid for this room"), "{error}");
     }
 }
 
@@ -220,9 +220,9 @@ async fn bad_options_say_what_came_and_what_is_allowed() {
         ("# ours\nwords 0123456789abcdef\n\ngames open too\n", 4, "it must be a room, a space, and a token"),
         ("words 0123456789abcdef # ours", 1, "it must be a room"),
         ("words 0123456789#abcdef", 0, ""),
-        ("# none yet\n", 1, "there is no room"),
+        ("# none yet\n", 1, "the file lists no rooms"),
         ("words 0123456789abcde", 1, "the token has fewer than 16 characters"),
-        ("words 0123456789abcdef\n/words 0123456789abcdeF", 2, "the room had a token already"),
+        ("words 0123456789abcdef\n/words 0123456789abcdeF", 2, "the room already has a token"),
     ] {
         std::fs::write(&path, text).expect("it is writable");
         let read = RelayOptions::new("0.0.0.0:0").rooms_from_file(&path);
@@ -312,7 +312,7 @@ async fn a_room_is_full_for_itself_only() {
     let ours = channel(options(relay.local_address()).key(key()));
     let _a = attach(&ours, "a").await;
     let error = ours.attach("b".into()).await.err().expect("it is full").to_string();
-    assert!(error.contains("503") && error.contains("as many in the room"), "{error}");
+    assert!(error.contains("503") && error.contains("limit of nodes per room"), "{error}");
     let other = channel(WebsocketOptions::new(format!("ws://{}/games", relay.local_address())).key(key()));
     attach(&other, "b").await;
 }

@@ -61,7 +61,7 @@ async fn a_bad_header_ends_the_connection_before_anything_is_held() {
         until(&channel, "stranger", |status| !status.hears).await;
     }
     let too_long = (&b"cflx\x01\x01\xff\xff"[..], "at most 2048 bytes, but 65535 were announced");
-    let stranger = (&b"GET / HTTP/1.1\r\n\r\n"[..], "what speaks there is no conflux node");
+    let stranger = (&b"GET / HTTP/1.1\r\n\r\n"[..], "the other side is not a conflux node");
     for (bytes, reason) in [too_long, stranger] {
         let mut raw = Raw::connect(&channel).await;
         raw.write(bytes).await;

@@ -152,7 +152,7 @@ async fn no_more_are_learned_than_there_is_room_for_and_the_idle_make_room() {
     let (_c, welcome) = Raw::greet(&channel, "c", "a", 1, 1).await;
     assert!(matches!(welcome, Opening::Welcome(_)));
     let (_, refused) = Raw::greet(&channel, "d", "a", 1, 1).await;
-    assert_eq!(refusal(refused).reason, "\"a\" knows 2 nodes beside those in its options, and takes no more");
+    assert_eq!(refusal(refused).reason, "\"a\" already knows 2 nodes besides those in its options, and accepts no more");
     drop(b);
     until(&channel, "b", |status| !status.hears).await;
     let (_d, welcome) = Raw::greet(&channel, "d", "a", 1, 1).await;
@@ -165,7 +165,7 @@ async fn a_channel_serves_one_node_and_is_closed_once() {
     let channel = bind(loopback()).await;
     let a = attach(&channel, "a").await;
     let other = channel.attach("b".into()).await.err().expect("there is one");
-    assert!(other.to_string().contains("\"a\" is attached to it"), "{other}");
+    assert!(other.to_string().contains("\"a\" is already attached to it"), "{other}");
     drop(a);
     let mut b = attach(&channel, "b").await;
     let address = channel.local_address();
@@ -198,7 +198,7 @@ async fn an_address_in_use_is_an_error_that_says_so() {
     let error = TcpChannel::bind(TcpOptions::new(taken.local_address().to_string())).await.expect_err("it is taken");
     let expected = format!("cannot listen at {}: ", taken.local_address());
     assert!(error.to_string().starts_with(&expected), "{error}");
-    assert!(error.to_string().ends_with("another process listens there: end it, or choose another port"), "{error}");
+    assert!(error.to_string().ends_with("another process listens there: stop it, or choose another port"), "{error}");
 }
 
 #[tokio::test]

@@ -97,7 +97,7 @@ async fn a_connection_on_which_nothing_comes_is_given_up_by_both_sides() {
     assert!(matches!(welcome, Opening::Welcome(_)));
     until(&channel, "b", |status| status.connections == 1 && !status.sends && !status.hears).await;
     // The operating system accepts the next connection, but nothing answers on it.
-    trouble(&channel, "b", "said nothing").await;
+    trouble(&channel, "b", "sent nothing").await;
 }
 
 /// Accepts a connection from `a`, acting as `b`.

@@ -29,13 +29,13 @@ async fn another_node_at_the_address_is_refused_and_both_log_it_once() {
     let a = attach(&channel_a, "a").await;
     let trouble = trouble(&channel_a, "b", "refuses").await;
     let address = channel_c.local_address();
-    assert_eq!(trouble, format!("{address} refuses this node: \"b\" was dialled, but \"c\" is here"));
+    assert_eq!(trouble, format!("{address} refuses this node: \"b\" was dialled, but this node is \"c\""));
     // Wait for several attempts. Each failed attempt drops the queued frames, which makes it observable.
     for attempt in 1..=3 {
         a.port.send(&"b".into(), "x".into());
         until(&channel_a, "b", |status| status.frames_lost >= attempt).await;
     }
-    let lines = lines_with(&log, "\"b\" was dialled, but \"c\" is here");
+    let lines = lines_with(&log, "\"b\" was dialled, but this node is \"c\"");
     assert_eq!(lines.len(), 2, "{lines:#?}");
     assert!(lines.iter().any(|line| line.contains("node=\"a\"") && line.contains("ERROR")), "{lines:#?}");
     assert!(lines.iter().any(|line| line.contains("node=\"c\"") && line.contains("ERROR")), "{lines:#?}");
@@ -71,11 +71,11 @@ async fn another_version_is_refused_both_ways() {
         let refused = refusal(raw.opening().await);
         assert_eq!(refused.kind, RefusalKind::Version);
         let expected =
-            "\"a\" says: version 1 of the protocol is understood, but version 2 came: run the same release everywhere";
+            "\"a\" says: protocol version 1 is supported, but got version 2: run the same release everywhere";
         assert_eq!(refused.reason, expected);
         raw.closed().await;
     }
-    assert_eq!(lines_with(&log, "version 2 came").len(), 1, "once, not for every retry");
+    assert_eq!(lines_with(&log, "got version 2").len(), 1, "once, not for every retry");
 
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     channel.set_peer("b", listener.local_addr().expect("it is bound").to_string()).expect("it is good");

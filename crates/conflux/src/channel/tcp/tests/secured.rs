@@ -181,7 +181,7 @@ async fn one_with_certificates_and_one_without_say_what_is_wrong() {
     let (secured, _a) = listening(authority.files("a")).await;
     let plain = bind(loopback().peer("a", secured.local_address().to_string())).await;
     let _b = attach(&plain, "b").await;
-    trouble(&plain, "a", "TLS came where none was expected: give all nodes certificates, or none").await;
+    trouble(&plain, "a", "got an unexpected TLS handshake: give all nodes certificates, or none").await;
 
     let plain = bind(loopback()).await;
     let _a = attach(&plain, "a").await;
@@ -241,9 +241,9 @@ async fn bad_files_are_named() {
         (
             TlsFiles { cert: missing.clone(), ..good.clone() },
             "missing.pem: No such file",
-            "name the file of the certificate",
+            "specify the file with the certificate",
         ),
-        (TlsFiles { key: missing, ..good.clone() }, "missing.pem: No such file", "name the file of the key"),
+        (TlsFiles { key: missing, ..good.clone() }, "missing.pem: No such file", "specify the file with the key"),
         (
             TlsFiles { cert: empty.clone(), ..good.clone() },
             "empty.pem: cannot be used as certificate: ",
@@ -252,7 +252,7 @@ async fn bad_files_are_named() {
         (TlsFiles { key: empty.clone(), ..good.clone() }, "empty.pem: cannot be used as key: ", "BEGIN PRIVATE KEY"),
         (TlsFiles { ca: empty, ..good.clone() }, "empty.pem: cannot be used as certificate of an authority: ", "BEGIN"),
         (TlsFiles { cert: broken, ..good.clone() }, "broken.pem: cannot be used as certificate: ", "line 1 is damaged"),
-        (TlsFiles { key: other.key, ..good.clone() }, "not the key of the certificate in", "made together"),
+        (TlsFiles { key: other.key, ..good.clone() }, "not the key of the certificate in", "a matching key"),
         (TlsFiles { ca: stranger, ..good }, "signed by an authority that this node does not know", "stranger.pem"),
     ];
     for (files, expected, more) in cases {
