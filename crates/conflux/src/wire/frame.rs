@@ -114,20 +114,21 @@ impl Frame {
 pub enum FrameError {
     /// The frame is shorter than a header.
     #[error(
-        "a frame has at least {HEADER_BYTES} bytes, but {len} came: the channel cut it, or the sender is no conflux node"
+        "a frame must have at least {HEADER_BYTES} bytes, but got {len}: the channel truncated it, or the sender is \
+         not a conflux node"
     )]
     TooShort {
         /// The frame's length.
         len: usize,
     },
     /// The magic byte is wrong.
-    #[error("a frame begins with {MAGIC:#04x}, but {came:#04x} came: the sender is no conflux node")]
+    #[error("a frame must begin with {MAGIC:#04x}, but got {came:#04x}: the sender is not a conflux node")]
     Magic {
         /// The first byte.
         came: u8,
     },
     /// The layout version is not supported.
-    #[error("frames of version {supported} are understood, but version {came} came: run the same release on all nodes")]
+    #[error("frame version {supported} is supported, but got version {came}: run the same release on all nodes")]
     Version {
         /// The frame's version.
         came: u8,
@@ -135,7 +136,7 @@ pub enum FrameError {
         supported: u8,
     },
     /// The payload is longer or shorter than the header says.
-    #[error("a frame announced {announced} bytes of payload, but {came} came: the channel cut or joined frames")]
+    #[error("a frame announced {announced} bytes of payload, but got {came}: the channel truncated or joined frames")]
     Length {
         /// The payload length in the header.
         announced: u32,
@@ -144,7 +145,7 @@ pub enum FrameError {
     },
     /// The checksum does not match: the bytes were modified in transit.
     #[error(
-        "a frame's checksum is {announced:#010x}, but its bytes give {computed:#010x}: they were changed on the way"
+        "a frame's checksum is {announced:#010x}, but its bytes give {computed:#010x}: they were changed in transit"
     )]
     Checksum {
         /// The checksum in the header.
@@ -153,7 +154,7 @@ pub enum FrameError {
         computed: u32,
     },
     /// The flags have no meaning in this version.
-    #[error("a frame has the flags {came:#x}, which mean nothing in version {VERSION}: the sender is broken")]
+    #[error("a frame has the flags {came:#x}, which are not defined in version {VERSION}: the sender is broken")]
     Flags {
         /// The frame's flags.
         came: u32,
@@ -167,7 +168,7 @@ pub enum FrameError {
         limit: usize,
     },
     /// The chunk's index, count and length are inconsistent.
-    #[error("chunk {index} of {count} with {len} of {total} bytes came, which cannot be: the sender is broken")]
+    #[error("got an invalid chunk {index} of {count} with {len} of {total} bytes: the sender is broken")]
     Chunk {
         /// The chunk's index.
         index: u32,
@@ -180,7 +181,8 @@ pub enum FrameError {
     },
     /// The chunk contradicts the earlier chunks of its message.
     #[error(
-        "chunk {index} of message {id} contradicts the chunks before it: the sender is broken, or two have one name"
+        "chunk {index} of message {id} contradicts the chunks before it: the sender is broken, or two nodes have the \
+         same name"
     )]
     Mismatch {
         /// The message's id.

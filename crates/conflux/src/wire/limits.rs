@@ -60,7 +60,7 @@ impl Limits {
 
 /// A limit is outside its valid range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the wire limit {name} must be {least} to {most}, but {came} came")]
+#[error("the wire limit {name} must be {least} to {most}, but got {came}")]
 pub struct LimitsError {
     /// The name of the limit.
     pub name: &'static str,
@@ -92,6 +92,6 @@ mod tests {
             assert!(bad.check().is_err(), "{bad:?}");
         }
         let error = bad[0].check().unwrap_err().to_string();
-        assert_eq!(error, "the wire limit chunk_bytes must be 1 to 4294967295, but 0 came");
+        assert_eq!(error, "the wire limit chunk_bytes must be 1 to 4294967295, but got 0");
     }
 }

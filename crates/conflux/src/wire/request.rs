@@ -21,18 +21,19 @@ pub enum RequestError {
     #[error("the other node refused the request: {0}")]
     Refused(String),
     /// This node's wire was closed before an answer arrived. The other node may or may not have received the request.
-    #[error("the node was closed before an answer came: open it again to ask again")]
+    #[error("the node was closed before an answer arrived: open it again and retry")]
     Closed,
     /// Too many requests are pending. This one was not sent.
     #[error(
-        "{limit} requests wait for an answer already, and this one was not sent: wait for some, or raise requests_max"
+        "{limit} requests are already waiting for an answer, so this one was not sent: wait for some to finish, or \
+         raise requests_max"
     )]
     Overloaded {
         /// The maximum number of pending requests.
         limit: usize,
     },
     /// The body is over the limit. The request was not sent.
-    #[error("a request has at most {limit} bytes, but {len} came: send less, or raise message_bytes_max on all nodes")]
+    #[error("a request may have at most {limit} bytes, but got {len}: send less, or raise message_bytes_max on all nodes")]
     TooLarge {
         /// The body's length.
         len: usize,

@@ -329,7 +329,7 @@ fn refused_frames_are_counted_by_reason() {
 }
 
 #[test]
-#[should_panic(expected = "the wire limit chunk_bytes must be 1 to 4294967295, but 0 came")]
+#[should_panic(expected = "the wire limit chunk_bytes must be 1 to 4294967295, but got 0")]
 fn limits_that_cannot_work_are_refused() {
     Wire::new(Tape::new("a"), Limits { chunk_bytes: 0, ..LIMITS });
 }
