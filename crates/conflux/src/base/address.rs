@@ -31,7 +31,7 @@ pub enum AddressError {
     #[error("it is empty: write HOST:PORT, as in 127.0.0.1:7001")]
     Empty,
     /// The scheme is not the expected one.
-    #[error("{came}:// is not spoken here: write {wanted}://{rest}, or the same without {wanted}://")]
+    #[error("{came}:// is not supported here: write {wanted}://{rest}, or the same without {wanted}://")]
     Scheme {
         /// The given scheme.
         came: String,
@@ -41,7 +41,7 @@ pub enum AddressError {
         rest: String,
     },
     /// An IPv6 address has no brackets, so its last group cannot be distinguished from a port.
-    #[error("an IPv6 address stands in brackets: write {0}")]
+    #[error("an IPv6 address must be in brackets: write {0}")]
     Brackets(String),
     /// There is a port but no host.
     #[error(
@@ -52,18 +52,18 @@ pub enum AddressError {
     #[error("it has no port: write {0}:PORT")]
     NoPort(String),
     /// The port is invalid.
-    #[error("{0:?} is no port: it is a number from 1 to 65535")]
+    #[error("{0:?} is not a port: it must be a number from 1 to 65535")]
     BadPort(String),
     /// The host is invalid.
     #[error(
-        "it names no host that there can be: write HOST:PORT, as in 10.0.0.2:7001, node-b.example:7001 or [::1]:7001"
+        "the host is invalid: write HOST:PORT, as in 10.0.0.2:7001, node-b.example:7001 or [::1]:7001"
     )]
     BadHost,
     /// The text contains more than one address.
-    #[error("it is more than one address, and one is wanted")]
+    #[error("it is more than one address, but only one is allowed")]
     Several,
     /// The address contains a user name or a password.
-    #[error("it has a name or a password before @, which are not taken")]
+    #[error("it has a user name or a password before @, which is not supported")]
     Password,
     /// The host is an unspecified address, such as `0.0.0.0`, which cannot be dialled.
     #[error(
@@ -261,24 +261,24 @@ mod tests {
             (":7001", "write 127.0.0.1:7001 for this machine alone"),
             ("*:7001", "0.0.0.0:7001 for all"),
             ("10.0.0.2", "it has no port: write 10.0.0.2:PORT"),
-            ("99999", "\"99999\" is no port"),
-            ("1:7001", "names no host"),
+            ("99999", "\"99999\" is not a port"),
+            ("1:7001", "the host is invalid"),
             ("[::1]", "it has no port: write [::1]:PORT"),
-            ("10.0.0.2:0", "\"0\" is no port"),
-            ("10.0.0.2:70001", "\"70001\" is no port"),
-            ("10.0.0.2:", "\"\" is no port"),
+            ("10.0.0.2:0", "\"0\" is not a port"),
+            ("10.0.0.2:70001", "\"70001\" is not a port"),
+            ("10.0.0.2:", "\"\" is not a port"),
             ("::1:8001", "write [::1]:8001"),
             ("2001:db8::5:8001", "write [2001:db8::5]:8001"),
             ("fe80::1", "write [fe80::1]:PORT"),
-            ("a:b:c", "names no host"),
-            ("[::1:7001", "names no host"),
-            ("[node-b]:7001", "names no host"),
-            ("“node”:7001", "names no host"),
-            ("http://node-b:7001", "http:// is not spoken here: write tcp://node-b:7001, or"),
+            ("a:b:c", "the host is invalid"),
+            ("[::1:7001", "the host is invalid"),
+            ("[node-b]:7001", "the host is invalid"),
+            ("“node”:7001", "the host is invalid"),
+            ("http://node-b:7001", "http:// is not supported here: write tcp://node-b:7001, or"),
             ("node-b:7001 node-c:7001", "more than one address"),
             ("node-b:7001;node-c:7001", "more than one address"),
             ("tcp://node-b:7001/words", "something follows the port: write tcp://node-b:7001"),
-            ("tcp://me:hunter2@node-b:7001", "a name or a password"),
+            ("tcp://me:hunter2@node-b:7001", "a user name or a password"),
             ("ws://node-b:7001/words?token=hunter2", "write tcp://node-b:7001/words, or"),
         ] {
             let error = Address::socket(text, "tcp", false).expect_err(text).to_string();

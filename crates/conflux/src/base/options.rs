@@ -83,8 +83,8 @@ impl Timing {
         // A slightly late heartbeat must not depose the leader.
         if heartbeat + (heartbeat / 5).max(Duration::from_millis(1)) >= max / 2 {
             let allowed = format!(
-                "half of it must be above the heartbeat interval, which is {heartbeat:?}, and a fifth more: a leader \
-                 must be heard before its lease ends"
+                "half of it must exceed the heartbeat interval, which is {heartbeat:?}, by more than a fifth: a \
+                 leader must be heard before its lease ends"
             );
             return Err(BadOption::time("election_timeout_max", max, allowed));
         }

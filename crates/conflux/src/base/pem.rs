@@ -25,16 +25,16 @@ const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
 const KINDS: [(&str, &str); 13] = [
     ("CERTIFICATE", "a certificate"),
     ("X509 CERTIFICATE", "a certificate"),
-    ("TRUSTED CERTIFICATE", "a certificate with OpenSSL's trust settings, which `openssl x509 -in FILE` takes off"),
+    ("TRUSTED CERTIFICATE", "a certificate with OpenSSL's trust settings, which `openssl x509 -in FILE` removes"),
     ("PRIVATE KEY", "a private key"),
     ("EC PRIVATE KEY", "a private key"),
     ("RSA PRIVATE KEY", "a private key"),
     ("ENCRYPTED PRIVATE KEY", "a private key with a passphrase"),
     ("DSA PRIVATE KEY", "a DSA key, which TLS does not use any more"),
-    ("OPENSSH PRIVATE KEY", "a key of OpenSSH, which is not for certificates"),
+    ("OPENSSH PRIVATE KEY", "an OpenSSH key, which cannot be used with certificates"),
     ("PUBLIC KEY", "a public key"),
     ("CERTIFICATE REQUEST", "a request for a certificate, which an authority has yet to sign"),
-    ("X509 CRL", "a list of revoked certificates, which nodes do not look at"),
+    ("X509 CRL", "a list of revoked certificates, which nodes do not check"),
     ("PKCS7", "a PKCS #7 bundle, which `openssl pkcs7 -print_certs -in FILE` unpacks"),
 ];
 
@@ -61,7 +61,8 @@ pub enum PemError {
     },
     /// A section holds certificates in an unsupported form. Skipping it would silently omit them.
     #[error(
-        "the section that begins at line {line} is no plain certificate and is not read: it is {found}. Convert it, or take it out"
+        "the section that begins at line {line} is not a plain certificate and cannot be read: it is {found}. Convert \
+         or remove it"
     )]
     NotRead {
         /// The line at which the section begins, from 1.
@@ -77,8 +78,8 @@ pub enum PemError {
     },
     /// The key is encrypted, and a node cannot ask for a passphrase.
     #[error(
-        "the key has a passphrase, and a node cannot ask for it: write the key without one, by `openssl pkey -in FILE -out \
-         NEW`, and let only the node's user read it"
+        "the key has a passphrase, and a node cannot ask for it: write the key without one, using `openssl pkey -in \
+         FILE -out NEW`, and let only the node's user read it"
     )]
     Passphrase,
     /// The cryptography provider does not accept the key.
@@ -91,7 +92,7 @@ struct Instead<'a>(&'a [&'static str]);
 
 impl fmt::Display for Instead<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_empty() { Ok(()) } else { write!(f, ", but {}", self.0.join(" and ")) }
+        if self.0.is_empty() { Ok(()) } else { write!(f, "; it contains {}", self.0.join(" and ")) }
     }
 }
 
@@ -152,7 +153,7 @@ fn missing(wanted: &'static str, text: &str, sections: &[Section<'_>]) -> PemErr
     let mut found: Vec<&str> = sections.iter().filter_map(Section::kind).collect();
     found.dedup();
     if text.trim_start().starts_with(BEGIN_IN_BASE64) {
-        found.push("the same encoded with base64 once more, which `base64 -d FILE` undoes");
+        found.push("PEM data encoded with base64 once more, which `base64 -d FILE` undoes");
     }
     PemError::Missing { wanted, found }
 }
@@ -169,7 +170,7 @@ pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErr
     // Keys and revocation lists are safe to ignore, but certificates in another form would be silently omitted.
     let holds_more = |section: &Section<'_>| matches!(section.label, "TRUSTED CERTIFICATE" | "PKCS7");
     if let Some(section) = others.iter().find(|section| !certificates.is_empty() && holds_more(section)) {
-        let found = section.kind().unwrap_or("of a kind that has no use here");
+        let found = section.kind().unwrap_or("of an unsupported kind");
         return Err(PemError::NotRead { line: section.line, found });
     }
     let read = certificates.into_iter().map(|section| {
@@ -268,7 +269,7 @@ mod tests {
             let error = certificates(format!("{one}{unread}").as_bytes()).expect_err(label).to_string();
             let line = one.lines().count() + 1;
             assert!(
-                error.contains(&format!("begins at line {line} is no plain certificate and is not read")),
+                error.contains(&format!("begins at line {line} is not a plain certificate and cannot be read")),
                 "{error}"
             );
         }
@@ -291,8 +292,8 @@ mod tests {
             // Only the identifier of the curve.
             (section("PRIVATE KEY", "MAcGBSuBBAAj"), "the curve P-521, which is not supported: a key must be"),
             (section("PRIVATE KEY", &secret[..40]), "the key is damaged, or of a kind"),
-            (section("OPENSSH PRIVATE KEY", &secret), "no -----BEGIN PRIVATE KEY----- in it, but a key of OpenSSH"),
-            (certificate(), "no -----BEGIN PRIVATE KEY----- in it, but a certificate"),
+            (section("OPENSSH PRIVATE KEY", &secret), "no -----BEGIN PRIVATE KEY----- in it; it contains an OpenSSH key"),
+            (certificate(), "no -----BEGIN PRIVATE KEY----- in it; it contains a certificate"),
             (secret.clone(), "no -----BEGIN PRIVATE KEY----- in it"),
             ("LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0t".into(), "once more, which `base64 -d FILE` undoes"),
         ];

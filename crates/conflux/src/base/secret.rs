@@ -53,7 +53,7 @@ pub fn read(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     if let Some(mode) = mode_for_others(&file.metadata()?) {
         tracing::warn!(
-            "{}: others than its owner can read the secret in it (mode {mode:o}); `chmod 600` it",
+            "{}: users other than its owner can read the secret in it (mode {mode:o}); `chmod 600` it",
             path.display()
         );
     }
@@ -85,8 +85,8 @@ pub(crate) enum Comments {
 pub(crate) fn warn_of_marks(path: &Path, text: &str, comments: Comments) {
     for (line, what) in marks(text, comments) {
         tracing::warn!(
-            "{}: line {line}: {what} part of the secret: if that is not meant, write the secret alone, in the files of all that \
-             share it at once",
+            "{}: line {line}: {what} part of the secret: if that is not intended, write only the secret, and change \
+             the files of all that share it at the same time",
             path.display()
         );
     }
@@ -127,7 +127,8 @@ pub fn read_token(path: impl AsRef<Path>) -> io::Result<String> {
     match (words.next(), words.next()) {
         (None, _) => bad("there is no token in it"),
         (Some(_), Some(_)) => bad(
-            "there is more in it than one token: leave out the rest, as the room in a line ROOM TOKEN of the relay's file",
+            "it contains more than one token: remove the rest, such as the room in a line ROOM TOKEN from the relay's \
+             file",
         ),
         (Some(token), None) if !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
             bad("the token has characters other than visible ASCII")
@@ -207,8 +208,8 @@ mod tests {
         }
         let wrong: [(&[u8], &str); 5] = [
             (b"\n", "there is no token"),
-            (b"words hunter2\n", "more in it than one token"),
-            (b"hunter2\nhunter3\n", "more in it than one token"),
+            (b"words hunter2\n", "more than one token"),
+            (b"hunter2\nhunter3\n", "more than one token"),
             ("hunter2é".as_bytes(), "visible ASCII"),
             (b"hunter2\xff", "not UTF-8 text at line 1, column 8"),
         ];
