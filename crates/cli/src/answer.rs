@@ -82,7 +82,7 @@ fn outcome_value(key: &str, of: &str, outcome: JsonOutcome) -> Value {
             json!({key: of, "index": index, "not_visible": request_id})
         }
         JsonOutcome::Forgotten => {
-            json!({key: of, "error": "it is over: it took effect or never will, and which of both is not known any more"})
+            json!({key: of, "error": "the call has ended: it either took effect or never will, but the outcome is no longer known"})
         }
         JsonOutcome::Undecided { request_id } => json!({key: of, "undecided": request_id}),
         JsonOutcome::Closed { .. } => json!({key: of, "error": "the node was closed before it could answer"}),

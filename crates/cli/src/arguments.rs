@@ -23,12 +23,10 @@ use crate::values::{index, node_name, nodes, seed};
     name = "conflux",
     version,
     about = "Redux for distributed systems: one state on several nodes, replicated by Raft",
-    after_help = "Examples:\n  \
-        conflux init words && cd words     an application to start from\n  \
-        conflux dev app.js                 three nodes in this process, and a prompt\n  \
-        echo 'append \"foo\"' | conflux dev app.js\n  \
-        conflux node app.js --id a --listen 127.0.0.1:7001 --cluster-size 1 --data a --http 127.0.0.1:8001\n  \
-        conflux perform append '\"foo\"'     at a node that runs"
+    after_help = "Examples:\n  conflux init words && cd words     an application to start from\n  conflux dev app.js  \
+                       three nodes in this process, and a prompt\n  echo 'append \"foo\"' | conflux dev app.js\n  \
+        conflux node app.js --id a --listen 127.0.0.1:7001 --cluster-size 1 --data a --http 127.0.0.1:8001\n  conflux \
+        perform append '\"foo\"'     perform at a running node"
 )]
 pub(crate) struct Program {
     #[command(subcommand)]
@@ -44,12 +42,12 @@ pub(crate) enum ProgramCommand {
         /// The container: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
-        /// Leave out the development check, which runs the first calls again in a second heap, and then as many as fit into
-        /// a fourth of the time. A reducer that copies the whole state, as [...words, word] does, gets slower with each line
-        /// all the same
+        /// Skip the development check, which repeats the first calls in a second heap, and then as many as fit into a
+        /// quarter of the time. A reducer that copies the whole state, as [...words, word] does, still gets slower with
+        /// each line
         #[arg(long)]
         no_check: bool,
-        /// Take up edits of the file, and of those that it imports, while the nodes run: the state goes on
+        /// Reload the file and its imports when they are edited, keeping the state
         #[arg(long)]
         watch: bool,
         #[command(flatten)]
@@ -91,13 +89,13 @@ pub(crate) enum ProgramCommand {
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },
-    /// Have a cluster go on with another script while it serves
+    /// Switch a running cluster to another script without downtime
     #[command(after_help = UPGRADE_EXAMPLES)]
     Upgrade(UpgradeOptions),
     /// Ask running nodes
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// List a container's methods, and look for whatever would make nodes differ
+    /// List a container's methods, and check it for nondeterminism
     #[command(after_help = CHECK_EXAMPLES)]
     Check {
         /// The container: a JavaScript file, or with the npm package a TypeScript file
@@ -118,7 +116,7 @@ pub(crate) enum ProgramCommand {
         #[arg(long)]
         react: bool,
     },
-    /// Make certificates, by which nodes recognize each other
+    /// Create the certificates that nodes authenticate each other with
     Tls {
         #[command(subcommand)]
         command: TlsCommand,
@@ -130,10 +128,10 @@ pub(crate) enum ProgramCommand {
         /// Where to listen: HOST:PORT
         #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
         listen: String,
-        /// Who may enter which room: a file with a line for each room, which is ROOM TOKEN
+        /// The rooms' access tokens: a file with one ROOM TOKEN line per room
         #[arg(long, value_name = "FILE")]
         token_file: Option<PathBuf>,
-        /// Listen beyond this machine without tokens
+        /// Allow listening on a non-loopback address without tokens
         #[arg(long)]
         insecure: bool,
     },
@@ -165,7 +163,7 @@ pub(crate) enum ProgramCommand {
 /// What can be done about certificates.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TlsCommand {
-    /// Make an authority and have it sign a certificate for each node; one that is there signs for more nodes
+    /// Create a certificate authority, or reuse the existing one, and sign a certificate for each node
     #[command(after_help = TLS_EXAMPLES)]
     Init {
         /// Where to write them
@@ -174,7 +172,7 @@ pub(crate) enum TlsCommand {
         /// The ids of the nodes
         #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true, value_parser = node_name)]
         names: Vec<String>,
-        /// How long the nodes' certificates are good for
+        /// How long the nodes' certificates are valid
         #[arg(long, value_name = "DAYS", default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=36500))]
         days: u32,
     },
@@ -218,13 +216,13 @@ pub(crate) enum OwnCommand {
         #[command(flatten)]
         options: ReplayOptions,
     },
-    /// Have a cluster go on with the new version without a member that is gone
+    /// Upgrade a cluster to the new version without waiting for a member that is gone
     #[command(after_help = OWN_UPGRADE_HELP)]
     Upgrade(UpgradeFlags),
     /// Ask running nodes
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// Look for whatever would make nodes differ
+    /// Check the container for nondeterminism
     Check {
         #[command(flatten)]
         options: CheckOptions,
@@ -252,18 +250,18 @@ Lines are METHOD [JSON ARGUMENT]... ; `@b METHOD ...` performs at node b; `:help
 
 Examples:
   conflux dev words.js                              a prompt
-  conflux dev words.js --watch                      the same, and edits of words.js are taken up
+  conflux dev words.js --watch                      the same, reloading words.js when it is edited
   conflux dev words.js --http 127.0.0.1:8001 --www public     nodes at 8001 to 8003, each with the page
   conflux dev words.js --nodes 5 < lines.txt        answers in the order of the lines, a JSON object each
-  conflux dev words.js --data ./words-data          goes on where it was when it is started again
+  conflux dev words.js --data ./words-data          keeps its state across restarts
   conflux dev words.js --data ./words-data --changed     the same after words.js was edited
   printf 'append \"foo\"\\n:kill a\\nappend \"bar\"\\n' | conflux dev words.js
 
 Exit status: 0 every line was answered; 1 a line was wrong or failed, or the development check found something; 2 usage or file;
-6 the nodes' states differ; 129, 130, 143 ended by SIGHUP, Ctrl-C, SIGTERM; 141 the reader of the output went away.";
+6 the nodes' states differ; 129, 130, 143 ended by SIGHUP, Ctrl-C, SIGTERM; 141 the output pipe was closed.";
 
 const NODE_EXAMPLES: &str = "\
-The same options can stand in conflux.toml, a line each (id = \"a\"), with a table [peers]; flags win.
+The same options can be set in conflux.toml, one per line (id = \"a\"), with a table [peers]; flags take precedence.
 SIGTERM and Ctrl-C transfer leadership and end the node; SIGHUP reads the certificates again.
 
 Examples, on one machine:
@@ -276,24 +274,24 @@ The same through a Redis server, or a relay:
   conflux node app.js --id a --data ./a --channel 'redis://127.0.0.1/?channel=words' --cluster-size 3
   conflux node app.js --id a --data ./a --channel ws://127.0.0.1:9000/words --cluster-size 3 --cluster-key-file key
 
-Exit status: 0 ended by a signal, 1 the node could not go on, 2 usage, file or address.";
+Exit status: 0 ended by a signal, 1 the node could not continue, 2 usage, file or address.";
 
 const RECOVER_EXAMPLES: &str = "\
-Stop all nodes first. Actions that only other nodes hold are lost. So look at each directory that is left, and take the
+Stop all nodes first. Actions that only other nodes hold are lost. Inspect each remaining directory, and use the
 one with the highest term, and among those the highest index.
 
 Examples:
   conflux recover app.js --id a --data ./a --dry-run
   conflux recover app.js --id a --data ./a --yes
   conflux recover app.js --id a --data ./copy-of-a --moved --yes
-  conflux recover new.js --id a --data ./a --changed --yes     the container was changed, and goes on with its data
+  conflux recover new.js --id a --data ./a --changed --yes     the container was changed, and continues with its data
 
 Exit status: 0 done, 2 not possible, or not confirmed.";
 
 const RESTORE_EXAMPLES: &str = "\
 Examples:
   conflux restore monday.backup --id a --data ./a
-  conflux restore old.backup app.js --id a --data ./a     version 0.1.0 wrote it, without the script
+  conflux restore old.backup app.js --id a --data ./a     a backup from version 0.1.0, which has no script
   conflux restore monday.backup new.js --id a --data ./a --changed     the container was changed since";
 
 /// The help text of `replay`. `$between` is the program-specific part before the exit statuses.
@@ -301,36 +299,37 @@ macro_rules! replay_help {
     ($between:literal) => {
         concat!(
             "\
-Begins with the incident's snapshot, or with the initial state, and goes through the log as the node did; entries from
-before the snapshot cannot be gone through, without the state before them. Prints
-{\"index\", \"action\", \"origin\", \"time_ms\"} for each action, stops where one cannot be reduced, names those that broke the
-container's invariant, and compares the digest of the state with the one that was recorded.",
+Starts from the incident's snapshot, or from the initial state, and applies the log as the node did. Entries from
+before the snapshot cannot be replayed, because the state before them is missing. Prints
+{\"index\", \"action\", \"origin\", \"time_ms\"} for each action, stops if one cannot be reduced, reports those that broke
+the container's invariant, and compares the digest of the state with the recorded one.",
             $between,
             "
 
-Exit status: 0 it came to the recorded digest, or there was none to compare; 1 it stopped at an action or an entry,
-or the invariant broke (--test wrote a test that fails there); 2 usage or file; 6 another digest; 130 Ctrl-C; 141 the reader of the output went away."
+Exit status: 0 the digest matches the recorded one, or there was none to compare; 1 it stopped at an action or an entry,
+or the invariant broke (--test wrote a test that fails there); 2 usage or file; 6 the digest differs; 130 Ctrl-C;
+141 the output pipe was closed."
         )
     };
 }
 
 const REPLAY_EXAMPLES: &str = replay_help!(
-    " With an APP.js that was changed it shows what that makes of the same actions.
+    " With a changed APP.js, it shows the result of the same actions under the new code.
 
 Examples:
   conflux replay monday.incident
   conflux replay monday.incident --to 41 --state     the state as it was after action 41
   conflux replay a/incident-0001764040200000 app.js | tail -n 3
-  conflux replay monday.incident app.js --test tests        a test of it, to be kept beside app.js:
+  conflux replay monday.incident app.js --test tests        write a regression test, and run it:
   conflux check app.js tests/monday.replay.jsonl"
 );
 
 const OWN_REPLAY_HELP: &str = replay_help!(
     "
 
-Examples, of a program `counter`:
+Examples, for a program named `counter`:
   counter replay monday.incident --to 41 --state
-  counter replay monday.incident --test tests        a test of it, to be kept:
+  counter replay monday.incident --test tests        write a regression test, and run it:
   counter check tests/monday.replay.jsonl"
 );
 
@@ -342,10 +341,10 @@ Examples:
   conflux check words.js
   conflux check words.js lines.txt
   conflux check words.js - < lines.txt
-  conflux check words.js tests/*.replay.jsonl       tests that `conflux replay --test` made of incidents
+  conflux check words.js tests/*.replay.jsonl       tests that `conflux replay --test` made from incidents
 
 Exit status: 0 no difference, 1 a difference, a broken invariant, a bad line, a failed call or a failed test, 2 usage or
-file, 141 the reader of the output went away.";
+file, 141 the output pipe was closed.";
 
 const TLS_EXAMPLES: &str = "\
 Writes ca.pem and ca-key.pem, and for each node ID.pem and ID-key.pem. Existing files are never overwritten.
@@ -360,11 +359,11 @@ pub(crate) struct DevOptions {
     /// How many nodes: a, b, c and so on
     #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
     pub(crate) nodes: usize,
-    /// What nodes draw by lot follows from it: election timeouts, incarnations, what methods call random. Nodes still run
-    /// on real threads and clocks, so with several of them who leads, and which call meets which draw, may differ
+    /// The seed for election timeouts, incarnations and the random values of methods. Nodes still use real threads and
+    /// clocks, so with several nodes the leader, and which call gets which random value, may differ between runs
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = seed)]
     pub(crate) seed: Option<u64>,
-    /// Keep the nodes' disks here, a directory each, and go on from what is there [in memory]
+    /// Keep the nodes' data here, one directory per node, and resume from existing data [in memory]
     // The seed also determines incarnations, which must never repeat for nodes with a persistent disk.
     #[arg(long, value_name = "DIR", conflicts_with = "seed")]
     pub(crate) data: Option<PathBuf>,
@@ -397,7 +396,7 @@ pub(crate) struct Place {
 /// Options of `restore`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RestoreOptions {
-    /// What `backup` wrote
+    /// The file that `backup` wrote
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     #[command(flatten)]
@@ -433,7 +432,7 @@ pub(crate) struct RecoverArguments {
 /// Options of `check`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CheckOptions {
-    /// Files of lines as `dev` takes them, each checked by itself; - is standard input. Or tests that `replay --test` wrote
+    /// Files of `dev` input lines, each checked separately (- is standard input), or tests that `replay --test` wrote
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
@@ -441,10 +440,10 @@ pub(crate) struct CheckOptions {
 /// Options of `replay`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReplayOptions {
-    /// What `incident` wrote, or a node that stopped by itself
+    /// The incident file, written by `incident` or by a node that stopped itself
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Stop after the action at this index [go through all that was committed]
+    /// Stop after the action at this index [replay all committed actions]
     #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = index)]
     pub(crate) to: Option<u64>,
     /// Print the actions after this index only
@@ -453,11 +452,11 @@ pub(crate) struct ReplayOptions {
     /// Print the state at the end, in place of the actions
     #[arg(long)]
     pub(crate) state: bool,
-    /// Go on through what the node held and did not know to be committed
+    /// Also replay entries that the node did not know to be committed
     #[arg(long)]
     pub(crate) uncommitted: bool,
-    /// Make a test of it, here: the incident, and a file with the state after each action, which `check` compares. What is
-    /// there is never overwritten
+    /// Write a regression test to this directory: the incident, and a file with the state after each action, which
+    /// `check` compares. Existing files are never overwritten
     #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "state"])]
     pub(crate) test: Option<PathBuf>,
 }

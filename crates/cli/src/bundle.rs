@@ -24,7 +24,7 @@ impl Bundle {
         let failed = |why: String| Refusal::new(format!("{} cannot be bundled: {why}", path.display()));
         let output = Command::new(&node).arg(bundler).arg(path).stdin(Stdio::null()).output();
         Some(match output {
-            Err(error) => Err(failed(format!("{} does not start: {error}", node.display()))),
+            Err(error) => Err(failed(format!("{} failed to start: {error}", node.display()))),
             Ok(output) if !output.status.success() => {
                 Err(failed(String::from_utf8_lossy(&output.stderr).trim().into()))
             }

@@ -23,7 +23,8 @@ impl CarriedScript {
         let is_inside = |name: &str| Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
         match script.files.keys().find(|name| !is_inside(name)) {
             Some(name) => Err(Refusal::new(format!(
-                "the script in the backup has a file outside of its directory, {name:?}: name your copy of the script behind the backup"
+                "the script in the backup has a file outside of its directory, {name:?}: pass your copy of the script \
+                 after the backup file"
             ))),
             None => Ok(script),
         }

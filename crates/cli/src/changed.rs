@@ -43,7 +43,8 @@ impl TakenUp {
         let planned = preview.recovered();
         let how = planned.changed.as_ref().map(|made| taken_up(made, planned.index));
         let lost = lost(preview.ignored()).map(|lost| {
-            format!("{lost}: what they did is missing from the state. If that is not meant, go back to the data below")
+            format!("{lost}: their effects are missing from the state. If that is not intended, go back to the old \
+                data listed below")
         });
         let notes = lost.into_iter().chain(idle(preview.partly_ignored())).collect();
         TakenUp { node: name.clone(), index: planned.index, how, notes }
@@ -52,7 +53,7 @@ impl TakenUp {
     /// Reports how `app` continues.
     pub(crate) fn tell(&self, app: &str) {
         if let Some(how) = &self.how {
-            tell!("{app} goes on with what node {} held up to index {}; {how}", self.node, self.index);
+            tell!("{app} continues with the data of node {} up to index {}; {how}", self.node, self.index);
         }
         self.notes.iter().for_each(|note| tell!("{note}"));
     }
@@ -83,17 +84,17 @@ pub(crate) fn settle<F: Factory>(
         let app = factory.name();
         let data = data.display();
         return Err(Refusal::new(format!(
-            "{app} is not what made the data in {data}: {other}. If it was changed on purpose, add --changed: it goes on with \
-             them, and the data as they are now are set aside"
+            "{app} is not the code that wrote the data in {data}: {other}. If it was changed on purpose, add \
+             --changed to continue with the data; the current data are set aside"
         )));
     }
     let disks = names.iter().map(|name| (name.clone(), directory.disk(name)));
     let (name, preview) = fullest(factory, disks, |name, error| directory.refusal(name, error))?
-        .ok_or_else(|| Refusal::new(format!("no node has anything in {}", data.display())))?;
+        .ok_or_else(|| Refusal::new(format!("no node has data in {}", data.display())))?;
     let planned = preview.recovered();
     if (0..size).all(|nth| name_of(nth) != name) {
         let nodes = (0..NODES_MAX).position(|nth| name_of(nth) == name).map_or(size, |nth| nth + 1);
-        return Err(Refusal::new(format!("node {name:?} holds the most, and would not run: say --nodes {nodes}")));
+        return Err(Refusal::new(format!("node {name:?} has the most recent data, but would not be started: pass --nodes {nodes}")));
     }
     if allowed != Allowed::LostActions {
         refuse_loss(preview.ignored())?;
@@ -103,13 +104,13 @@ pub(crate) fn settle<F: Factory>(
     if 2 * here <= planned.voters.len() {
         let voters = planned.voters.len();
         taken.notes.push(format!(
-            "only {here} of {voters} nodes that voted have data here: what others committed may be lost"
+            "only {here} of {voters} voters have data here: actions that the others committed may be lost"
         ));
     }
     let number = directory.begin(factory, &name)?;
     directory.finish()?;
     let asides: Vec<String> = names.iter().map(|name| aside(name, number)).collect();
-    taken.notes.push(format!("the data as they were are in {}: {}", data.display(), asides.join(", ")));
+    taken.notes.push(format!("the old data are in {}: {}", data.display(), asides.join(", ")));
     Ok(Some(taken))
 }
 
@@ -120,7 +121,7 @@ pub(crate) fn begin_in_memory<F: Factory>(
 ) -> Result<Option<(NodeName, MemoryDisk, TakenUp)>, Refusal> {
     let refusal = |name: &str, error: &dyn Display| Refusal::in_flags(format!("node {name}: {error}"));
     let Some((name, preview)) = fullest(factory, disks.iter().cloned(), refusal)? else { return Ok(None) };
-    let (_, disk) = disks.iter().find(|(its, _)| *its == name).expect("it is one of them");
+    let (_, disk) = disks.iter().find(|(its, _)| *its == name).expect("the node is in the list");
     let fresh = MemoryDisk::new();
     let recovery = Recovery::new(factory.make()?, &name).changed(true);
     recovery.recover_onto(disk, &fresh).map_err(|error| refusal(&name, &error))?;
@@ -140,8 +141,8 @@ pub(crate) fn enough(data: &Path, size: usize) -> Result<(), Refusal> {
     let nodes = (0..NODES_MAX).filter(|nth| names.contains(&name_of(*nth))).max().map_or(size, |nth| nth + 1);
     let nodes_held = if names.len() == 1 { "1 node" } else { &format!("{} nodes", names.len()) };
     Err(Refusal::new(format!(
-        "{} holds the data of {nodes_held}, {}, and --nodes {size} runs no majority of them: say --nodes {nodes}, or name \
-         another directory",
+        "{} holds the data of {nodes_held}, {}, but --nodes {size} does not start a majority of them: pass --nodes \
+         {nodes}, or use another directory",
         data.display(),
         names.join(", ")
     )))
@@ -205,7 +206,7 @@ impl Directory<'_> {
     fn begin<F: Factory>(&self, factory: &F, name: &str) -> Result<u64, Refusal> {
         let number = (1..)
             .find(|number| (0..NODES_MAX).all(|nth| !self.path.join(aside(&name_of(nth), *number)).exists()))
-            .expect("numbers do not end");
+            .expect("an unused number exists");
         let part = self.path.join(format!("{name}.part"));
         if part.exists() {
             // Left by an interrupted attempt. It is safe to delete, because the source is unchanged.

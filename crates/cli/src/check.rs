@@ -47,7 +47,8 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     }
     if files.is_empty() {
         tell!(
-            "nothing was called: give it a file of lines, METHOD [JSON ARGUMENT]... each, or a test of `replay --test`"
+            "nothing was called: pass a file with one METHOD [JSON ARGUMENT]... per line, or a test written by \
+             `replay --test`"
         );
     }
     Ok(if is_good { Exit::Good } else { Exit::BadLines })
@@ -68,7 +69,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
                 continue;
             }
             Err(LineError::Unreadable { reason }) => {
-                return Err(Refusal::new(format!("{}: it cannot be read further: {reason}", path.display())));
+                return Err(Refusal::new(format!("{}: cannot read the rest of the file: {reason}", path.display())));
             }
             Err(error) => {
                 match error
@@ -179,12 +180,12 @@ impl std::fmt::Display for Counts {
         )?;
         match commands {
             0 => {}
-            1 => f.write_str(", 1 command passed over")?,
-            commands => write!(f, ", {commands} commands passed over")?,
+            1 => f.write_str(", 1 command skipped")?,
+            commands => write!(f, ", {commands} commands skipped")?,
         }
         f.write_str("; ")?;
         match differences {
-            0 => f.write_str("no difference when made again on a restored state")?,
+            0 => f.write_str("no difference when repeated on a restored state")?,
             1 => f.write_str("1 difference")?,
             differences => write!(f, "{differences} differences")?,
         }

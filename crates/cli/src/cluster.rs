@@ -90,7 +90,7 @@ impl Cluster {
     pub(crate) fn leader(&self) -> Result<String, Refusal> {
         let leaders = self.living().filter(|node| node.status().role == Role::Leader);
         let leader = leaders.max_by_key(|node| node.status().term).map(|node| node.id().to_owned());
-        leader.ok_or_else(|| Refusal::new("no node leads at the moment; see `:status`"))
+        leader.ok_or_else(|| Refusal::new("there is no leader at the moment; see `:status`"))
     }
 
     /// Waits, with a timeout, until every node knows a leader.
@@ -107,7 +107,7 @@ impl Cluster {
         }
         tell!("waiting for the nodes to found a cluster and elect a leader");
         if timeout(FOUNDING_WAIT, founding).await.is_err() {
-            tell!("no leader yet after {} s; lines are taken all the same", FOUNDING_WAIT.as_secs());
+            tell!("no leader yet after {} s; accepting input anyway", FOUNDING_WAIT.as_secs());
         }
     }
 
@@ -156,11 +156,11 @@ impl Cluster {
     pub(crate) async fn kill(&mut self, name: &str) -> Result<(), Refusal> {
         let position = self.position(name)?;
         let Some(node) = self.seats[position].node.take() else {
-            return Err(Refusal::new(format!("node {name:?} is down already")));
+            return Err(Refusal::new(format!("node {name:?} is already down")));
         };
         let closed = node.close().await;
         self.http.stop(name).await;
-        closed.map_err(|error| Refusal::new(format!("node {name:?} is down, but closed badly: {error}")))
+        closed.map_err(|error| Refusal::new(format!("node {name:?} is down, but did not close cleanly: {error}")))
     }
 
     /// Reopens a node, closing it first if it is running. Returns whether it was running.
@@ -220,7 +220,7 @@ impl Cluster {
         for name in groups.iter().flatten() {
             self.position(name)?;
             if !named.insert(name.clone()) {
-                return Err(Refusal::new(format!("node {name:?} is named twice; a node is in one group")));
+                return Err(Refusal::new(format!("node {name:?} is named twice; a node can be in only one group")));
             }
         }
         let rest: Vec<String> = self.names().into_iter().filter(|name| !named.contains(name)).collect();
@@ -279,7 +279,7 @@ impl Cluster {
     pub(crate) async fn close(&self) {
         future::join_all(self.living().map(|node| async move {
             if let Err(error) = node.close().await {
-                tell!("node {:?} closed badly: {error}", node.id());
+                tell!("node {:?} did not close cleanly: {error}", node.id());
             }
         }))
         .await;

@@ -12,16 +12,16 @@ pub(crate) const COMMANDS: [(&str, &str); 14] = [
     (":state", "the committed state, and its index"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
     (":status", "the status of each node"),
-    (":kill b", "close a node, or the `leader`; its disk stays"),
+    (":kill b", "close a node, or the `leader`; its disk is kept"),
     (":restart b [--wiped]", "open it again with its disk, or as a new node with an empty one"),
-    (":partition a b | c", "split the nodes into groups without contact; the others are one more group"),
+    (":partition a b | c", "split the nodes into isolated groups; unlisted nodes form one more group"),
     (":heal", "end the partition"),
     (":log [N]", "the last N committed actions, 10 by default"),
     (":at INDEX", "the state as it was at an index"),
     (":diff I J", "the paths of the state that changed from index I to J"),
     (":outcome ID", "the outcome of an earlier perform, by its request id"),
     (":help", "this list"),
-    (":quit", "end, as Ctrl-D does"),
+    (":quit", "exit, like Ctrl-D"),
     (":exit", "the same"),
 ];
 
@@ -49,7 +49,7 @@ pub(crate) enum CommandError {
         near => format!("did you mean {}?", near.join(" or ")),
     })]
     Unknown { name: String, near: Vec<String> },
-    #[error("{problem}; the command is written {usage}")]
+    #[error("{problem}; usage: {usage}")]
     Usage { problem: String, usage: &'static str },
 }
 
@@ -130,7 +130,7 @@ impl<'a> Words<'a> {
 
     fn take_number<N: std::str::FromStr>(&mut self, what: &str) -> Result<N, CommandError> {
         let word = self.take(what)?;
-        word.parse().map_err(|_| self.error(format!("{what} is a number from 0, but {:?} came", shortened(word, 40))))
+        word.parse().map_err(|_| self.error(format!("{what} must be a non-negative integer, got {:?}", shortened(word, 40))))
     }
 
     fn take_flag(&mut self, flag: &str) -> bool {
@@ -155,7 +155,7 @@ impl<'a> Words<'a> {
     fn end(&self) -> Result<(), CommandError> {
         match self.rest.first() {
             None => Ok(()),
-            Some(word) => Err(self.error(format!("{:?} is too much", shortened(word, 40)))),
+            Some(word) => Err(self.error(format!("unexpected argument {:?}", shortened(word, 40)))),
         }
     }
 }
@@ -196,12 +196,12 @@ mod tests {
         assert_eq!(error("stat"), "there is no command \":stat\"; did you mean :state or :status?");
         assert_eq!(error("xyzzy"), "there is no command \":xyzzy\"; `:help` lists them");
         assert_eq!(error(""), "there is no command \":\"; `:help` lists them");
-        assert_eq!(error("kill"), "the node to kill is missing; the command is written :kill b");
-        assert_eq!(error("outcome"), "the request id is missing; the command is written :outcome ID");
-        assert_eq!(error("kill a b"), "\"b\" is too much; the command is written :kill b");
-        assert_eq!(error("at -1"), "the index is a number from 0, but \"-1\" came; the command is written :at INDEX");
-        assert_eq!(error("partition a | | b"), "a group is empty; the command is written :partition a b | c");
-        assert_eq!(error("partition"), "the groups are missing; the command is written :partition a b | c");
+        assert_eq!(error("kill"), "the node to kill is missing; usage: :kill b");
+        assert_eq!(error("outcome"), "the request id is missing; usage: :outcome ID");
+        assert_eq!(error("kill a b"), "unexpected argument \"b\"; usage: :kill b");
+        assert_eq!(error("at -1"), "the index must be a non-negative integer, got \"-1\"; usage: :at INDEX");
+        assert_eq!(error("partition a | | b"), "a group is empty; usage: :partition a b | c");
+        assert_eq!(error("partition"), "the groups are missing; usage: :partition a b | c");
     }
 
     proptest! {

@@ -158,7 +158,7 @@ fn tell_interrupted(interrupt: &Interrupt, answered: u64, unanswered: u64) {
         if answered == 1 { "1 line was answered".to_owned() } else { format!("{answered} lines were answered") };
     match unanswered {
         0 => tell!("{how}: {lines}"),
-        more => tell!("{how}: {lines}, {more} more were under way and may have taken effect"),
+        more => tell!("{how}: {lines}, {more} more were in flight and may have taken effect"),
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct DevHttpOptions {
     /// Serve HTTP to this machine: node a at this address, b at the next port, and so on. The nodes keep running when piped input ends
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
-    /// Pages of other origins that may call the nodes, as in http://localhost:5173; `*` for all
+    /// Origins whose pages may call the nodes, such as http://localhost:5173; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     cors: Vec<String>,
     /// A directory of pages that each node serves: `index.html` at `/`
@@ -52,7 +52,7 @@ impl DevHttp {
         let refused = |why: String| Refusal::new(format!("--http {wanted:?} cannot be served: {why}"));
         let found = lookup_host(&wanted).await.map_err(|error| refused(format!("{error}; write HOST:PORT")))?;
         let first = found.min().filter(|address| address.ip().to_canonical().is_loopback());
-        let first = first.ok_or_else(|| refused("`dev` has no tokens, so it listens at 127.0.0.1 only".into()))?;
+        let first = first.ok_or_else(|| refused("`dev` has no tokens, so it only listens on 127.0.0.1".into()))?;
         let (mut addresses, mut listeners) = (Vec::new(), Vec::new());
         for nth in 0..size {
             let port = if first.port() == 0 { 0 } else { usize::from(first.port()) + nth };

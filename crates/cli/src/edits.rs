@@ -77,7 +77,7 @@ impl Edits {
     pub(crate) async fn take_up(&mut self, edit: Edit, session: &mut Session) {
         let text = match self.taken_up(edit, session).await {
             Ok(text) => text,
-            Err(refusal) => format!("{refusal}\nThe nodes go on with the code from before the edit."),
+            Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
         };
         match &self.news {
             Some(news) => news.tell(&text, session.cluster.methods()),
@@ -90,13 +90,13 @@ impl Edits {
         let factory = edit?;
         let (name, code) = (factory.name(), factory.code());
         if code == self.running {
-            return Ok(format!("{name} is again what the nodes run"));
+            return Ok(format!("{name} matches the running code again"));
         }
         // The cluster restarts from the most up-to-date disk, which may belong to a node that is down.
         if !session.cluster.is_whole() {
             self.waiting = Some(factory);
             return Ok(format!(
-                "{name} was edited. That is taken up once all nodes are up and hear each other: see `:restart` and `:heal`"
+                "{name} was edited. It will be loaded once all nodes are up and connected: see `:restart` and `:heal`"
             ));
         }
         session.pause().await;
@@ -120,8 +120,8 @@ fn told(
     differences: &[Difference],
     notes: &[String],
 ) -> String {
-    let mut text = format!("{name} was edited, and goes on with the state at index {index}");
-    for (what, of, others) in [("new methods", now, before), ("methods that are gone", before, now)] {
+    let mut text = format!("{name} was edited and reloaded; continuing with the state at index {index}");
+    for (what, of, others) in [("new methods", now, before), ("removed methods", before, now)] {
         let names: Vec<&str> = of.iter().filter(|name| !others.contains(name)).map(String::as_str).collect();
         if !names.is_empty() {
             text += &format!("\n  {what}: {}", names.join(", "));
@@ -131,7 +131,7 @@ fn told(
         text += &format!("\n  state{difference}");
     }
     if differences.len() > SHOWN_MAX {
-        text += &format!("\n  and {} more differences of the state", differences.len() - SHOWN_MAX);
+        text += &format!("\n  and {} more differences in the state", differences.len() - SHOWN_MAX);
     }
     for note in notes {
         text += &format!("\n  {note}");

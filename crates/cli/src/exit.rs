@@ -62,9 +62,9 @@ impl Refusal {
     /// Wraps a library error, replacing the names of options with their command-line flags.
     pub(crate) fn in_flags(message: impl fmt::Display) -> Refusal {
         let named = [
-            ("open it with `moved`", "say --moved"),
-            ("name the machine by `machine`", "name the machine by --machine NAME"),
-            ("go on with the one at hand: see `Recovery::changed`", "say --changed to go on with the one at hand"),
+            ("open it with `moved`", "pass --moved"),
+            ("name the machine by `machine`", "name the machine with --machine NAME"),
+            ("go on with the one at hand: see `Recovery::changed`", "pass --changed to continue with the current code"),
             ("heartbeat_interval is", "--heartbeat-interval is"),
             ("election_timeout_min is", "--election-timeout-min is"),
             ("election_timeout is", "--election-timeout-min and -max are"),

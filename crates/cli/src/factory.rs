@@ -24,7 +24,7 @@ pub(crate) trait Factory: Send + Sync + 'static {
         if carries_code || !self.is_of_the_data() {
             return Ok(());
         }
-        Err(Refusal::new(format!("{}: it holds no script, so name the one it is of, behind the file", file.display())))
+        Err(Refusal::new(format!("{}: the file contains no script; pass APP.js after FILE", file.display())))
     }
 
     /// Fails if the container is older than the version that saved the state.
@@ -106,7 +106,8 @@ impl ScriptFactory {
     pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
         // A pipe can be read only once and has no directory for imports. Without a writer, reading it blocks.
         if std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
-            let told = "it is a pipe or a device, whose bytes have no end that is known; a container is read from a file, and what it imports from beside it";
+            let told = "it is a pipe or a device; a container must be a regular file, and its imports are resolved \
+                relative to it";
             return Err(Refusal::new(format!("{}: {told}", path.display())));
         }
         let (first, files) = match ScriptContainer::load_with(path, options.clone()) {
@@ -191,8 +192,8 @@ impl Factory for ScriptFactory {
             return Ok(());
         }
         Err(Refusal::new(format!(
-            "{name} has version {version}, and the state has the shape of version {saved_by}: keep `version` and `migrate` in it. To \
-             convert the state back, give it a higher `version` and a `migrate` for that"
+            "{name} has version {version}, but the state has the shape of version {saved_by}: keep `version` and \
+             `migrate` in it. To convert the state back, give it a higher `version` and a `migrate` for that"
         )))
     }
 

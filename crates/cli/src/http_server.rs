@@ -49,7 +49,7 @@ impl HttpServer {
 pub(crate) fn access(access: &Access) -> &'static str {
     match access {
         Access::Tokens(_) => "to clients with a token",
-        Access::Loopback | Access::Application => "to programs of this machine",
+        Access::Loopback | Access::Application => "to programs on this machine",
     }
 }
 
@@ -58,13 +58,13 @@ pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Res
     for (name, is_given) in [("--www", has_www), ("--cors", !cors.is_empty())] {
         if is_given && !has_http {
             return Err(Refusal::new(format!(
-                "{name} is about HTTP, and none is served: say where by --http HOST:PORT"
+                "{name} requires HTTP, which is not enabled: pass --http HOST:PORT"
             )));
         }
     }
     match cors.iter().find(|origin| *origin != "*" && !is_origin(origin)) {
         Some(wrong) => Err(Refusal::new(format!(
-            "--cors {wrong:?} is no origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
+            "--cors {wrong:?} is not an origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
         ))),
         None => Ok(()),
     }
@@ -72,7 +72,7 @@ pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Res
 
 pub(crate) fn check_www(www: Option<&Path>) -> Result<(), Refusal> {
     match www.filter(|www| !www.is_dir()) {
-        Some(www) => Err(Refusal::new(format!("--www {} is no directory", www.display()))),
+        Some(www) => Err(Refusal::new(format!("--www {} is not a directory", www.display()))),
         None => Ok(()),
     }
 }

@@ -79,7 +79,7 @@ fn write(directory: &Path, files: &[(&str, &str)], adapted: impl Fn(&str) -> Str
     if !existing.is_empty() {
         let existing = existing.join(", ");
         return Err(Refusal::new(format!(
-            "{existing}: already there, and never overwritten; choose another directory"
+            "{existing}: already exists and is never overwritten; choose another directory"
         )));
     }
     for (path, (_, content)) in paths.iter().zip(files) {
@@ -117,7 +117,7 @@ mod tests {
         fs::remove_file(directory.join("README.md")).expect("it was written");
         fs::write(directory.join("app.js"), "mine").expect("the directory is writable");
         let refusal = run(directory, false).expect_err("files are there").to_string();
-        assert!(refusal.contains("app.js, ") && refusal.contains("lines.txt: already there"), "{refusal}");
+        assert!(refusal.contains("app.js, ") && refusal.contains("lines.txt: already exists"), "{refusal}");
         assert_eq!(fs::read_to_string(directory.join("app.js")).expect("it is there"), "mine");
         assert!(!directory.join("README.md").exists());
     }

@@ -73,7 +73,7 @@ impl<F: Factory> Factory for Guarding<F> {
         let name = self.name();
         let say = |Broken { by, said }| match by {
             By::Nothing => format!("the initial state broke the invariant ({name}): {said}"),
-            By::Saving => format!("the state that was saved broke the invariant ({name}): {said}"),
+            By::Saving => format!("the saved state broke the invariant ({name}): {said}"),
             By::Action { index, action, .. } => {
                 format!("the action {action} at {index} broke the invariant ({name}): {said}")
             }
@@ -324,6 +324,6 @@ mod tests {
         node.save(&vec!["bad".into()], &mut bytes).expect("it is written");
         let mut state = node.restore(&mut &*bytes).expect("it is read");
         take(&node, &mut state, &["bad"]);
-        assert_eq!(factory.findings(), ["the state that was saved broke the invariant (words): there is a bad word"]);
+        assert_eq!(factory.findings(), ["the saved state broke the invariant (words): there is a bad word"]);
     }
 }

@@ -131,7 +131,7 @@ pub fn program() -> ExitCode {
         ProgramCommand::Node { app, arguments } => {
             let settings = Settings::of(app, *arguments)?;
             let app = settings.app.as_deref().ok_or_else(|| {
-                Refusal::new("no container is named: conflux node APP.js, or app = \"APP.js\" in conflux.toml")
+                Refusal::new("no container given: use conflux node APP.js, or set app = \"APP.js\" in conflux.toml")
             })?;
             block_on(None, node::run(ScriptFactory::load(app, false)?.for_nodes()?, settings))
         }
@@ -152,7 +152,7 @@ pub fn program() -> ExitCode {
             let factory = ScriptFactory::named(app.as_deref())?;
             factory.check_code(&options.file, carries_code)?;
             if options.test.is_some() && app.is_none() {
-                return Err(Refusal::new("a test needs the script beside it: name it behind the file"));
+                return Err(Refusal::new("--test needs a script: conflux replay FILE APP.js --test DIR"));
             }
             let check = format!("{name} check {}", app.as_deref().map(quoted_path).unwrap_or_default());
             replayed(factory, incident, options, &check)
@@ -262,7 +262,7 @@ fn block_on(threads: Option<usize>, work: impl Future<Output = Result<Exit, Refu
     let runtime = builder
         .enable_all()
         .build()
-        .map_err(|error| Refusal::new(format!("the system gives no threads to run on: {error}")))?;
+        .map_err(|error| Refusal::new(format!("cannot start the runtime's threads: {error}")))?;
     let exit = runtime.block_on(work);
     // Background work, such as a blocked write, must not prevent exit.
     runtime.shutdown_background();

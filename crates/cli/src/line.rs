@@ -50,7 +50,7 @@ pub(crate) enum LineError {
     #[error("{}: a semicolon follows argument {nth} at column {column}; leave it out", shortened(method, 40))]
     Semicolon { method: String, nth: usize, column: usize },
     #[error(
-        "arguments stand behind the method without parentheses or commas, as in: {} \"foo\" 1",
+        "arguments follow the method without parentheses or commas, as in: {} \"foo\" 1",
         shortened(method, 40)
     )]
     Parentheses { method: String },
@@ -64,14 +64,14 @@ pub(crate) enum LineError {
         shortened(number, 60)
     )]
     LongNumber { method: String, nth: usize, number: String },
-    #[error("an invisible character ({}) stands at column {column}; write a plain space", code(*character))]
+    #[error("there is an invisible character ({}) at column {column}; write a plain space", code(*character))]
     Invisible { character: char, column: usize },
     #[error("the line is {0}")]
     Encoding(String),
-    #[error("the line is longer than {LINE_BYTES_MAX} bytes and was passed over")]
+    #[error("the line is longer than {LINE_BYTES_MAX} bytes and was skipped")]
     TooLong,
     #[error(
-        "the line did not end within {LINE_BYTES_MAX} bytes, nor long after: it is no list of lines, and is read no further"
+        "the line is far longer than {LINE_BYTES_MAX} bytes: the input is not a list of lines, so reading stopped"
     )]
     Endless,
     #[error("the input cannot be read further: {reason}")]
@@ -197,7 +197,8 @@ pub(crate) fn arguments(texts: &[String]) -> Result<Vec<Value>, String> {
         if let Some(number) = too_long(text) {
             let number = shortened(number, 60);
             return Err(format!(
-                "argument {} has the number {number}: JSON readers lose its last digits, so write it in double quotes inside the shell's own",
+                "argument {} has the number {number}: JSON readers lose its last digits, so write it in double quotes \
+                 inside the shell's own quotes",
                 nth + 1
             ));
         }
@@ -267,9 +268,9 @@ fn reason(error: &serde_json::Error) -> String {
     let said = text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]);
     match said {
         "expected ident" | "expected value" => "no JSON value begins like that",
-        "EOF while parsing a value" => "there is nothing",
+        "EOF while parsing a value" => "a value is missing",
         "lone leading surrogate in hex escape" | "unexpected end of hex escape" => {
-            "\\ud800 to \\udfff are halves of a character: a second half must follow a first one"
+            "\\ud800 to \\udfff are surrogates: a high surrogate must be followed by a low one"
         }
         said => said,
     }
@@ -327,17 +328,17 @@ pub(crate) fn code(character: char) -> String {
 fn hint(argument: &str) -> Option<String> {
     let (word, _) = split_word(argument);
     if let Some(character) = word.chars().next().filter(|character| is_invisible(*character)) {
-        return Some(format!("; an invisible character ({}) stands there: write a plain space", code(character)));
+        return Some(format!("; there is an invisible character ({}): write a plain space", code(character)));
     }
     if word.starts_with('#') {
-        return Some("; a comment has a line of its own".to_owned());
+        return Some("; a comment needs a line of its own".to_owned());
     }
     if word.starts_with("//") || word.starts_with("/*") {
-        return Some("; a comment has a line of its own, which begins with #".to_owned());
+        return Some("; a comment needs a line of its own, which begins with #".to_owned());
     }
     let constants = [("true", "true"), ("false", "false"), ("null", "null"), ("none", "null"), ("undefined", "null")];
     if let Some((_, constant)) = constants.iter().find(|(spelled, _)| word.eq_ignore_ascii_case(spelled)) {
-        return Some(format!("; write {constant}, or \"{}\" for a text", shortened(word, 40)));
+        return Some(format!("; write {constant}, or \"{}\" for a string", shortened(word, 40)));
     }
     if word.starts_with(',') {
         return Some(COMMA_HINT.to_owned());
@@ -402,7 +403,7 @@ mod tests {
         );
         assert!(error(&["1,", "2"]).ends_with(COMMA_HINT) && error(&["9,50"]).ends_with(COMMA_HINT));
         assert_eq!(error(&["1 2"]), "argument 1, 1 2, is not JSON: trailing characters");
-        assert_eq!(error(&[""]), "argument 1, which is empty, is not JSON: there is nothing");
+        assert_eq!(error(&[""]), "argument 1, which is empty, is not JSON: a value is missing");
     }
 
     #[test]
@@ -414,7 +415,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_place_and_the_way_out() {
-        let own_line = "; a comment has a line of its own";
+        let own_line = "; a comment needs a line of its own";
         for (line, beginning, end) in [
             ("append foo", "append: argument 1 is not JSON at column 8: no JSON value ", r#"quotes, as in "foo""#),
             ("@b put 1 'x y'", "put: argument 2 is not JSON at column 10: no JSON value ", r#"quotes, as in "x""#),
@@ -422,7 +423,7 @@ mod tests {
             (r#"append {"a": [1, 2}"#, "append: argument 1 is not JSON at column 19: ", "expected `,` or `]`"),
             (r#"append {"é": [1, 2]"#, "append: argument 1 is not JSON at column 8: the object ", "not closed"),
             (r#"append {"é": x}"#, "append: argument 1 is not JSON at column 14: no JSON value ", "begins like that"),
-            (r#"append "\ud800""#, "append: argument 1 is not JSON at column 15: ", "must follow a first one"),
+            (r#"append "\ud800""#, "append: argument 1 is not JSON at column 15: ", "must be followed by a low one"),
             ("append “foo”", "append: argument 1 is not JSON at column 8: ", r#"write a plain one, as in "foo""#),
             (
                 "append [1, “foo”]",
@@ -438,12 +439,12 @@ mod tests {
             (r#"put "a", 1"#, "put: a comma follows argument 1 at column 8", COMMA_HINT),
             (r#"put "a" , 1"#, "put: argument 2 ", COMMA_HINT),
             (r#"append "foo";"#, "append: a semicolon follows argument 1 at column 13; ", "leave it out"),
-            (r#"append "foo" // x"#, "append: argument 2 ", "; a comment has a line of its own, which begins with #"),
+            (r#"append "foo" // x"#, "append: argument 2 ", "; a comment needs a line of its own, which begins with #"),
             (r#"append "foo" # Monday"#, "append: argument 2 ", own_line),
-            ("append True", "append: argument 1 ", r#"; write true, or "True" for a text"#),
-            ("append\u{a0}1", "an invisible character (U+00A0) stands at column 7; ", "write a plain space"),
-            ("put \"a\"\u{a0}1", "an invisible character (U+00A0) stands at column 8; ", "write a plain space"),
-            ("put \"a\" \u{200b}1", "put: argument 2 ", "(U+200B) stands there: write a plain space"),
+            ("append True", "append: argument 1 ", r#"; write true, or "True" for a string"#),
+            ("append\u{a0}1", "there is an invisible character (U+00A0) at column 7; ", "write a plain space"),
+            ("put \"a\"\u{a0}1", "there is an invisible character (U+00A0) at column 8; ", "write a plain space"),
+            ("put \"a\" \u{200b}1", "put: argument 2 ", "(U+200B): write a plain space"),
             ("@ clear 1", r#"no node follows "@"; "#, "write a node's name right after it, as in: @b clear 1"),
             ("@", r#"no node follows "@"; "#, r#"as in: @b append "foo""#),
             ("@b", r#"nothing follows "@b""#, ""),
@@ -453,7 +454,7 @@ mod tests {
             assert!(told.starts_with(beginning) && told.ends_with(end), "{line}: {told}");
         }
         for call in ["append(\"foo\")", "append(\"foo\", 1);", "append()"] {
-            let told = "arguments stand behind the method without parentheses or commas, as in: append \"foo\" 1";
+            let told = "arguments follow the method without parentheses or commas, as in: append \"foo\" 1";
             assert_eq!(error(call), told);
         }
         for open in ["append \"c", "append {\"a", "append [\"x", "append [1", "append {\"a\": 1"] {

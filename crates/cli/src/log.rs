@@ -72,7 +72,7 @@ impl Repeats {
         shown.last = now;
         Some(match std::mem::take(&mut shown.more) {
             0 => line,
-            more => format!("{line} ({more} times more since it was said last)"),
+            more => format!("{line} ({more} more times since it was last logged)"),
         })
     }
 }
@@ -180,7 +180,7 @@ mod tests {
         for n in 1..200 {
             assert_eq!(said(n * 50, "b does not answer"), None);
         }
-        let summed_up = "b does not answer (199 times more since it was said last)";
+        let summed_up = "b does not answer (199 more times since it was last logged)";
         assert_eq!(said(10_000, "b does not answer").as_deref(), Some(summed_up));
         assert_eq!(said(30_000, "b does not answer").as_deref(), Some("b does not answer"));
     }

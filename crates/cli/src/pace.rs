@@ -31,7 +31,7 @@ pub(crate) struct Place {
 
 impl Entrance {
     pub(crate) async fn enter(&self) -> Place {
-        let permit = self.0.clone().acquire_owned().await.expect("the places are never closed");
+        let permit = self.0.clone().acquire_owned().await.expect("the semaphore is never closed");
         Place { permit, since: Instant::now() }
     }
 }

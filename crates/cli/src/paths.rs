@@ -30,13 +30,13 @@ pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBu
         return match std::env::home_dir() {
             Some(home) => Ok(home.join(parts.as_path())),
             None => {
-                Err(format!("{first} is the home directory, and HOME does not say where that is: write the whole path"))
+                Err(format!("{first} is the home directory, and HOME is not set: write the full path"))
             }
         };
     }
     let is_user = first.starts_with('~') && parts.next().is_some();
     if is_user || is_variable(&first) {
-        return Err(format!("nothing replaces {first} here: write the whole path"));
+        return Err(format!("{first} is not expanded here: write the full path"));
     }
     Ok(plain)
 }
@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(read("/a"), Ok("/a".into()));
         assert_eq!(read("~monday.backup"), Ok("etc/~monday.backup".into()));
         for path in ["$DATA/a", "%DATA%", "~bob/a", "${X}/a"] {
-            assert!(read(path).expect_err("it is no path").ends_with("here: write the whole path"), "{path}");
+            assert!(read(path).expect_err("it is no path").ends_with("here: write the full path"), "{path}");
         }
     }
 

@@ -172,7 +172,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
                 && (self.prompted || !self.has_hinted)
             {
                 self.flush().await;
-                tell!("`:outcome {id}` asks again what became of it");
+                tell!("`:outcome {id}` queries its outcome again");
                 self.has_hinted = true;
             }
             if self.buffer.len() >= BUFFER_BYTES {

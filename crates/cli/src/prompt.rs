@@ -62,9 +62,9 @@ impl Vocabulary {
         let method = self.methods.first().map_or("METHOD", String::as_str);
         let at = self.nodes.last().map_or("a", String::as_str);
         format!(
-            "{container} runs on {nodes}: every node goes through the same states.\n\
-             Perform a method, here or at another node:  {method} \"foo\"   @{at} {method} \"bar\"\n\
-             `:state` shows the state, `:help` lists the commands, `:quit` or Ctrl-D ends."
+            "{container} runs on {nodes}: every node goes through the same states.\nPerform a method, here or at \
+             another node:  {method} \"foo\"   @{at} {method} \"bar\"\n`:state` shows the state, `:help` lists the \
+             commands, `:quit` or Ctrl-D exits."
         )
     }
 }
@@ -132,7 +132,7 @@ fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyl
                     return Ok(());
                 }
                 if empty {
-                    tell!("Ctrl-C again, Ctrl-D or `:quit` ends");
+                    tell!("To exit, press Ctrl-C again or Ctrl-D, or type `:quit`");
                 }
                 cleared = Some(Instant::now());
                 continue;

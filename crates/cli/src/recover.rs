@@ -31,7 +31,7 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
         arguments;
     // Opening a missing directory would create it.
     if !data.is_dir() {
-        return Err(Refusal::new(format!("{} is no directory: name the data directory of {id:?}", data.display())));
+        return Err(Refusal::new(format!("{} is not a directory: pass the data directory of {id:?}", data.display())));
     }
     let disk = disk(data, *moved, machine.as_deref());
     let recovery = Recovery::new(factory.make()?, id).changed(*changed);
@@ -56,7 +56,7 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     }
     let is_meant = *yes || std::io::stdin().is_terminal() && ask(id)?;
     if !is_meant {
-        return Err(Refusal::new("nothing was changed; --yes does it"));
+        return Err(Refusal::new("nothing was changed; pass --yes to proceed"));
     }
     let done = recovery.recover(&disk).map_err(Refusal::in_flags)?;
     say!("done: {id:?} is cluster {:x}, generation {}", done.cluster, done.generation)?;
@@ -68,7 +68,7 @@ const SHOWN_CHARS: usize = 2000;
 
 fn shown(state: &impl Payload) -> String {
     match state.to_json().map(|json| json.to_string()) {
-        Err(error) => format!("one that JSON cannot hold: {error}"),
+        Err(error) => format!("not representable as JSON: {error}"),
         Ok(json) => match json.char_indices().nth(SHOWN_CHARS) {
             None => json,
             Some((end, _)) => format!("{}… ({} bytes in all)", &json[..end], json.len()),
@@ -86,7 +86,8 @@ pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Resul
 pub(crate) fn refuse_loss(ignored: &[(String, u64)]) -> Result<(), Refusal> {
     let Some(lost) = lost(ignored) else { return Ok(()) };
     Err(Refusal::new(format!(
-        "nothing was changed: {lost}. Let the reducer take them as before; or say --ignore-actions to go on without what they did"
+        "nothing was changed: {lost}. Make the reducer handle them as before, or pass --ignore-actions to continue \
+         without their effects"
     )))
 }
 
@@ -99,73 +100,74 @@ pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
     };
     let all: Vec<String> = ignored.iter().map(named).collect();
     let do_ = if matches!(ignored, [(_, 1)]) { "does" } else { "do" };
-    (!all.is_empty()).then(|| format!("{} no longer {do_} anything by the code at hand", all.join(" and ")))
+    (!all.is_empty()).then(|| format!("{} no longer {do_} anything in the current code", all.join(" and ")))
 }
 
 /// Describes the action types of which only some actions have no effect, if there are any.
 pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
     let named = |(name, idle, all): &(String, u64, u64)| {
         let (space, do_) = (if name.is_empty() { "" } else { " " }, if *idle == 1 { "does" } else { "do" });
-        format!("{idle} of {all} actions{space}{name} {do_} nothing by this code")
+        format!("{idle} of {all} actions{space}{name} {do_} nothing in the current code")
     };
     let all: Vec<String> = some.iter().map(named).collect();
-    (!all.is_empty()).then(|| format!("{}; look whether that was so before", all.join(", ")))
+    (!all.is_empty()).then(|| format!("{}; check whether that was already the case", all.join(", ")))
 }
 
 fn describe(id: &str, planned: &Recovered) -> Result<(), Refusal> {
     let Recovered { was, index, committed, term, voters, removed, changed, .. } = planned;
     let others: Vec<&str> = voters.iter().map(|name| &**name).filter(|name| name != &id).collect();
     say!(
-        "{id:?} holds cluster {was:x} up to index {index} of term {term}; it would go on alone, as another generation"
+        "{id:?} holds cluster {was:x} up to index {index} of term {term}; it would continue alone, as a new \
+         generation"
     )?;
     if *removed {
-        say!("  it was removed from that cluster for good: what was committed after that is not here")?;
+        say!("  it was removed from that cluster permanently: later commits are missing here")?;
     } else if !voters.contains(id) {
-        say!("  it had no vote there, as far as it knows: those that had one may hold more")?;
+        say!("  as far as it knows, it was not a voter there: the voters may have more data")?;
     }
     if let Some(changed) = changed {
         say!("  {}", taken_up(changed, *index))?;
-        say!("  what it was is overwritten: copy the directory before, for whoever wants to go back")?;
+        say!("  the old data will be overwritten: copy the directory first if you may want to go back")?;
     }
     if committed < index {
         say!(
-            "  {} to {index} it did not know to be committed: they count as committed from then on",
+            "  indexes {} to {index} are not known to be committed: they will count as committed",
             committed.next()
         )?;
     }
     say!(
-        "  lost is what {} committed and this node had not received: compare them by a dry run on each, and take the \
-         highest term, and of that the highest index",
+        "  actions that {} committed and this node had not received will be lost: do a dry run on each node, and use \
+         the one with the highest term, then the highest index",
         if others.is_empty() { "other nodes".to_owned() } else { others.join(" and ") }
     )?;
-    say!("  nodes with data of the old cluster are refused from then on; with empty directories they join")
+    say!("  nodes with data of the old cluster will be refused; they can join with empty directories")
 }
 
 pub(crate) fn taken_up(changed: &Changed, index: Index) -> String {
     let Changed { version, code, saved, reduced } = changed;
     let code = if *code == Digest::default() { String::new() } else { format!(", code {code}") };
     let behind = match reduced {
-        0 => format!("the state at index {index} is taken as it was saved; no action is reduced by the code at hand"),
+        0 => format!("the state at index {index} is used as saved; no action is reduced by the current code"),
         _ if saved.0 == 0 => {
-            format!("all {reduced} actions are reduced by the code at hand, from its own initial state on")
+            format!("all {reduced} actions are reduced by the current code, starting from its initial state")
         }
         1 => format!(
-            "the state at index {saved} is taken as it was saved; 1 action behind it is reduced by the code at hand"
+            "the state at index {saved} is used as saved; 1 action after it is reduced by the current code"
         ),
         _ => format!(
-            "the state at index {saved} is taken as it was saved; {reduced} actions behind it are reduced by the code at hand"
+            "the state at index {saved} is used as saved; {reduced} actions after it are reduced by the current code"
         ),
     };
-    format!("it was made by other code (version {version}{code}): {behind}")
+    format!("the data was written by different code (version {version}{code}): {behind}")
 }
 
 fn ask(id: &str) -> Result<bool, Refusal> {
     let mut answer = String::new();
     let mut output = std::io::stdout();
-    let asked = write!(output, "Type the node's id to go on: ")
+    let asked = write!(output, "Type the node's id to continue: ")
         .and_then(|()| output.flush())
         .and_then(|()| std::io::stdin().read_line(&mut answer));
-    asked.map_err(|error| Refusal::new(format!("no answer can be read: {error}")))?;
+    asked.map_err(|error| Refusal::new(format!("cannot read the answer: {error}")))?;
     Ok(answer.trim() == id)
 }
 
@@ -174,7 +176,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     let of_file = |error| Refusal::of_file(file, &error);
     let length = std::fs::metadata(file).map_err(of_file)?.len();
     if length > BACKUP_BYTES_MAX {
-        let told = format!("{} has {length} bytes, and at most {BACKUP_BYTES_MAX} are read", file.display());
+        let told = format!("{} has {length} bytes, but the limit is {BACKUP_BYTES_MAX}", file.display());
         return Err(Refusal::new(told));
     }
     let bytes = std::fs::read(file).map_err(of_file)?;
@@ -204,7 +206,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     let recovery = Recovery::new(container, id).changed(*changed);
     let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;
     say!(
-        "{id:?} holds what cluster {:x} was at index {}, as cluster {:x}, generation {}",
+        "{id:?} holds the state of cluster {:x} at index {}, as cluster {:x}, generation {}",
         restored.was,
         restored.index,
         restored.cluster,

@@ -32,7 +32,7 @@ pub(crate) fn write<F: Factory>(
     let (kept, test) = (directory.join(&replayed), directory.join(format!("{name}.replay.jsonl")));
     if test.symlink_metadata().is_ok() {
         return Err(Refusal::new(format!(
-            "{}: already there, and never overwritten; delete it to have it written again, or choose another directory",
+            "{}: already exists and is never overwritten; delete it to regenerate it, or choose another directory",
             test.display()
         )));
     }
@@ -50,9 +50,9 @@ pub(crate) fn write<F: Factory>(
         Err(RegressionError::Outside { to, begin, end }) => {
             let hint = match options.uncommitted || to < begin {
                 true => "",
-                false => "; --uncommitted goes on to what was not known to be committed",
+                false => "; --uncommitted includes entries that were not known to be committed",
             };
-            return Err(Refusal::new(format!("--to {to} is not in the incident: it goes from {begin} to {end}{hint}")));
+            return Err(Refusal::new(format!("--to {to} is not in the incident: it covers indexes {begin} to {end}{hint}")));
         }
         Err(error) => return Err(Refusal::naming(path, &error)),
     };
@@ -71,7 +71,8 @@ pub(crate) fn write<F: Factory>(
     let name = factory.name();
     tell!(
         "{broken}. No state is expected from there on: the test fails until {name} is corrected; then write it again. \
-         (That is for what reducers do. Methods are not run again: what one ought to have refused is in the file for good)"
+         (This applies to bugs in reducers. Methods are not run again: an action that a method should have rejected \
+         stays in the file)"
     );
     Ok(Exit::BadLines)
 }
@@ -82,8 +83,8 @@ fn holds(path: &Path, incident: &Incident) -> Result<bool, Refusal> {
         Ok(bytes) => match Incident::decode(&bytes.into()).as_ref() == Ok(incident) {
             true => Ok(true),
             false => Err(Refusal::new(format!(
-                "{}: already there, never overwritten, and not this incident; choose another directory, or rename the \
-                 incident: the test is named after it",
+                "{}: already exists with other contents and is never overwritten; choose another directory, or rename \
+                 the incident: the test is named after it",
                 path.display()
             ))),
         },
@@ -102,7 +103,7 @@ pub(crate) fn run<F: Factory>(factory: &F, path: &Path, test: &Regression) -> Re
         let (incident, directory) = (path.with_file_name(test.replay()), path.parent().unwrap_or(path));
         let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
         say!(
-            "if that is meant: delete {}, and have it written again, by `replay {} ... --test {}`",
+            "if that is intended: delete {}, and regenerate it with `replay {} ... --test {}`",
             path.display(),
             quoted_path(&incident),
             quoted_path(directory)

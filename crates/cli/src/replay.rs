@@ -53,10 +53,10 @@ pub(crate) fn read(path: &Path) -> Result<Found, Refusal> {
     }
     let refused = |error: String| Refusal::naming(path, &error);
     if !found.is_file() {
-        return Err(refused("it is a pipe or a device; an incident is read from a file".into()));
+        return Err(refused("it is a pipe or a device; an incident must be a regular file".into()));
     }
     if found.len() > INCIDENT_BYTES_MAX {
-        return Err(refused(format!("it has {} bytes, and at most {INCIDENT_BYTES_MAX} are read", found.len())));
+        return Err(refused(format!("it has {} bytes, but the limit is {INCIDENT_BYTES_MAX}", found.len())));
     }
     let file = File::open(path).map_err(of_file)?;
     let mut bytes = Vec::new();
@@ -68,7 +68,7 @@ pub(crate) fn read(path: &Path) -> Result<Found, Refusal> {
         return Err(Refusal::of_bytes(path, &begin, &error));
     }
     if let Err(error) = bytes.try_reserve_exact(usize::try_from(found.len()).unwrap_or(usize::MAX)) {
-        return Err(refused(format!("its {} bytes are held in memory, which does not go: {error}", found.len())));
+        return Err(refused(format!("cannot load its {} bytes into memory: {error}", found.len())));
     }
     file.take(INCIDENT_BYTES_MAX).read_to_end(&mut bytes).map_err(of_file)?;
     let incident = Incident::decode(&bytes.into()).map_err(|error| refused(error.to_string()))?;
@@ -86,7 +86,7 @@ pub(crate) async fn run<F: Factory>(factory: F, found: Found, options: ReplayOpt
         Ok(done) => done.map_err(Refusal::unread),
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            Err(error) => Err(Refusal::new(format!("it was broken off: {error}"))),
+            Err(error) => Err(Refusal::new(format!("the replay was aborted: {error}"))),
         },
     }
 }
@@ -113,11 +113,12 @@ fn replay<F: Factory>(
     if let (Some(from), Some(to)) = (options.from, options.to)
         && from >= to
     {
-        return Err(Refusal::new(format!("--from {from} --to {to} leaves nothing to print: --from is before --to")));
+        return Err(Refusal::new(format!("--from {from} --to {to} leaves nothing to print: --from must be before --to")));
     }
     if let Some(to) = options.to.filter(|to| *to < begin.0) {
         return Err(Refusal::new(format!(
-            "--to {to} is before index {begin}, where the incident's snapshot was taken: what was before is not in it"
+            "--to {to} is before index {begin}, where the incident's snapshot was taken: earlier actions are not in \
+             the incident"
         )));
     }
     let committed = incident.committed.max(incident.applied);
@@ -189,7 +190,8 @@ pub(crate) fn code_of<C: Container>(name: &str, container: &C, incident: &Incide
         false => format!("it has version {version}, and the node had {}", incident.container_version),
         true => format!("its code is {code}, and the node's was {}", incident.code),
     };
-    tell!("warning: {name} is not what the node ran: {differs}. What follows is what {name} makes of the same actions");
+    tell!("warning: {name} is not what the node ran: {differs}. The output shows the result of the same actions with \
+        {name}");
     Code::Changed
 }
 
@@ -327,8 +329,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
                 index: before,
                 state: None,
                 why: Why::Stopped(format!(
-                    "stopped after index {before}: the batch in entry {id} cannot be applied: the reducer failed: {failure}. \
-                     It cannot be told at which action: when they were reduced again one by one, none failed"
+                    "stopped after index {before}: the batch in entry {id} cannot be applied: the reducer failed: \
+                     {failure}. The failing action is unknown: when they were reduced again one by one, none failed"
                 )),
             }),
         }
@@ -383,7 +385,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         if let Err(said) = holds(&**self.store.container(), self.store.state()) {
             self.unheld_count += 1;
             self.unheld.push(format!(
-                "at index {}, where it begins, the state breaks the invariant: {}",
+                "at index {}, where the replay begins, the state breaks the invariant: {}",
                 self.asked,
                 shown(&said)
             ));
@@ -417,7 +419,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         match self.unheld_count - self.unheld.len() {
             0 => {}
             1 => tell!("the invariant broke once more"),
-            more => tell!("the invariant broke {more} times more"),
+            more => tell!("the invariant broke {more} more times"),
         }
     }
 
@@ -440,7 +442,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         self.output.flush().map_err(|error| Refusal::of_output(&error))?;
         self.tell_unheld();
         if let (Why::Interrupted, Some(exit)) = (&end.why, self.interrupt.exit()) {
-            tell!("ended at index {}, before all was gone through", end.index);
+            tell!("interrupted at index {}, before the replay was complete", end.index);
             return Ok(exit);
         }
         if let Why::Through = end.why {
@@ -450,7 +452,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             }
         }
         if let Some(from) = self.options.from.filter(|from| *from >= end.index.0) {
-            tell!("--from {from} leaves nothing to print: what was gone through ends at index {}", end.index);
+            tell!("--from {from} leaves nothing to print: the replay ends at index {}", end.index);
         }
         let digest = end.state.as_deref().map(|state| state.digest().map_err(|error| error.to_string()));
         if let (Why::Asked, true, Some(digest)) = (&end.why, self.is_comparable(), &digest)
@@ -472,11 +474,11 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         match self.skipped {
             0 => {}
             1 => tell!(
-                "1 batch came to nothing, as it did on every node: it was judged on a state that never came to be"
+                "1 batch was skipped, as on every node: it was judged on a state that was never committed"
             ),
             skipped => tell!(
-                "{skipped} batches came to nothing, as they did on every node: they were judged on states that never came to \
-                 be"
+                "{skipped} batches were skipped, as on every node: they were judged on states that were never \
+                 committed"
             ),
         }
         if let Why::Stopped(why) = &end.why {
@@ -486,7 +488,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         if left > 0 && !self.options.uncommitted && matches!(end.why, Why::Through) {
             let follow =
                 if left == 1 { "1 batch follows that was" } else { &format!("{left} batches follow that were") };
-            tell!("{follow} not known to be committed, and may have come to nothing; --uncommitted goes on through it");
+            tell!("{follow} not known to be committed, and may have been discarded; --uncommitted includes such batches");
         }
         Ok(match (agrees, end.why) {
             (Some(false), _) => Exit::Diverged,
@@ -498,8 +500,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 
     fn not_reached(&self, to: u64, reached: Index) -> Refusal {
         let hint =
-            if self.options.uncommitted { "" } else { "; --uncommitted goes on to what was not known to be committed" };
-        Refusal::new(format!("--to {to} is not in the incident: it goes to index {reached}{hint}"))
+            if self.options.uncommitted { "" } else { "; --uncommitted includes entries that were not known to be committed" };
+        Refusal::new(format!("--to {to} is not in the incident: it ends at index {reached}{hint}"))
     }
 
     /// Prints and returns whether the state matches the recorded digest. Returns `None` if it was not compared.
@@ -515,7 +517,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             Err(error) => format!("has no digest ({error})"),
         };
         let why = match self.code {
-            Code::Changed => "that is what other code made of it",
+            Code::Changed => "the replay used different code",
             Code::Same => "the container is not deterministic, or what the node held in memory was damaged",
         };
         tell!("at index {index} the state {digest}, and {} recorded {recorded} at index {place}: {why}", &*of.node);
@@ -530,7 +532,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             None => "there is no state".to_owned(),
         };
         let why = match (self.compared.is_some(), self.is_comparable()) {
-            (true, _) => "the node had not come so far".to_owned(),
+            (true, _) => "the node had not reached that index".to_owned(),
             (false, true) => format!("the incident recorded the digest of index {} only", self.incident.index),
             (false, false) => "the incident recorded none to compare it with".to_owned(),
         };
@@ -539,7 +541,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 }
 
 /// Reduces the actions one by one on a copy of the store's state. Returns them with the result, or the first failure.
-#[expect(clippy::type_complexity, reason = "a pair of what was given and what came of it")]
+#[expect(clippy::type_complexity, reason = "each input has a result")]
 fn through<C: Container>(
     store: &Store<C>,
     mut actions: Vec<Committed<C>>,
@@ -555,7 +557,7 @@ fn through<C: Container>(
     let mut before = (**store.state()).clone();
     let is_before = reduce(&mut before, &actions[..nth]).is_none();
     actions.truncate(nth + 1);
-    let action = actions.pop().expect("it is the one that failed");
+    let action = actions.pop().expect("this is the action that failed");
     Err(Box::new(Broken { passed: actions, action, failure, before: is_before.then(|| Arc::new(before)) }))
 }
 

@@ -83,15 +83,15 @@ impl fmt::Display for Report {
             Report::State { index, state } => write!(f, "{state:#}\nat index {index}"),
             Report::Provisional { state } => write!(f, "{state:#}\nprovisional"),
             Report::Status(table) => table.fmt(f),
-            Report::Killed { node } => write!(f, "{node} is down; its disk stays. `:restart {node}` opens it again"),
+            Report::Killed { node } => write!(f, "{node} is down; its disk is kept. `:restart {node}` opens it again"),
             Report::Restarted { node, wiped, was_up } => {
                 let again = if *was_up { "was up: it was closed, and opened again" } else { "is up again" };
                 match wiped {
                     false => write!(f, "{node} {again} on its disk"),
                     true => write!(
                         f,
-                        "{node} {again} with an empty disk. It joins as a new node and catches up; its vote it has once \
-                         `:status` calls it follower or leader"
+                        "{node} {again} with an empty disk. It joins as a new node and catches up; it can vote once \
+                         `:status` shows it as follower or leader"
                     ),
                 }
             }
@@ -100,7 +100,7 @@ impl fmt::Display for Report {
                 write!(f, "partitioned: {}. `:heal` ends it", groups.join(" | "))
             }
             Report::Healed => f.write_str("the partition is over"),
-            Report::Log(changes) if changes.is_empty() => f.write_str("no action is held"),
+            Report::Log(changes) if changes.is_empty() => f.write_str("the node holds no actions"),
             Report::Log(changes) => {
                 let width = changes.last().map_or(0, |change| change.index.to_string().len());
                 lines(
@@ -165,6 +165,6 @@ mod tests {
         let state = Report::State { index: Index(2), state: json!(["a"]) };
         assert_eq!(state.to_string(), "[\n  \"a\"\n]\nat index 2");
         let help = Report::Help.to_string();
-        assert!(help.contains("\n:kill b               close a node, or the `leader`; its disk stays\n"), "{help}");
+        assert!(help.contains("\n:kill b               close a node, or the `leader`; its disk is kept\n"), "{help}");
     }
 }

@@ -85,9 +85,10 @@ impl Session {
                 // Do not block the prompt on a call that waits for a quorum: restoring the quorum may need another
                 // line.
                 if self.owes() {
-                    let told = if patient { "no answer yet" } else { "not waited for any longer" };
+                    let told = if patient { "no answer yet" } else { "stopped waiting for the answer" };
                     tell!(
-                        "{told}: it is shown when it comes. Other lines can be given meanwhile, as `:status` or `:heal`"
+                        "{told}: it will be shown when it arrives. You can enter other lines meanwhile, such as \
+                         `:status` or `:heal`"
                     );
                 }
             }
@@ -209,7 +210,7 @@ impl Session {
             }
             Command::Help => Report::Help,
             Command::Quit => Report::Quit,
-            Command::Outcome { .. } => unreachable!("it is answered as a perform is"),
+            Command::Outcome { .. } => unreachable!("this command is answered like a perform"),
         })
     }
 }

@@ -35,27 +35,28 @@ pub(crate) struct SimOptions {
     /// How many seeds: that many from 0 on, or FROM..TO
     #[arg(long, value_name = "N", default_value = "100", allow_negative_numbers = true, value_parser = seeds, conflicts_with = "seed")]
     seeds: Range<u64>,
-    /// One seed only, with everything that happens
+    /// Run one seed only, and print everything that happens
     #[arg(long, value_name = "SEED", allow_negative_numbers = true, value_parser = seed)]
     seed: Option<u64>,
-    /// Of that seed, the part that a failure named: nodes=N;faults=LIST;asks=LIST, of what the seed has with the other options
+    /// Run only the part of that seed that a failure printed: nodes=N;faults=LIST;asks=LIST. Keep the other options the
+    /// same
     #[arg(long, value_name = "PART", requires = "seed", conflicts_with = "seeds", value_parser = part)]
     keep: Option<Kept>,
     /// How many nodes [a number for each seed, mostly 3]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = nodes)]
     nodes: Option<usize>,
-    /// How much simulated time callers call in, and things go wrong
+    /// The simulated time during which calls are made and faults are injected
     #[arg(long, value_name = "SECONDS", default_value = "60", allow_negative_numbers = true, value_parser = seconds)]
     seconds: Duration,
-    /// What is to go wrong, each at least once [anything may]
+    /// The faults to inject, each at least once [any]
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',')]
     faults: Option<Vec<FaultKind>>,
-    /// What is called: a file of lines METHOD [JSON ARGUMENT]..., of which one is drawn each time. Commands of `dev`, and
-    /// @NODE, are no calls [what the container makes up]
+    /// The calls to make: a file of METHOD [JSON ARGUMENT]... lines, picked at random. `dev` commands and @NODE are not
+    /// allowed [calls that the container generates]
     #[arg(long, value_name = "FILE")]
     calls: Option<PathBuf>,
-    /// Write all that happened in the seed, or in the one that failed, for a viewer of traces (ui.perfetto.dev, say); what
-    /// was in the file is replaced only then
+    /// Write a trace of the seed, or of the seed that failed, for a viewer such as ui.perfetto.dev; an existing file is
+    /// replaced only when a trace is written
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// How many seeds run at once [one for each core]
@@ -68,17 +69,17 @@ macro_rules! sim_help {
     ($examples:literal) => {
         concat!(
             "\
-Several nodes of the library run with your container in simulated time; only the channel, the disks, clocks and chance are
-simulated. Everything that callers, readers and subscribers are told is checked. A failure is made as short as possible.
-The same seed does the same each time. A call that takes too long, by its steps and not by the clock, ends the run.
+Several nodes of the library run with your container in simulated time; only the channel, the disks, clocks and randomness are
+simulated. Every response to callers, readers and subscribers is checked. A failure is shrunk to a minimal case.
+The same seed always gives the same run. A call that takes too long, measured in steps and not in time, ends the run.
 
 Faults: partition, leader-alone, one-way, bridge, loss, duplication, delay, slow-link, reset, corruption, huge-call, kill,
 power-loss, kill-at-await, kill-at-disk, power-loss-of-all, rolling-restart, close, pause, disk-error, disk-full, slow-disk,
 bit-flip, clock-jump, seat, join, replace, wipe, old-disk, change-interrupted, transfer, other-version
 
 Exit status: 0 all seeds hold; 1 a promise or an invariant was broken, a fault that was named never happened, calls failed
-and none made an action, or there was no call; 2 it cannot be simulated, or the output cannot be written; 130 or 143 Ctrl-C
-or SIGTERM ended it first; 141 the reader of the output went away.",
+and none produced an action, or there was no call; 2 it cannot be simulated, or the output cannot be written; 130 or 143 Ctrl-C
+or SIGTERM ended it first; 141 the output pipe was closed.",
             $examples
         )
     };
@@ -101,7 +102,7 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
         Some((from, to)) => number(from)?..number(to)?,
         None => 0..number(text)?,
     };
-    if range.is_empty() { Err("there are no seeds in it: it is a number, or FROM..TO".into()) } else { Ok(range) }
+    if range.is_empty() { Err("there are no seeds in this range: expected a positive number, or FROM..TO".into()) } else { Ok(range) }
 }
 
 fn nodes(text: &str) -> Result<usize, String> {
@@ -111,7 +112,8 @@ fn nodes(text: &str) -> Result<usize, String> {
 fn part(text: &str) -> Result<Kept, String> {
     match text.trim() {
         "" => {
-            Err("it names nothing: it is nodes=N;faults=LIST;asks=LIST, or some of these, as a failure says it".into())
+            Err("the value is empty: expected nodes=N;faults=LIST;asks=LIST, or some of these, as printed by a failed \
+                run".into())
         }
         text => text.parse(),
     }
@@ -196,7 +198,7 @@ fn refuse_impossible(faults: &[FaultKind], nodes: Option<usize>) -> Result<(), R
     let have = |kind: FaultKind| nodes + usize::from(joins && !kind.takes_memory());
     match faults.iter().find(|kind| kind.nodes_min() > have(**kind)) {
         Some(kind) => Err(Refusal::new(format!(
-            "--faults {kind} cannot happen with --nodes {nodes}: it takes {} nodes or more",
+            "--faults {kind} cannot happen with --nodes {nodes}: it needs {} nodes or more",
             kind.nodes_min()
         ))),
         None => Ok(()),
@@ -211,7 +213,7 @@ fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, 
         match Line::parse(line).map_err(|error| wrong(error.to_string()))? {
             None => {}
             Some(Line { at: Some(node), .. }) => {
-                return Err(wrong(format!("leave out @{node}: the simulation draws the node of each call")));
+                return Err(wrong(format!("leave out @{node}: the simulation picks a random node for each call")));
             }
             Some(Line { body: Body::Request(request), .. }) => {
                 let call = container.method(&request.method, request.arguments);
@@ -219,12 +221,12 @@ fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, 
             }
             Some(Line { body: Body::Command(_), .. }) => {
                 let why =
-                    "it is a command of `dev`, and no call: the simulation breaks things itself. Leave out such lines";
+                    "this is a `dev` command, not a call: the simulation injects its own faults. Leave out such lines";
                 return Err(wrong(why.into()));
             }
         }
     }
-    if calls.is_empty() { Err(Refusal::new(format!("{}: no call is in it", file.display()))) } else { Ok(calls) }
+    if calls.is_empty() { Err(Refusal::new(format!("{}: the file contains no calls", file.display()))) } else { Ok(calls) }
 }
 
 fn one<C: Container>(
@@ -299,8 +301,7 @@ fn many<C: Container>(
 fn hint(promise: Promise, again: &str) -> String {
     match promise {
         Promise::OneHistory => format!(
-            "\nA reducer that is not deterministic makes that: `{} LINES` looks for what makes it so, with a file of lines \
-             that call it",
+            "\nA nondeterministic reducer can cause this: `{} LINES` looks for the cause, given a file of calls",
             again.replacen(" sim", " check", 1)
         ),
         _ => String::new(),

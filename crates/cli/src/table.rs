@@ -132,7 +132,7 @@ fn votes(role: Role) -> bool {
 }
 
 /// Describes what a wiped node is waiting for.
-pub(crate) const LET_IN: &str = "to be let in again as a new node, for which a majority of the cluster must be up";
+pub(crate) const LET_IN: &str = "to rejoin as a new node, which requires a majority of the cluster to be up";
 
 /// Returns the note printed below the table for a node.
 fn notice(status: Status, wiped: bool) -> Option<String> {

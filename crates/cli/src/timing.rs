@@ -12,10 +12,10 @@ use crate::values::duration;
 /// Options of `dev` and `node`. Without a value, the library has a default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Timing {
-    /// How long a leader must be silent, at least, before another node takes over [300ms]
+    /// The minimum time that a leader must be silent before another node takes over [300ms]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) election_timeout_min: Option<Duration>,
-    /// The same at most [500ms]
+    /// The upper bound of that time [500ms]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) election_timeout_max: Option<Duration>,
     /// How often a leader contacts the others [50ms]
@@ -27,7 +27,7 @@ pub(crate) struct Timing {
     /// How long the cluster remembers a request id, or the last call of a client [300s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) request_id_time: Option<Duration>,
-    /// How many of those it remembers at most; further ones are refused [1048576]
+    /// The maximum number of those that it remembers; further ones are refused [1048576]
     #[arg(long, value_name = "COUNT")]
     pub(crate) request_ids_max: Option<NonZeroUsize>,
 }

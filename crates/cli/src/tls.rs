@@ -44,7 +44,8 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
         (there, _) => {
             let (there, missing) = if there { (&ca, &ca_key) } else { (&ca_key, &ca) };
             return Err(Refusal::new(format!(
-                "{}: missing, although {} is there; an authority is both: bring it back, or choose another directory",
+                "{}: missing, although {} exists; an authority needs both files: restore it, or choose another \
+                 directory",
                 missing.display(),
                 there.display()
             )));
@@ -82,7 +83,7 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
         let note = if output.secret { " (a secret)" } else { "" };
         say!("wrote {}{note}", output.path.display())?;
     }
-    say!("\nGood for {days} days. A node needs its own two files and {};", ca.display())?;
+    say!("\nValid for {days} days. A node needs its own two files and {};", ca.display())?;
     say!("{} stays where certificates are made. Next:\n", ca_key.display())?;
     for (at, (name, files)) in made.iter().enumerate() {
         say!("  {}", command(at, name, files, names))?;
@@ -143,7 +144,7 @@ fn params(days: u32) -> Result<CertificateParams, Refusal> {
 }
 
 fn cannot_make(error: impl std::fmt::Display) -> Refusal {
-    Refusal::new(format!("a certificate cannot be made: {error}"))
+    Refusal::new(format!("cannot create a certificate: {error}"))
 }
 
 /// Percent-encodes a name for use in a file name, so that different names get different files.
@@ -166,7 +167,7 @@ fn refuse_overwriting(outputs: &[Output]) -> Result<(), Refusal> {
         outputs.iter().filter(|output| exists(&output.path)).map(|output| output.path.display().to_string()).collect();
     if !existing.is_empty() {
         return Err(Refusal::new(format!(
-            "{}: already there, and never overwritten; move it away, or leave out its node",
+            "{}: already exists and is never overwritten; move it away, or leave out its node",
             existing.join(", ")
         )));
     }
@@ -174,8 +175,8 @@ fn refuse_overwriting(outputs: &[Output]) -> Result<(), Refusal> {
     for output in outputs {
         if taken.contains(&&*output.path) {
             return Err(Refusal::new(format!(
-                "{} would be for two: a name comes twice, or is \"ca\", or ends in -key as another's file does; choose \
-                 other names",
+                "{} would be written twice: a name is repeated, is \"ca\", or ends in -key and collides with another \
+                 node's key file; choose other names",
                 output.path.display()
             )));
         }

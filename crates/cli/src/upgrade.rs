@@ -21,29 +21,29 @@ pub(crate) const UPGRADE_EXAMPLES: &str = "\
 Examples:
   conflux upgrade shop.js --dry-run           what would change, and how long calls would wait
   conflux upgrade shop.js --note 'gift cards'
-  conflux upgrade                             after a deploy: go on with what the asked node was started with
+  conflux upgrade                             after a deploy: switch to the code that the contacted node was started with
   conflux upgrade --list                      what the cluster ran, since when, and why
   conflux upgrade --format-level              after a new release of conflux: use its formats now
-  conflux upgrade --back                      the script from before; once more, and the later one is back
+  conflux upgrade --back                      revert to the previous script; repeat to undo the revert
 
-No perform fails for it: calls wait while the new script takes up the state. After `migrate(state, version)`, if there is one,
+An upgrade fails no perform: calls wait while the new script loads the state. After `migrate(state, version)`, if there is one,
 the state gets the top-level keys that are new in `initialState`. Subscribers get a reset. Nodes keep the script with their
 data, and run it whatever file they are started with: put the new file on each machine, too.";
 
 pub(crate) const OWN_UPGRADE_HELP: &str = "\
-Restart the nodes with the new program, one after the other: the cluster upgrades by itself once all voters have it. This is for
-a cluster that does not, as one of them is gone.
+Restart the nodes with the new program, one after the other: the cluster upgrades by itself once all voters have it. Use this
+command if it does not because a voter is gone.
 
-Examples, of a program `counter`:
+Examples, for a program named `counter`:
   counter upgrade --without c
   counter upgrade --list           which versions the cluster ran, since when, and why";
 
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeOptions {
-    /// The new script: a JavaScript file. Without one, what the asked node was started with
+    /// The new script: a JavaScript file. Defaults to the code that the contacted node was started with
     #[arg(value_name = "APP.js", conflicts_with_all = ["list", "back", "format_level"])]
     app: Option<PathBuf>,
-    /// Go back to the script from before
+    /// Go back to the previous script
     #[arg(long, conflicts_with_all = ["list", "format_level"])]
     back: bool,
     /// Refuse unless the cluster still runs this code, as --dry-run and --list show it
@@ -65,7 +65,7 @@ pub(crate) struct UpgradeFlags {
     /// Only raise the format level. Earlier releases of conflux cannot run the cluster after that
     #[arg(long, conflicts_with_all = ["list", "dry_run", "without", "note"])]
     format_level: bool,
-    /// Why, for those who look at the list
+    /// The reason for the upgrade, shown by --list
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     note: String,
     /// Do not wait for these members: they are down, or have an earlier release of conflux
@@ -104,12 +104,13 @@ fn ask(
     if flags.list {
         return print_answer(&listed(&editions));
     }
-    let present = editions.last().ok_or_else(|| Refusal::new("the node tells of no edition"))?;
+    let present = editions.last().ok_or_else(|| Refusal::new("the node reports no edition"))?;
     let is_repeated = factory.is_some_and(|factory| factory.code().to_string() == present.code);
     if let Some(code) = tested_on.filter(|code| !is_repeated && !present.code.starts_with(code)) {
         let (runs, since) = (short(&present.code), present.index);
         tell!(
-            "not upgraded: it was tested on {code}, and the cluster runs {runs} since index {since}. Try --dry-run again"
+            "not upgraded: it was tested on {code}, but the cluster has run {runs} since index {since}. Try --dry-run \
+             again"
         );
         return Ok(Exit::BadLines);
     }
@@ -125,8 +126,8 @@ fn ask(
     };
     let what = match factory {
         Some(factory) => factory.name(),
-        None if is_back => "the script from before".into(),
-        None => "what the asked node was started with".into(),
+        None if is_back => "the previous script".into(),
+        None => "the code that the contacted node was started with".into(),
     };
     // Try on a copy first, so that a failing or endless `migrate` blocks no calls.
     tell!("trying {what} on a copy of the state ...");
@@ -148,10 +149,10 @@ fn ask(
     }
     let now = client.upgrade(&upgrade)?;
     if now.index == present.index {
-        return print_answer(&format!("{what}: the cluster runs it already, since index {}", now.index));
+        return print_answer(&format!("{what}: the cluster already runs it, since index {}", now.index));
     }
     let has_way_back = !now.converted && (can_upgrade || factory.is_some());
-    let back = if has_way_back { "; `conflux upgrade --back` takes that back" } else { "" };
+    let back = if has_way_back { "; `conflux upgrade --back` reverts the upgrade" } else { "" };
     tell!("{what}: the cluster runs it since index {}{back}", now.index);
     Ok(Exit::Good)
 }
@@ -171,7 +172,7 @@ fn who() -> String {
 fn shown(trial: &TrialReport, warnings: &[String], what: &str) -> String {
     let mut lines =
         vec![format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0))];
-    for (said, names) in [("new methods", &trial.new_methods), ("methods that go", &trial.gone_methods)] {
+    for (said, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
         if !names.is_empty() {
             lines.push(format!("  {said}: {}", names.join(", ")));
         }
@@ -206,7 +207,7 @@ fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
     let is_untried = "could be tried: time ran out, or `migrate` fails on the state before them";
     let untried = trial.untried.iter().map(|actions| none_of(actions, is_untried));
     let broken = trial.broken.iter().map(|broken| format!("warning: the invariant does not hold: {broken}"));
-    let wake = trial.wake_failure.iter().map(|failure| format!("warning: nothing would happen by itself: {failure}"));
+    let wake = trial.wake_failure.iter().map(|failure| format!("warning: `wake` fails, so no timed call would run: {failure}"));
     ignored
         .chain(untried)
         .chain(broken)

@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn usage_errors_are_a_line_that_names_the_thing_and_the_help() {
-        let nodes = "for '--nodes <N>': the number of nodes is a number from 1 to 64 (see `conflux dev --help`)";
+        let nodes = "for '--nodes <N>': the number of nodes must be a number from 1 to 64 (see `conflux dev --help`)";
         for (line, parts) in [
             ("dev a.js --nodes 0", ["invalid value '0' ", nodes]),
             ("dev a.js --nodes 65", ["invalid value '65' ", nodes]),
@@ -74,7 +74,7 @@ mod tests {
             ("dev a.js --nodes -1", ["invalid value '-1' ", nodes]),
             (
                 "dev a.js --seed -1",
-                ["'-1' for '--seed <N>': a seed is a whole number from 0 to ", "18446744073709551615"],
+                ["'-1' for '--seed <N>': a seed must be a whole number from 0 to ", "18446744073709551615"],
             ),
             ("dev a.js --data x --seed 1", ["cannot be used with", ""]),
             ("dev a.js --deadline 5", ["'5' for '--deadline <TIME>'", ": times are written with their unit"]),
@@ -91,7 +91,7 @@ mod tests {
             ("bench --callers 1,0", ["'0'", " for '--callers <N,...>'"]),
             (
                 "bench --channel redis:/:hunter2@h/?channel=x",
-                ["invalid value '...' for '--channel <CHANNEL>'", ": it is memory, tcp or redis://"],
+                ["invalid value '...' for '--channel <CHANNEL>'", ": expected memory, tcp or redis://"],
             ),
         ] {
             let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();

@@ -18,7 +18,7 @@ const TIME_MAX: Duration = Duration::from_nanos(u64::MAX);
 pub(crate) fn number_between(text: &str, what: &str, min: usize, max: usize) -> Result<usize, String> {
     match text.parse() {
         Ok(number) if (min..=max).contains(&number) => Ok(number),
-        _ => Err(format!("{what} is a number from {min} to {max}")),
+        _ => Err(format!("{what} must be a number from {min} to {max}")),
     }
 }
 
@@ -83,11 +83,11 @@ pub(crate) fn nodes(text: &str) -> Result<usize, String> {
 }
 
 pub(crate) fn seed(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| format!("a seed is a whole number from 0 to {}", u64::MAX))
+    text.parse().map_err(|_| format!("a seed must be a whole number from 0 to {}", u64::MAX))
 }
 
 pub(crate) fn index(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| "an index is a whole number, 0 or more".to_owned())
+    text.parse().map_err(|_| "an index must be a whole number, 0 or more".to_owned())
 }
 
 /// Parses `300ms`, `1.5s`, `2m` or `1h`. A bare number is rejected, because its unit would be ambiguous.
@@ -119,7 +119,7 @@ pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
         .or_else(|| duration(text).ok())
         .filter(|time| (Duration::from_millis(1)..=Duration::from_secs(86_400)).contains(time))
         .ok_or_else(|| {
-            "it is a number of seconds from 0.001 to 86400, or a time with its unit, as in 500ms or 2m".to_owned()
+            "expected a number of seconds from 0.001 to 86400, or a time with its unit, as in 500ms or 2m".to_owned()
         })
 }
 

@@ -62,7 +62,7 @@ impl<C: Container> Bed<C> {
                 Bed { nodes, at: None, members: Vec::new(), channel: None }
             }
             (channel, data) => {
-                let data = data.expect("there is a directory for nodes of several processes");
+                let data = data.expect("multi-process nodes have a data directory");
                 Bed::processes(&*factory, &names, in_flight_max, channel, data).await?
             }
         };
@@ -84,7 +84,7 @@ impl<C: Container> Bed<C> {
         for name in &names[1..] {
             let (name, directory) = (name.clone(), data.join(&**name));
             let started = tokio::task::spawn_blocking(move || Member::start(name, &directory)).await;
-            members.push(started.expect("it does not panic")?);
+            members.push(started.expect("the task does not panic")?);
         }
         let mut addresses = vec![(names[0].clone(), channel.address())];
         addresses.extend(members.iter().map(|member| (member.name.clone(), member.address.clone())));
@@ -146,6 +146,6 @@ impl<C: Container> Bed<C> {
         }
         let members = self.members;
         let ended = tokio::task::spawn_blocking(move || members.into_iter().for_each(Member::end)).await;
-        ended.expect("it does not panic");
+        ended.expect("the task does not panic");
     }
 }

@@ -51,7 +51,7 @@ impl Figures {
         if row.idle > 0 {
             let refusal =
                 row.refusal.as_ref().map_or_else(String::new, |refusal| format!("; the first refusal: {refusal}"));
-            tell!("{} callers: {} of {} performs made no action{refusal}", row.callers, row.idle, row.latency.len());
+            tell!("{} callers: {} of {} performs produced no action{refusal}", row.callers, row.idle, row.latency.len());
         }
         self.rows.push(row);
         Ok(())
@@ -81,15 +81,15 @@ impl Figures {
             let [p50, p99, p999] = quantiles(times).map(time);
             say!("{what:<36}  {p50:>10}  {p99:>10}  {p999:>10}")?;
         }
-        say!("{:<36}  {:>10}", "memory copied, a second", memory(Some(limits.copied_per_second())))?;
+        say!("{:<36}  {:>10}", "memory copied per second", memory(Some(limits.copied_per_second())))?;
         let each = |times: &Histogram<u64>| format!("{} ns", times.value_at_quantile(0.5) / Limits::TIMES);
         let [encode, decode] = [each(&limits.encode), each(&limits.decode)];
-        say!("{:<36}  {encode:>10}  {decode:>10}", "the method encoded, and decoded")?;
+        say!("{:<36}  {encode:>10}  {decode:>10}", "method encode, decode")?;
         let Some(row) = self.rows.iter().find(|row| row.callers == 1) else { return Ok(()) };
         let [p50, ..] = quantiles(&row.latency);
         let floor = limits.floor();
         say!(
-            "1 caller: p50 is {} times the {} of an append that is synced and two round trips",
+            "1 caller: p50 is {} times the {} of a synced append plus two round trips",
             ratio(p50, floor),
             time(floor)
         )
@@ -98,7 +98,7 @@ impl Figures {
 
 fn named(limits: &Limits) -> [(&'static str, &Histogram<u64>); 3] {
     [
-        ("4 KiB written over others, fdatasync", &limits.overwrite),
+        ("4 KiB overwritten, fdatasync", &limits.overwrite),
         ("4 KiB appended, fdatasync", &limits.append),
         ("round trip on loopback", &limits.round_trip),
     ]

@@ -49,21 +49,21 @@ impl Member {
             .spawn()
             .map_err(failed)?;
         let input = process.stdin.take();
-        let output = process.stdout.take().expect("it is piped");
+        let output = process.stdout.take().expect("the child's pipe is open");
         let mut member = Member { name: name.clone(), address: String::new(), process, input };
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line).map_err(failed)?;
         match line.trim().strip_prefix(LISTENS) {
             Some(address) => address.clone_into(&mut member.address),
-            None => return Err(Refusal::new(format!("node {name:?} ended before it listened"))),
+            None => return Err(Refusal::new(format!("node {name:?} exited before it started listening"))),
         }
         Ok(member)
     }
 
     pub(super) fn dial(&mut self, name: &str, address: &str) -> Result<(), Refusal> {
-        let input = self.input.as_mut().expect("it was not told to end");
+        let input = self.input.as_mut().expect("the child has not been asked to exit");
         writeln!(input, "{name}={address}")
-            .map_err(|error| Refusal::new(format!("node {:?} has ended: {error}", self.name)))
+            .map_err(|error| Refusal::new(format!("node {:?} has exited: {error}", self.name)))
     }
 
     pub(super) fn process_id(&self) -> u32 {
@@ -124,7 +124,7 @@ pub(super) async fn run<F: Factory>(
     let mut lines = lines();
     while let Some(line) = lines.recv().await {
         let Some((name, address)) = line.split_once('=') else {
-            return Err(Refusal::new(format!("{line:?} is no NAME=ADDRESS: --member is for `bench` itself")));
+            return Err(Refusal::new(format!("{line:?} is not NAME=ADDRESS; --member is internal to `bench`")));
         };
         dial(&channel, name, address)?;
     }

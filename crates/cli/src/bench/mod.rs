@@ -42,7 +42,7 @@ fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Metho
         Some(Line { at: None, body: Body::Request(request) }) => container
             .method(&request.method, request.arguments)
             .map_err(|error| Refusal::new(format!("{flag}: {error}"))),
-        _ => Err(Refusal::new(format!("{flag}: it is a method and its arguments, as in: append \"foo\""))),
+        _ => Err(Refusal::new(format!("{flag}: expected a method and its arguments, as in: append \"foo\""))),
     }
 }
 
@@ -54,11 +54,12 @@ pub(crate) async fn run<F: Factory>(factory: F, call: &str, options: BenchOption
     }
     if options.channel != BenchChannel::Memory && options.at == BenchAt::All {
         return Err(Refusal::new(
-            "--at all needs nodes that are all in this process; with another --channel than memory, it is leader or follower",
+            "--at all needs all nodes in this process; with a --channel other than memory, use --at leader or --at \
+             follower",
         ));
     }
     if options.at == BenchAt::Follower && options.nodes == 1 {
-        return Err(Refusal::new("--at follower needs two nodes at least, and --nodes is 1"));
+        return Err(Refusal::new("--at follower needs at least two nodes, but --nodes is 1"));
     }
     let mut interrupt = Interrupt::listen();
     tokio::select! {
@@ -106,14 +107,14 @@ async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Re
     for actions in 0_u64.. {
         let done = node.perform(method.clone()).await.map_err(|error| {
             Refusal::new(format!(
-                "--fill: after {actions} actions: {error}; a method that fills returns null in the end"
+                "--fill: after {actions} actions: {error}; the fill method must eventually return null"
             ))
         })?;
         if done.action.is_none() {
             break;
         }
         if begun.elapsed() > told {
-            tell!("--fill: {actions} actions so far; it goes on until the method returns null");
+            tell!("--fill: {actions} actions so far; continuing until the method returns null");
             told *= 2;
         }
     }
@@ -141,6 +142,6 @@ async fn measure<C: Container>(
     let Some(mut limits) = limits else { return Ok(None) };
     let (directory, method) = (directory.map_or_else(std::env::temp_dir, Path::to_owned), method.clone());
     let measured = tokio::task::spawn_blocking(move || limits.measure(&directory, &method).map(|()| limits)).await;
-    let measured = measured.expect("it does not panic");
+    let measured = measured.expect("the task does not panic");
     measured.map(Some).map_err(|error| Refusal::new(format!("the limits cannot be measured: {error}")))
 }

@@ -13,7 +13,7 @@ Examples:
   conflux bench
   conflux bench --nodes 5 --callers 64,1024 --seconds 10 --json
   conflux bench --callers 1024 --performs 10000000      does memory stay flat?
-  conflux bench --channel tcp --limits                  three processes with synced disks, beside what those can do
+  conflux bench --channel tcp --limits                  three processes with synced disks, and the machine's limits
   conflux bench app.js --call 'add 1'                   a container of yours: the line is performed over and over
   conflux bench app.js --fill 'open 1000' --call 'move 1'
                                                         the same with a state of some size";
@@ -24,8 +24,8 @@ pub(crate) struct BenchOptions {
     /// How many nodes
     #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
     pub(crate) nodes: usize,
-    /// How the nodes talk: `memory`, all in this process; `tcp`, by loopback, each in a process of its own and with a disk,
-    /// the callers in the first; redis://HOST/?channel=NAME, the same by a Redis server
+    /// How the nodes communicate: `memory` (all in this process); `tcp` (over loopback, each with its own process and
+    /// disk, with the callers in the first); redis://HOST/?channel=NAME (the same through a Redis server)
     #[arg(long, value_name = "CHANNEL", default_value = "memory", value_parser = bench_channel)]
     pub(crate) channel: BenchChannel,
     /// A line that fills the state before each row: it is performed until its method returns null, and not measured
@@ -43,11 +43,11 @@ pub(crate) struct BenchOptions {
     /// The node that callers perform at
     #[arg(long, value_enum, default_value_t = BenchAt::Leader)]
     pub(crate) at: BenchAt,
-    /// Where the nodes keep their disks while they are measured [a new directory among the temporary ones; with the memory
-    /// channel, in memory]
+    /// Where the nodes keep their data during the benchmark [a new temporary directory; with the memory channel, in
+    /// memory]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Measure beside each row what the machine can do at all: a synced write, a round trip
+    /// Also measure the machine's limits with each row: a synced write, a round trip
     #[arg(long)]
     pub(crate) limits: bool,
     /// How many threads run the nodes and the callers [one for each core]
@@ -56,7 +56,7 @@ pub(crate) struct BenchOptions {
     /// One JSON object instead of a table
     #[arg(long)]
     pub(crate) json: bool,
-    /// What `bench` tells the processes that it starts: which node to be, and where its disk is
+    /// Internal, for child processes of `bench`: which node to run, and where its disk is
     #[arg(long, value_name = "ID", hide = true, requires = "member_data")]
     pub(crate) member: Option<String>,
     #[arg(long, value_name = "DIR", hide = true)]
@@ -91,7 +91,7 @@ fn bench_channel(word: &str) -> Result<BenchChannel, String> {
         "tcp" => Ok(BenchChannel::Tcp),
         // Validated later, so that the error does not show a password in the URL.
         _ if word.contains("://") => Ok(BenchChannel::Redis(word.to_owned())),
-        _ => Err("it is memory, tcp or redis://HOST/?channel=NAME".to_owned()),
+        _ => Err("expected memory, tcp or redis://HOST/?channel=NAME".to_owned()),
     }
 }
 
@@ -117,6 +117,6 @@ pub(crate) fn callers(text: &str) -> Result<usize, String> {
 pub(crate) fn performs(text: &str) -> Result<u64, String> {
     match text.parse() {
         Ok(number) if number > 0 => Ok(number),
-        _ => Err(format!("the number of performs is a whole number from 1 to {}", u64::MAX)),
+        _ => Err(format!("the number of performs must be a whole number from 1 to {}", u64::MAX)),
     }
 }

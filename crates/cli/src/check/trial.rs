@@ -275,19 +275,19 @@ impl fmt::Display for Difference {
             Parted::Wake(failure) => write!(f, "{failure}"),
             Parted::Decision { first, again } => write!(
                 f,
-                "the method made {first}, and made again {again}: it depends on something other than its state and \
-                 arguments (a variable that it changes?)"
+                "the method produced {first}, but {again} when run again: it depends on something other than its \
+                 state and arguments (a variable that it changes?)"
             ),
             Parted::State { action, paths } => write!(
                 f,
-                "the reducer took {action} to another state when run again, at {}: it depends on something other than \
-                 its state and action (a variable that it changes? mutation? unordered iteration?)",
+                "the reducer produced a different state for {action} when run again, at {}: it depends on something \
+                 other than its state and action (a variable that it changes? mutation? unordered iteration?)",
                 paths.join(", ")
             ),
             Parted::Changed { paths } => {
-                write!(f, "the method made no action, and yet changed the state, at {}", paths.join(", "))
+                write!(f, "the method produced no action, but changed the state, at {}", paths.join(", "))
             }
-            Parted::Failed(failure) => write!(f, "it worked the first time, and failed when made again: {failure}"),
+            Parted::Failed(failure) => write!(f, "the call succeeded the first time, but failed when run again: {failure}"),
         }
     }
 }
@@ -321,7 +321,7 @@ fn shown<T: Payload>(action: Option<&T>) -> Result<String, Refusal> {
 }
 
 fn unusable(what: &str, error: &PayloadError) -> Refusal {
-    Refusal::new(format!("{what} cannot be written or read again: {error}"))
+    Refusal::new(format!("{what} cannot be serialized or deserialized: {error}"))
 }
 
 #[cfg(test)]
@@ -352,7 +352,7 @@ mod tests {
     fn hidden_state_is_found_with_the_line_and_the_path() {
         let found = differences(&[("append", Some("x")), ("hidden", None), ("append", Some("x"))]);
         let [difference] = found.as_slice() else { panic!("one difference is found, not {found:?}") };
-        let told = "line 2: hidden: words: the reducer took {\"type\":\"HIDDEN\"} to another state when run again, at state[1]";
+        let told = "line 2: hidden: words: the reducer produced a different state for {\"type\":\"HIDDEN\"} when run again, at state[1]";
         assert!(difference.to_string().starts_with(told), "{difference}");
     }
 

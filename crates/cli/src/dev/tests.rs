@@ -115,7 +115,7 @@ async fn nodes_come_and_go() {
     assert_eq!(answers[0], json!({"killed": "a"}));
     assert_eq!(answers[2]["log"][0]["origin"], "b");
     assert_eq!(answers[3], json!({"line": 4, "error": "node \"a\" is down; `:restart a` opens it again"}));
-    assert_eq!(answers[4], json!({"line": 5, "error": "node \"a\" is down already"}));
+    assert_eq!(answers[4], json!({"line": 5, "error": "node \"a\" is already down"}));
     assert_eq!(answers[5]["status"][0], json!({"id": "a", "role": "down"}));
     assert_eq!(answers[5]["status"][1]["id"], "b");
     assert_eq!(answers[6], json!({"restarted": "a", "wiped": true}));
@@ -139,7 +139,7 @@ async fn a_majority_goes_on_and_a_minority_gives_up_at_its_deadline() {
 async fn groups_are_shown_as_they_come_out_and_never_overlap() {
     let (answers, exit) = answers(":partition a\n:partition a b | b c\n:partition a|b|c\n").await;
     assert_eq!(answers[0], json!({"partition": [["a"], ["b", "c"]]}));
-    assert_eq!(answers[1], json!({"line": 2, "error": "node \"b\" is named twice; a node is in one group"}));
+    assert_eq!(answers[1], json!({"line": 2, "error": "node \"b\" is named twice; a node can be in only one group"}));
     assert_eq!(answers[2], json!({"partition": [["a"], ["b"], ["c"]]}));
     assert_eq!(exit, Exit::BadLines);
 }
@@ -148,7 +148,7 @@ async fn groups_are_shown_as_they_come_out_and_never_overlap() {
 async fn a_call_at_a_wiped_majority_is_told_what_it_waits_for() {
     let text = ":kill a\n:kill b\n:restart a --wiped\n:restart b --wiped\n:status\nappend \"b\"\n";
     let (answers, _) = answers(text).await;
-    let reason = "to be let in again as a new node, for which a majority of the cluster must be up";
+    let reason = "to rejoin as a new node, which requires a majority of the cluster to be up";
     assert!(answers[4].to_string().contains(&format!("waits {reason}")), "{}", answers[4]);
     assert!(answers[5].to_string().contains(&format!("node a waited {reason}")), "{}", answers[5]);
 }

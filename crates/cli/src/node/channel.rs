@@ -72,7 +72,7 @@ pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChann
         }
     };
     let signed = if key_file.is_some() { ", signed with the cluster's key" } else { ", without a cluster key" };
-    let told = format!("talks by {}{signed}", channel.address());
+    let told = format!("connects through {}{signed}", channel.address());
     Ok((channel, told))
 }
 

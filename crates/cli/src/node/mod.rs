@@ -58,19 +58,19 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
     let data = settings.data.clone().filter(|data| data.exists());
     if let (Some(missing), None) = (&settings.data, &data) {
         can_be_made(missing)
-            .map_err(|error| Refusal::new(format!("--data {} cannot be made: {error}", missing.display())))?;
+            .map_err(|error| Refusal::new(format!("--data {} cannot be created: {error}", missing.display())))?;
     }
     let builder = describe(factory.make()?, &Settings { data, ..settings.clone() });
     match channel.give(builder).check() {
         Ok(()) => {}
         Err(OpenError::Disk(error @ DiskError::InUse { .. })) => {
-            tell!("warning: what the node holds is not checked: {error}");
+            tell!("warning: the node's data was not checked: {error}");
         }
         Err(error) => return Err(not_opened(&factory, settings, error)),
     }
     let Settings { id, founders, .. } = settings;
     if let Some(file) = &settings.file {
-        say!("{} is read", file.display())?;
+        say!("configuration from {}", file.display())?;
     }
     say!("{id} runs {}", factory.name())?;
     say!("founded by {founders}")?;
@@ -80,7 +80,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
     }
     match &settings.data {
         Some(data) => say!("keeps its data in {}", data.display()),
-        None => say!("keeps nothing: each start is a new node"),
+        None => say!("keeps no data: each start is a new node"),
     }?;
     match &http {
         Some((_, address, options)) => say!("serves http://{address}, {}", access(&options.access)),
@@ -109,7 +109,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     }
     let reloads = matches!(settings.medium, Medium::Tcp { tls: Some(_), .. });
     let mut signals =
-        Signals::listen(reloads).map_err(|error| Refusal::new(format!("signals cannot be heard: {error}")))?;
+        Signals::listen(reloads).map_err(|error| Refusal::new(format!("cannot install signal handlers: {error}")))?;
     let (channel, talks) = channel::open(&settings, Ports::Needed).await?;
     let http = http(&settings, Ports::Needed).await?;
     // Set this before opening: notices logged during the open also appear in the first status.
@@ -124,11 +124,11 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
 
     let id = &settings.id;
     if let Some(file) = &settings.file {
-        tell!("{id}: {} is read; flags win over it", file.display());
+        tell!("{id}: configuration from {}; flags take precedence", file.display());
     }
     tell!("{id}: started with {}, {talks}", factory.name());
     if settings.data.is_none() {
-        tell!("{id}: keeps nothing; each start is a new node (--data DIR keeps it)");
+        tell!("{id}: keeps no data; each start is a new node (--data DIR keeps it)");
     }
     if let Some(http) = &http {
         http.opening.opened(Arc::new(node.clone()) as Arc<dyn JsonNode>);
@@ -161,9 +161,9 @@ async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals)
     let again = async { while signals.next().await != Told::End {} };
     tokio::select! {
         biased;
-        () = closing => tell!("{id}: ends"),
-        () = again => tell!("{id}: ends at once"),
-        () = sleep(END_MAX) => tell!("{id}: ends without waiting any longer"),
+        () = closing => tell!("{id}: exiting"),
+        () = again => tell!("{id}: exiting immediately"),
+        () = sleep(END_MAX) => tell!("{id}: exiting without waiting any longer"),
     }
 }
 
@@ -192,7 +192,7 @@ async fn open<F: Factory>(
             Err(error) => return Err(not_opened(factory, settings, error)),
         };
         if reason != told {
-            let why = format!("not connected yet, and it is tried again: {}", reason.as_deref().unwrap_or_default());
+            let why = format!("not connected yet, retrying: {}", reason.as_deref().unwrap_or_default());
             tell!("{id}: {why}");
             if let Some(http) = http {
                 http.opening.waits_for(why);
@@ -217,14 +217,14 @@ fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) ->
     let (recover, instead) = match &settings.app {
         Some(app) => {
             let app = app.display();
-            let instead = format!("start the node with the script from before, and run `conflux upgrade {app}`; or ");
+            let instead = format!("start the node with the previous script, and run `conflux upgrade {app}`; or ");
             (format!("conflux recover {app}"), instead)
         }
         None => (format!("{name} recover"), String::new()),
     };
     Refusal::new(format!(
-        "{name} is not what made the data in {data}: {told}. If it was changed on purpose, {instead}stop all nodes, and \
-         `{recover} --id {id} --data {data} --changed --dry-run` says what it would make of them"
+        "{name} is not the code that wrote the data in {data}: {told}. If it was changed on purpose, {instead}stop \
+         all nodes and run `{recover} --id {id} --data {data} --changed --dry-run` to preview the result"
     ))
 }
 
@@ -254,7 +254,8 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     let ports = if is_own { Ports::Needed } else { ports };
     let refused = |error: io::Error| match is_own && in_use(&error) {
         true => Refusal::new(format!(
-            "--http is {wanted:?}, where this node listens for other nodes: give HTTP a port of its own"
+            "--http is {wanted:?}, which this node already uses to listen for other nodes: give HTTP a port of its \
+             own"
         )),
         false => Refusal::new(format!("--http {wanted:?} cannot be served: {error}")),
     };
@@ -264,8 +265,8 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     let address = SocketAddr::new(bound.ip(), port);
     if matches!(access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
         return Err(Refusal::new(format!(
-            "--http {wanted} can be reached from other machines, and no --token-file says who may: give one, or listen at \
-             127.0.0.1"
+            "--http {wanted} can be reached from other machines, but no --token-file restricts access: pass one, or \
+             listen on 127.0.0.1"
         )));
     }
     let limits = Limits { grace: ANSWER_WAIT, ..Limits::default() };
@@ -278,8 +279,8 @@ async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
     while signals.next().await == Told::Reload {
         let NodeChannel::Tcp(channel) = channel else { continue };
         match channel.reload_tls() {
-            Ok(()) => tell!("{id}: the certificates were read again; new connections use them"),
-            Err(error) => tell!("{id}: the certificates stay as they were: {error}"),
+            Ok(()) => tell!("{id}: the certificates were reloaded; new connections use them"),
+            Err(error) => tell!("{id}: cannot reload the certificates, keeping the old ones: {error}"),
         }
     }
 }
@@ -289,10 +290,10 @@ async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeCha
     if let Some(node) = node.filter(|node| node.status().role == Role::Leader && node.status().voters.len() > 1) {
         // Transfer first, so that other nodes serve while requests drain.
         let handing_over = timeout(HAND_OVER_WAIT, node.transfer_leadership(None));
-        waits(id, "another node to lead", async { drop(handing_over.await) }).await;
+        waits(id, "another node to become leader", async { drop(handing_over.await) }).await;
     }
     if let Some(http) = http {
-        waits(id, "requests that are under way", http.end()).await;
+        waits(id, "requests in progress", http.end()).await;
     }
     if let Some(node) = node {
         waits(id, "its disk", node.close()).await;
@@ -304,7 +305,7 @@ async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeCha
 async fn waits(id: &str, what: &str, part: impl Future<Output = ()>) {
     let mut part = pin!(part);
     if timeout(MOMENT, &mut part).await.is_err() {
-        tell!("{id}: is about to end, and waits for {what}");
+        tell!("{id}: shutting down, waiting for {what}");
         part.await;
     }
 }
@@ -334,7 +335,7 @@ impl Diary {
         let id = &status.id;
         if let Some(why) = &status.stopped {
             if !std::mem::replace(&mut self.stopped, true) {
-                tell!("{id}: stops: {why}");
+                tell!("{id}: stopping: {why}");
             }
             return;
         }

@@ -35,31 +35,31 @@ pub(crate) struct NodeArguments {
     /// Where other nodes reach this one: HOST:PORT, or tcp://HOST:PORT
     #[arg(long, value_name = "URL")]
     pub(crate) listen: Option<String>,
-    /// What other nodes are told to dial, where that is not the address listened at
+    /// The address that other nodes should dial, if it differs from the listen address
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
     /// Nodes to dial; this one may be among them
     #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = peers)]
     pub(crate) peers: Vec<Peers>,
-    /// Talk by a server that all nodes dial: redis://HOST/?channel=NAME, or ws://HOST:PORT/ROOM of `conflux relay`
+    /// Communicate through a shared server: redis://HOST/?channel=NAME, or ws://HOST:PORT/ROOM of `conflux relay`
     #[arg(long, value_name = "URL", conflicts_with_all = ["listen", "advertise", "peers"])]
     pub(crate) channel: Option<String>,
-    /// The secret by which nodes know each other there: `openssl rand -hex 32` makes one
+    /// A file with the secret that authenticates nodes on --channel: `openssl rand -hex 32` generates one
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster_key_file: Option<PathBuf>,
-    /// What the relay wants to see before it lets a node into the room
+    /// A file with the token that the relay requires for the room
     #[arg(long, value_name = "FILE")]
     pub(crate) room_token_file: Option<PathBuf>,
     /// How many nodes found the cluster [those named by --peers, and this one]
     #[arg(long, value_name = "N")]
     pub(crate) cluster_size: Option<usize>,
-    /// Where commands and browsers reach this node [nowhere]
+    /// The HTTP address for commands and browsers [none]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http: Option<String>,
-    /// Who may do what over HTTP: a file of lines, ROLE TOKEN
+    /// HTTP access tokens: a file of ROLE TOKEN lines
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Pages of other origins that may ask this node over HTTP, as in https://app.example; `*` for all
+    /// Origins whose pages may call this node over HTTP, such as https://app.example; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     pub(crate) cors: Vec<String>,
     /// A directory of pages to serve beside the node's own paths: `index.html` at `/`
@@ -71,13 +71,15 @@ pub(crate) struct NodeArguments {
     /// The key of that certificate
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// The authority that signs the certificates of all nodes; with wss:// or rediss://, the server's [those of the web]
+    /// The authority that signs the certificates of all nodes; with wss:// or rediss://, the server's [public web
+    /// roots]
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// Go beyond this machine without certificates or a cluster key: anybody who gets there may then command the cluster
+    /// Allow non-loopback addresses without certificates or a cluster key: anyone who can connect then controls the
+    /// cluster
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// The data directory was moved or copied here on purpose: join as a new node with what it holds
+    /// The data directory was moved or copied here on purpose: join as a new node with its data
     #[arg(long)]
     pub(crate) moved: bool,
     /// The name of the machine that the data directory belongs to, where /etc/machine-id changes with each container
@@ -85,10 +87,10 @@ pub(crate) struct NodeArguments {
     pub(crate) machine: Option<String>,
     #[command(flatten)]
     pub(crate) timing: Timing,
-    /// A file with the same options, as in: id = "a" [conflux.toml, if it is there]
+    /// A file with the same options, as in: id = "a" [conflux.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Say what would be run, and whether it can be, without running it
+    /// Check and print the configuration without starting the node
     #[arg(long)]
     pub(crate) check: bool,
 }
@@ -135,7 +137,7 @@ impl TryFrom<String> for Span {
     type Error = String;
 
     fn try_from(text: String) -> Result<Span, String> {
-        duration(&text).map(Span).map_err(|allowed| format!("{text:?} is no time: {allowed}"))
+        duration(&text).map(Span).map_err(|allowed| format!("{text:?} is not a duration: {allowed}"))
     }
 }
 
@@ -295,15 +297,15 @@ impl File {
             let is_meant = || is_option(name) && (takes_address(name) || !is_address(address));
             if begins_line && text[at..].starts_with(name) && is_meant() {
                 return Err(format!(
-                    "line {}: {name} stands below [peers], so it would be a node of that name: move the line above [peers] (a \
-                     node that is called so is written \"{name}\" = ...)",
+                    "line {}: {name} is below [peers], so it would be read as a node's name: move the line above \
+                     [peers] (a node with that name is written \"{name}\" = ...)",
                     line_of(at)
                 ));
             }
             if !address.is_str() {
                 let came = address.type_str();
                 return Err(format!(
-                    "line {}: the address of {name:?} is a text in quotes, and {came} came",
+                    "line {}: the address of {name:?} must be a quoted string, got {came}",
                     line_of(at)
                 ));
             }
@@ -337,18 +339,18 @@ fn is_address(value: &toml::Value) -> bool {
 fn unquoted(line: &str, what: &str) -> Option<String> {
     let (name, value) = line.split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
-    if what.contains(" is wanted") || what.starts_with("unknown field") {
+    if what.contains(" is expected") || what.starts_with("unknown field") {
         return None;
     }
     if value.starts_with('"') {
         let is_escape = value.contains('\\');
         return is_escape.then(|| {
-            format!("in double quotes \\ begins a special character: write single quotes, as in {name} = 'C:\\data'")
+            format!("in double quotes \\ begins an escape sequence: write single quotes, as in {name} = 'C:\\data'")
         });
     }
     let is_other = value.starts_with(['\'', '[', '{']) || value.is_empty();
     let is_text = value.contains(|c: char| c.is_alphabetic() || "/\\:~$".contains(c));
-    (is_text && !is_other).then(|| format!("a text stands in quotes: write {name} = \"...\""))
+    (is_text && !is_other).then(|| format!("a string must be quoted: write {name} = \"...\""))
 }
 
 /// Rewrites a deserialization error without Rust type names.
@@ -359,13 +361,13 @@ fn plain(message: &str) -> String {
     };
     let wanted = match expected {
         "usize" => "a whole number",
-        "a string" | "path string" => "a text in quotes",
+        "a string" | "path string" => "a quoted string",
         "a boolean" => "true or false",
         // `peers` is the only map.
         "a map" => "a table, as in [peers] with a line b = \"10.0.0.2:7001\",",
         expected => expected,
     };
-    format!("{wanted} is wanted, and {} came", came.replace('`', ""))
+    format!("{wanted} is expected, got {}", came.replace('`', ""))
 }
 
 fn merge(
@@ -384,8 +386,8 @@ fn merge(
         (Some(size), _) => Founders::Size(size),
         (None, Some(named)) if named.len() > 1 => Founders::Named(named),
         (None, Some(_)) => {
-            let how = "name the other nodes by --peers, or say --cluster-size 1 for a node of its own";
-            return Err(Refusal::new(format!("nobody else is named to found a cluster with: {how}")));
+            let how = "list the other nodes with --peers, or pass --cluster-size 1 for a single node";
+            return Err(Refusal::new(format!("no other nodes are given to found a cluster with: {how}")));
         }
         (None, None) => {
             return Err(missing("cluster-size", "say how many nodes found the cluster, as in --cluster-size 3"));
@@ -396,18 +398,18 @@ fn merge(
     let http = http.map(|address| socket("--http", &address, "http", true)).transpose()?;
     let token_file = arguments.token_file.or(file.token_file);
     if token_file.is_some() && http.is_none() {
-        let told = "--token-file says who may do what over HTTP, and none is served: say where by --http HOST:PORT";
+        let told = "--token-file controls HTTP access, but HTTP is not enabled: pass --http HOST:PORT";
         return Err(Refusal::new(told));
     }
     let www = arguments.www.or(file.www);
     let cors = if arguments.cors.is_empty() { file.cors } else { arguments.cors };
     check_pages(http.is_some(), &cors, www.is_some())?;
     if arguments.moved && data.is_none() {
-        return Err(Refusal::new("--moved is about a data directory, and none is named: say which by --data DIR"));
+        return Err(Refusal::new("--moved requires a data directory: pass --data DIR"));
     }
     let machine = arguments.machine.or(file.machine);
     if machine.is_some() && data.is_none() {
-        return Err(Refusal::new("--machine is about a data directory, and none is named: say which by --data DIR"));
+        return Err(Refusal::new("--machine requires a data directory: pass --data DIR"));
     }
     let flags = arguments.timing;
     Ok(Settings {
@@ -478,14 +480,14 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
         Some("redis" | "rediss") if token_file.is_some() => {
             Err(Refusal::new("--room-token-file is for a relay; Redis takes redis://USER:PASSWORD@HOST/?channel=NAME"))
         }
-        Some("redis") if ca.is_some() => Err(Refusal::new("--tls-ca is for rediss://; redis:// goes without TLS")),
+        Some("redis") if ca.is_some() => Err(Refusal::new("--tls-ca is for rediss://; redis:// does not use TLS")),
         Some("redis" | "rediss") => Ok(Medium::Redis { url, key_file, ca, identity }),
-        Some("ws") if ca.is_some() => Err(Refusal::new("--tls-ca is for wss://; ws:// goes without TLS")),
+        Some("ws") if ca.is_some() => Err(Refusal::new("--tls-ca is for wss://; ws:// does not use TLS")),
         Some("ws" | "wss") => Ok(Medium::Relay { url, key_file, token_file, ca }),
         Some("tcp") => Err(Refusal::new("nodes that dial each other take --listen tcp://HOST:PORT and --peers")),
         // Do not echo the URL, which may contain a password.
         _ => Err(Refusal::new(
-            "--channel takes redis://HOST/?channel=NAME, ws://HOST:PORT/ROOM or wss://HOST/ROOM, and it is none of these",
+            "--channel must be redis://HOST/?channel=NAME, ws://HOST:PORT/ROOM or wss://HOST/ROOM",
         )),
     }
 }
@@ -497,7 +499,7 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
     ];
     if let Some((name, _)) = of_channel.iter().find(|(_, given)| given.is_some()) {
         let told =
-            "goes with --channel; nodes that dial each other know each other by --tls-cert, --tls-key and --tls-ca";
+            "requires --channel; nodes that dial each other authenticate with --tls-cert, --tls-key and --tls-ca";
         return Err(Refusal::new(format!("--{name} {told}")));
     }
     let mut peers: BTreeMap<String, String> = BTreeMap::new();
@@ -516,12 +518,12 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
         Some(address) => socket("--listen", address, "tcp", true)?,
         // Fall back to this node's own entry, so that all nodes can share one list of peers.
         None => own.ok_or_else(|| {
-            let what = "say where others reach this node, as in tcp://127.0.0.1:7001, or give --channel URL";
+            let what = "give the address where other nodes reach this node, as in tcp://127.0.0.1:7001, or give --channel URL";
             let peers: Vec<&str> = peers.keys().map(String::as_str).collect();
             match peers.as_slice() {
                 [] => missing("listen", what),
                 peers => {
-                    missing("listen", &format!("{what}; {id:?} is none of the peers, which are {}", peers.join(", ")))
+                    missing("listen", &format!("{what}; {id:?} is not one of the peers, which are {}", peers.join(", ")))
                 }
             }
         })?,
@@ -541,7 +543,7 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
             let are = if lacking.len() == 1 { "is" } else { "are" };
             let lacking = lacking.join(" and --");
             return Err(Refusal::new(format!(
-                "a certificate goes with its key and its authority: --{lacking} {are} missing"
+                "a certificate requires its key and its authority: --{lacking} {are} missing"
             )));
         }
     };
@@ -552,13 +554,13 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
 }
 
 fn missing(option: &str, what: &str) -> Refusal {
-    Refusal::new(format!("--{option} is not given: {what}"))
+    Refusal::new(format!("--{option} is missing: {what}"))
 }
 
 impl fmt::Display for Founders {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Founders::Size(size) => write!(f, "the first {size} that meet"),
+            Founders::Size(size) => write!(f, "the first {size} nodes to connect"),
             Founders::Named(names) => {
                 let mut names = names.clone();
                 names.sort();
@@ -631,7 +633,7 @@ mod tests {
     fn what_is_wrong_with_a_channel_is_named() {
         let error =
             |list: &[&str], file: &str| merged(&[&["--id", "a"], list].concat(), file).expect_err("it is wrong");
-        assert!(error(&["--channel", "ws://h:1/r"], "").starts_with("--cluster-size is not given"));
+        assert!(error(&["--channel", "ws://h:1/r"], "").starts_with("--cluster-size is missing"));
         let both = error(&["--cluster-size", "3"], "channel = \"ws://h:1/r\"\n[peers]\nb = \"h:1\"\n");
         assert!(both.starts_with("the file has both channel and peers"), "{both}");
         assert!(error(&["--channel", "tcp://h:1"], "").contains("--listen"));
@@ -642,27 +644,27 @@ mod tests {
         let cert = ["--channel", "ws://h:1/r", "--tls-cert", "c", "--tls-key", "k", "--tls-ca", "a"];
         assert!(error(&cert, "").contains("--cluster-key-file"));
         let key = error(&["--listen", "h:1", "--cluster-size", "1", "--cluster-key-file", "k"], "");
-        assert!(key.starts_with("--cluster-key-file goes with --channel"), "{key}");
+        assert!(key.starts_with("--cluster-key-file requires --channel"), "{key}");
     }
 
     #[test]
     fn what_is_wrong_is_named() {
         let error = |list: &[&str], file: &str| merged(list, file).expect_err("it is wrong");
-        assert_eq!(error(&[], ""), "--id is not given: name this node, as in --id a");
-        assert!(error(&["--id", "a"], "").starts_with("--listen is not given"));
+        assert_eq!(error(&[], ""), "--id is missing: name this node, as in --id a");
+        assert!(error(&["--id", "a"], "").starts_with("--listen is missing"));
         let unnamed = error(&["--id", "d"], "[peers]\na = \"h:1\"\nb = \"h:2\"\n");
-        assert!(unnamed.ends_with("\"d\" is none of the peers, which are a, b"), "{unnamed}");
+        assert!(unnamed.ends_with("\"d\" is not one of the peers, which are a, b"), "{unnamed}");
         assert!(error(&["--id", "a", "--listen", "udp://x:1"], "").contains("udp://"));
         assert!(error(&["--id", "a", "--listen", "x:1"], "").contains("--cluster-size 1"));
         assert_eq!(error(&["--id", "a", "--peers", "b=x:1,b=y:1"], ""), "--peers names \"b\" twice");
         let half = error(&["--id", "a", "--listen", "x:1", "--cluster-size", "1", "--tls-key", "k"], "");
-        assert_eq!(half, "a certificate goes with its key and its authority: --tls-cert and --tls-ca are missing");
+        assert_eq!(half, "a certificate requires its key and its authority: --tls-cert and --tls-ca are missing");
         assert!(error(&[], "id = \"a\"\nidd = \"b\"\n").starts_with("line 2: unknown field `idd`"));
         let quotes = error(&[], "id = “a”\n");
         assert_eq!(quotes, "line 1: “ is a typographic quote: write plain ones, as in id = \"a\"");
         for text in ["./a", "/a", "a", "C:\\a", "10.0.0.1:7001"] {
             let bare = error(&[], &format!("id = \"a\"\ndata = {text}\n"));
-            assert_eq!(bare, "line 2: a text stands in quotes: write data = \"...\"");
+            assert_eq!(bare, "line 2: a string must be quoted: write data = \"...\"");
         }
         let windows = error(&[], "data = \"C:\\data\"\n");
         assert!(windows.ends_with("write single quotes, as in data = 'C:\\data'"), "{windows}");
@@ -671,23 +673,23 @@ mod tests {
         assert!(error(&[], "id = \"a”\n").contains("” is a typographic quote"));
         assert!(error(&[], "idd = \"“a\u{a0}b”\"\n").starts_with("line 1: unknown field `idd`"));
         assert!(error(&[], "peers = \"b=h:1\"").contains("a table, as in [peers] with a line b ="));
-        assert!(error(&[], "deadline = \"5d\"").contains("\"5d\" is no time"));
-        assert_eq!(error(&[], "id = 7"), "line 1: a text in quotes is wanted, and integer 7 came");
+        assert!(error(&[], "deadline = \"5d\"").contains("\"5d\" is not a duration"));
+        assert_eq!(error(&[], "id = 7"), "line 1: a quoted string is expected, got integer 7");
         let size = error(&[], "id = \"a\"\ncluster-size = \"x\"");
-        assert_eq!(size, "line 2: a whole number is wanted, and string \"x\" came");
+        assert_eq!(size, "line 2: a whole number is expected, got string \"x\"");
         let whole = ["--id", "a", "--listen", "x:1", "--cluster-size", "1"];
-        assert!(error(&[&whole[..], &["--token-file", "t"]].concat(), "").contains("by --http HOST:PORT"));
-        assert!(error(&whole, "token-file = \"t\"").contains("by --http HOST:PORT"));
-        assert!(error(&[&whole[..], &["--www", "w"]].concat(), "").contains("by --http HOST:PORT"));
-        assert!(error(&whole, "cors = [\"*\"]").contains("by --http HOST:PORT"));
+        assert!(error(&[&whole[..], &["--token-file", "t"]].concat(), "").contains("pass --http HOST:PORT"));
+        assert!(error(&whole, "token-file = \"t\"").contains("pass --http HOST:PORT"));
+        assert!(error(&[&whole[..], &["--www", "w"]].concat(), "").contains("pass --http HOST:PORT"));
+        assert!(error(&whole, "cors = [\"*\"]").contains("pass --http HOST:PORT"));
         for wrong in ["app.example", "https://app.example/page", "https://*.example", "HTTPS://app.example", "https://"]
         {
             let served = [&whole[..], &["--http", "127.0.0.1:1", "--cors", wrong]].concat();
-            assert!(error(&served, "").contains("is no origin: write the scheme"), "{wrong}");
+            assert!(error(&served, "").contains("is not an origin: write the scheme"), "{wrong}");
         }
-        assert!(error(&[&whole[..], &["--moved"]].concat(), "").contains("by --data DIR"));
+        assert!(error(&[&whole[..], &["--moved"]].concat(), "").contains("pass --data DIR"));
         assert!(merged(&[&whole[..], &["--moved"]].concat(), "data = \"d\"").is_ok());
-        assert!(error(&whole, "machine = \"m\"").contains("by --data DIR"));
+        assert!(error(&whole, "machine = \"m\"").contains("pass --data DIR"));
         let named = merged(&[&whole[..], &["--machine", "n", "--data", "d"]].concat(), "machine = \"m\"");
         assert_eq!(named.map(|settings| settings.machine), Ok(Some("n".into())));
     }
@@ -722,16 +724,16 @@ mod tests {
         let file = |line: &str| format!("id = \"a\"\nlisten = \"h:1\"\n[peers]\nb = \"h:2\"\n{line}\n");
         let error = |line: &str| merged(&[], &file(line)).expect_err("it is wrong");
         assert!(
-            error("http = \"127.0.0.1:8001\"").starts_with("line 5: http stands below [peers]"),
+            error("http = \"127.0.0.1:8001\"").starts_with("line 5: http is below [peers]"),
             "{}",
             error("http = \"h:1\"")
         );
-        assert!(error("  cluster-size = 3").starts_with("line 5: cluster-size stands below [peers]"));
-        assert!(error("HTTP = \"h:1\"").starts_with("line 5: HTTP stands below [peers]"));
-        assert!(error("app = \"words.js\"").starts_with("line 5: app stands below [peers]"));
-        assert!(error("token_file = \"tokens\"").starts_with("line 5: token_file stands below [peers]"));
-        assert_eq!(error("c = 3"), "line 5: the address of \"c\" is a text in quotes, and integer came");
-        assert_eq!(error("check = true"), "line 5: the address of \"check\" is a text in quotes, and boolean came");
+        assert!(error("  cluster-size = 3").starts_with("line 5: cluster-size is below [peers]"));
+        assert!(error("HTTP = \"h:1\"").starts_with("line 5: HTTP is below [peers]"));
+        assert!(error("app = \"words.js\"").starts_with("line 5: app is below [peers]"));
+        assert!(error("token_file = \"tokens\"").starts_with("line 5: token_file is below [peers]"));
+        assert_eq!(error("c = 3"), "line 5: the address of \"c\" must be a quoted string, got integer");
+        assert_eq!(error("check = true"), "line 5: the address of \"check\" must be a quoted string, got boolean");
         let named = merged(&[], &file("\"http\" = \"h:3\"")).expect("a node may be called so");
         assert_eq!(named.founders.to_string(), "a, b, http");
         // These values are addresses and not paths, so the lines name nodes.

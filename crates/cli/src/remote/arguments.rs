@@ -9,7 +9,7 @@ use super::perform::Call;
 use crate::values::{index, path};
 
 const AT_HELP: &str = "\
-Where the nodes are: --at, else the environment's CONFLUX_AT (addresses with commas), else http://127.0.0.1:8001.
+Node addresses come from --at, else from CONFLUX_AT (comma-separated), else http://127.0.0.1:8001.
 Several are tried in turn.";
 
 const STATUS_HELP: &str = "\
@@ -23,11 +23,11 @@ pub(crate) enum RemoteCommand {
 Examples:
   conflux perform append '\"foo\"'
   conflux perform append '\"foo\"' --at 127.0.0.1:8001 --at 127.0.0.1:8002
-  conflux perform pay '{{\"order\": 17}}' 9.50 --request-id order-17    run again within five minutes: once
+  conflux perform pay '{{\"order\": 17}}' 9.50 --request-id order-17    safe to repeat within five minutes
 
 Prints {{\"index\": ..., \"action\": ...}}, or {{\"rejected\": ...}} with status 3. Nodes remember a request id for five minutes.
-If the result is unknown, this prints the command that performs the call again, and how late it still takes effect only once:
-always, unless something between here and the nodes hides their time (GET /time).
+If the result is unknown, this prints the command that retries the call, and for how long a retry takes effect only once:
+indefinitely, unless a proxy hides the nodes' time (GET /time).
 {AT_HELP}
 {STATUS_HELP}"))]
     Perform(Call),
@@ -56,10 +56,10 @@ Examples:
     #[command(after_help = format!("\
 Examples:
   conflux watch
-  conflux watch --from 0 | jq -c .action      from the first one, as far as it is held
+  conflux watch --from 0 | jq -c .action      from the oldest action that the node still has
 
-Prints {{\"index\", \"action\", \"origin\", \"time_ms\"}}; where actions are not held any more, once {{\"index\", \"reset\"}}.
-Connects again by itself, from where it was.
+Prints {{\"index\", \"action\", \"origin\", \"time_ms\"}}; if actions are no longer available, one {{\"index\", \"reset\"}}.
+Reconnects automatically and resumes where it left off.
 {AT_HELP}
 {STATUS_HELP}"))]
     Watch {
@@ -76,14 +76,14 @@ Examples:
   conflux status --watch
   conflux status --json | jq '.[].role'
 
-Asks every address, and compares the states of several nodes at the newest place that all of them have reached.
+Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
 {AT_HELP}
 {STATUS_HELP}"))]
     Status {
         /// One JSON array on a line, instead of a table
         #[arg(long)]
         json: bool,
-        /// Again every second, until it is interrupted
+        /// Refresh every second until interrupted
         #[arg(long)]
         watch: bool,
         #[command(flatten)]
@@ -95,11 +95,11 @@ Examples:
   conflux outcome order-17
   conflux outcome a/5a1c/4294967297/12
 
-Prints what `perform` would have, and ends as it would; 4 when the log does not know it.
+Prints the same output and exits with the same status as `perform`; status 4 if the request is not in the log.
 {AT_HELP}
 {STATUS_HELP}"))]
     Outcome {
-        /// The id that was chosen, or the one that an answer told
+        /// The request id that you chose, or that a response reported
         #[arg(value_name = "ID", value_parser = request_id)]
         request_id: String,
         #[command(flatten)]
@@ -110,10 +110,10 @@ Prints what `perform` would have, and ends as it would; 4 when the log does not 
 Examples:
   conflux member list
   conflux member add d        waits until it has joined and caught up, and votes
-  conflux member remove c     a leader hands leadership on first
+  conflux member remove c     a leader transfers leadership first
 
-Where nodes want a token, all but `list` need the role admin. A change that was taken is finished by the next leader if
-this one does not live to. Status 4: it was taken or may have been, and is not done yet; the same command asks again.
+If nodes require a token, all commands but `list` need the admin role. If the leader fails, the next one completes an
+accepted change. Status 4: the change was or may have been accepted, but is not complete; repeat the command to check.
 {AT_HELP}
 {STATUS_HELP}"))]
     Member {
@@ -131,7 +131,7 @@ this one does not live to. Status 4: it was taken or may have been, and is not d
 Example:
   conflux backup monday.backup
 
-The file is checksummed, and `restore` begins a cluster with it. An existing one is never overwritten.
+The file is checksummed, and `restore` starts a cluster from it. An existing file is never overwritten.
 {AT_HELP}
 {STATUS_HELP}"))]
     Backup {
@@ -146,9 +146,9 @@ The file is checksummed, and `restore` begins a cluster with it. An existing one
 Example:
   conflux snapshot --at 127.0.0.1:8002
 
-Nodes do so by themselves when the log has outgrown its limits. Asks the first address that answers. Prints
+Nodes take snapshots automatically when the log has outgrown its limits. Asks the first address that answers. Prints
 {{\"index\", \"bytes\", \"log_entries\", \"took_ms\"}}. The newest entries stay in the log, up to half of its limits, for
-followers that are a little late: a short log may stay as it is.
+followers that lag slightly: a short log may stay as it is.
 {AT_HELP}
 {STATUS_HELP}"))]
     Snapshot {
@@ -160,7 +160,7 @@ followers that are a little late: a short log may stay as it is.
 Example:
   conflux incident --at 127.0.0.1:8002 -o monday.incident
 
-What to keep when something went wrong, before it is restarted; `replay` goes through it again. It holds the whole state,
+Record an incident after a failure, before restarting the node; `replay` replays it. It holds the whole state,
 and every call in the log. The file is checksummed; an existing one is never overwritten.
 {AT_HELP}
 {STATUS_HELP}"))]
@@ -192,9 +192,9 @@ pub(crate) enum MemberCommand {
     },
     /// Give a node a seat: once it has joined and caught up, it votes
     Add(Named),
-    /// Give a member that has no vote one
+    /// Make a non-voting member a voter
     Promote(Named),
-    /// Take a member's vote, and keep it
+    /// Make a voter a non-voting member
     Demote(Named),
     /// Remove a node for good
     Remove(Named),
@@ -215,7 +215,7 @@ pub(crate) struct Named {
 pub(crate) enum LeaderCommand {
     /// Make another voter the leader, and print which
     Transfer {
-        /// Which one [the most advanced]
+        /// The new leader [the most up-to-date voter]
         #[arg(value_name = "ID")]
         to: Option<String>,
         #[command(flatten)]
@@ -225,7 +225,7 @@ pub(crate) enum LeaderCommand {
 
 fn request_id(text: &str) -> Result<String, String> {
     match text {
-        "" => Err("a request id is not empty".to_owned()),
+        "" => Err("a request id must not be empty".to_owned()),
         text => Ok(text.to_owned()),
     }
 }

@@ -19,10 +19,10 @@ pub(super) const VARIABLE: &str = "CONFLUX_AT";
 /// Which nodes to ask, and the token for them.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct At {
-    /// Where a node serves HTTP; may be given several times, or several with commas
+    /// A node's HTTP address; repeat the option or use commas for several
     #[arg(long = "at", value_name = "URL")]
     pub(crate) addresses: Vec<String>,
-    /// A file with a token, or with lines ROLE TOKEN, of which the strongest role's is used
+    /// A file with a token, or with ROLE TOKEN lines, from which the token of the strongest role is used
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) token_file: Option<PathBuf>,
 }
@@ -39,12 +39,12 @@ impl At {
         let addresses = match (self.addresses.as_slice(), std::env::var(VARIABLE)) {
             ([], Ok(text)) if !text.trim().is_empty() => listed(&text),
             ([], Err(std::env::VarError::NotUnicode(_))) => {
-                return Err(Refusal::new(format!("{VARIABLE} is no UTF-8 text")));
+                return Err(Refusal::new(format!("{VARIABLE} is not valid UTF-8")));
             }
             ([], _) => vec![ADDRESS.to_owned()],
             (given, _) => match listed(&given.join(" ")) {
                 // Probably an unset shell variable, so do not fall back to the local default.
-                none if none.is_empty() => return Err(Refusal::new("--at is empty: say where a node serves HTTP")),
+                none if none.is_empty() => return Err(Refusal::new("--at is empty: pass the address where a node serves HTTP")),
                 addresses => addresses,
             },
         };

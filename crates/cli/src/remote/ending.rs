@@ -79,7 +79,7 @@ pub(super) fn said(error: &ClientError) -> String {
                 format!("failed: {}{at}", refusal.message)
             }
             "never_proposed" => format!("never proposed: {}", refusal.message),
-            "unauthorized" => format!("{}; --token-file names a file with a token", refusal.message),
+            "unauthorized" => format!("{}; pass a token with --token-file", refusal.message),
             // A path in the address is valid only if an application mounts conflux there.
             "no_such_path" => format!(
                 "{address}: a node answers there, but has nothing at this path: is --at right? It is HOST:PORT, and has a \
@@ -89,16 +89,17 @@ pub(super) fn said(error: &ClientError) -> String {
             _ => refusal.message.clone(),
         },
         ClientError::Unknown { request_id, why } => {
-            format!("unknown: {why}; it may have taken effect, or may still: ask `outcome {request_id}`")
+            format!("unknown: {why}; it may have taken effect, or may still: check with `outcome {request_id}`")
         }
         ClientError::NotVisible { request_id, index } => {
-            format!("committed, judged at {index}, but the node has not come so far yet: ask `outcome {request_id}`")
+            format!("committed, judged at {index}, but the node has not reached that index yet: check with `outcome \
+                {request_id}`")
         }
         ClientError::Lost { address, why } => format!(
             "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"
         ),
         ClientError::Unreachable { .. } => {
-            format!("{error}; --at or {VARIABLE} says where nodes serve HTTP (conflux node ... --http HOST:PORT)")
+            format!("{error}; set --at or {VARIABLE} to a node's HTTP address (conflux node ... --http HOST:PORT)")
         }
         error => error.to_string(),
     }

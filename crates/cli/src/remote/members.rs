@@ -19,7 +19,7 @@ pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
     match at.client()?.change_member(change, &name)? {
         Some(members) => show(&members, false),
         None => {
-            print_line(&format!("{}: it is written down, and not done yet", conflux::text::one_line(&name)))?;
+            print_line(&format!("{}: the change is recorded, but not complete yet", conflux::text::one_line(&name)))?;
             Ok(Exit::Unknown)
         }
     }
@@ -27,7 +27,7 @@ pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
 
 fn show(members: &[MemberReport], json: bool) -> Result<Exit, End> {
     if json {
-        return print_answer(&serde_json::to_value(members).expect("it is made of texts and numbers"));
+        return print_answer(&serde_json::to_value(members).expect("the report contains only strings and numbers"));
     }
     let yes = |yes: bool| if yes { "yes" } else { "no" }.to_owned();
     let mut table =
@@ -35,7 +35,7 @@ fn show(members: &[MemberReport], json: bool) -> Result<Exit, End> {
     for member in members {
         table.push(vec![
             member.name.clone(),
-            member.incarnation.clone().unwrap_or_else(|| "not there yet".into()),
+            member.incarnation.clone().unwrap_or_else(|| "not joined yet".into()),
             yes(member.votes),
             yes(member.seated),
             yes(member.leads),

@@ -81,7 +81,8 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
         && from > status.index
     {
         tell!(
-            "the node is at {}, and not at {from} yet: it is waited for, or the state comes, where no node has been there",
+            "the node is at {}, and has not reached {from} yet: waiting for that index; if no node has reached it, \
+             the state is sent instead",
             status.index
         );
     }
@@ -109,7 +110,7 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
         let incident = Incident::decode(bytes).map_err(|error| error.to_string())?;
         let snapshot = if incident.snapshot.is_some() { "a snapshot" } else { "no snapshot" };
         let log = incident.entries.len();
-        Ok(format!("{} at index {}, {snapshot}, {log} entries of the log", incident.node, incident.index))
+        Ok(format!("{} at index {}, {snapshot}, {log} log entries", incident.node, incident.index))
     })
 }
 
@@ -123,13 +124,13 @@ fn keep(
 ) -> Result<Exit, End> {
     let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
     if path.as_os_str() == "-" {
-        return refused("standard output is not written to; name a file, or ./- if that is its name");
+        return refused("writing to standard output is not supported; name a file, or ./- if that is its name");
     }
     if path.is_dir() {
         return refused("it is a directory; name a file in it");
     }
     if path.symlink_metadata().is_ok() {
-        return refused("already there, and never overwritten; choose another name");
+        return refused("already exists and is never overwritten; choose another name");
     }
     let of_file = |error| Refusal::of_file(path, &error);
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));

@@ -23,13 +23,13 @@ pub(crate) struct Call {
     /// Its arguments, each one JSON value; strings have double quotes of their own
     #[arg(value_name = "JSON", allow_negative_numbers = true)]
     arguments: Vec<String>,
-    /// How long it is tried [10s]
+    /// How long to keep trying [10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = timeout)]
     timeout: Option<Duration>,
-    /// The same id with the same call takes effect once, if it comes within five minutes; later, add --first-try
+    /// A call repeated with the same id within five minutes takes effect only once; for later retries, add --first-try
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
-    /// When the call was tried first, as the error of that try says; give it with every later try
+    /// The time of the first try, as printed in its error; pass it with every retry
     #[arg(long, value_name = "TIME", requires = "request_id", value_parser = first_try)]
     first_try: Option<String>,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(crate) struct Call {
 
 fn timeout(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("nothing is done in no time; give it 1ms or more".to_owned()),
+        Duration::ZERO => Err("the timeout must be at least 1ms".to_owned()),
         time => Ok(time),
     }
 }
@@ -71,10 +71,10 @@ impl Call {
             let until = match (&first_try, &self.first_try, &self.request_id) {
                 (None, ..) => "within five minutes of its first try",
                 // A request id chosen by the user may have been sent before.
-                (Some(_), None, Some(_)) => "however late if this was its first try, else within five minutes of that",
-                _ => "however late",
+                (Some(_), None, Some(_)) => "at any time if this was its first try, else within five minutes of that",
+                _ => "at any time",
             };
-            tell!("{name}: this performs it again, and it takes effect once, {until}: {again}");
+            tell!("{name}: the call takes effect only once if you retry it with this command {until}: {again}");
         }
         Ok(exit)
     }

@@ -143,7 +143,7 @@ impl Rows {
             .iter()
             .map(|row| match &row.report {
                 Ok(report) => {
-                    let mut value = serde_json::to_value(report).expect("it is made of texts and numbers");
+                    let mut value = serde_json::to_value(report).expect("the report contains only strings and numbers");
                     value["at"] = row.address.as_str().into();
                     if let (Some(at), Some(digest)) = (self.at, &row.digest) {
                         value["digest"] = json!({"index": at, "digest": digest});
@@ -174,7 +174,7 @@ impl Rows {
                     }
                     if let Some(note) = report.stopped.as_ref().or(report.notice.as_ref()) {
                         write!(notes, "\n{}: {}", one_line(&report.id), one_line(note))
-                            .expect("a string takes everything");
+                            .expect("writing to a string cannot fail");
                     }
                     voters.get_or_insert((&report.voters, &report.learners));
                 }
@@ -186,16 +186,16 @@ impl Rows {
                             .map_or_else(|| error.to_string(), |(address, why)| format!("{address}: {why}")),
                         error => error.to_string(),
                     };
-                    write!(notes, "\n{}", one_line(&why)).expect("a string takes everything");
+                    write!(notes, "\n{}", one_line(&why)).expect("writing to a string cannot fail");
                 }
             }
             table.push(cells);
         }
         let mut text = aligned(&table);
         if let Some((voters, learners)) = voters {
-            write!(text, "\nvoters: {}", one_line(&voters.join(", "))).expect("a string takes everything");
+            write!(text, "\nvoters: {}", one_line(&voters.join(", "))).expect("writing to a string cannot fail");
             if !learners.is_empty() {
-                write!(text, "; learners: {}", one_line(&learners.join(", "))).expect("a string takes everything");
+                write!(text, "; learners: {}", one_line(&learners.join(", "))).expect("writing to a string cannot fail");
             }
         }
         let clusters = self.clusters();
@@ -204,17 +204,17 @@ impl Rows {
                 clusters.iter().map(|(cluster, ids)| format!("{} to {cluster}", ids.join(", "))).collect();
             write!(
                 notes,
-                "\nthe nodes belong to {} clusters: {}. If one of them was begun by `recover` or `restore`, start the nodes of the \
-                 others with empty data directories: they join",
+                "\nthe nodes belong to {} clusters: {}. If one of them was created by `recover` or `restore`, start \
+                 the nodes of the others with empty data directories so that they join it",
                 clusters.len(),
                 each.join("; ")
             )
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
         }
         if self.is_split() {
             notes.push_str(
-                "\nthe nodes hold different states at the same place: their programs differ, which a notice says then, or the \
-                 container is not deterministic",
+                "\nthe nodes hold different states at the same position: either their programs differ (a notice \
+                 reports that), or the container is not deterministic",
             );
         }
         text + &notes

@@ -35,7 +35,7 @@ impl Far {
     /// For a single seed. There is no bar, because its whole trace is printed as it runs.
     pub(super) fn of_one(seed: u64, is_traced: bool) -> Far {
         let traced = if is_traced { "; its trace ends there" } else { "" };
-        let words = format!("seed {seed} was not run to its end{traced}");
+        let words = format!("seed {seed} did not finish{traced}");
         let far = Far::new(ProgressBar::hidden(), words, (String::new(), String::new()));
         far.listen();
         far
@@ -45,7 +45,7 @@ impl Far {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
         let style = ProgressStyle::with_template("{bar:40} {pos} of {len} seeds  {elapsed}  {msg}");
         let bar = bar.with_style(style.expect("the template is well-formed"));
-        let far = Far::new(bar, "no seed was run to its end yet".into(), (before, behind));
+        let far = Far::new(bar, "no seed has finished yet".into(), (before, behind));
         far.listen();
         if std::io::stderr().is_terminal() {
             far.0.bar.enable_steady_tick(DRAW_EVERY);
@@ -77,7 +77,7 @@ impl Far {
             // Report immediately, because shrinking may take longer than the user wants to wait.
             Progress::Broken { seed, wrong } => bar.suspend(|| {
                 tell!(
-                    "seed {seed} breaks {wrong}\nmaking it shorter; as it is, it runs by:\n  {before} {seed}{behind}"
+                    "seed {seed} breaks {wrong}\nshrinking it; to run the original:\n  {before} {seed}{behind}"
                 );
             }),
             Progress::Shrinking { .. } => bar.set_message(progress.to_string()),

@@ -87,14 +87,14 @@ export function reduce(state, { type }) { type === 'PUSH' ? state.items.push(1) 
     let call = [&*app, "--call", "remove", "--callers", "1", "--performs", "20", "--nodes", "1", "--fill"];
     let (bench, ran) = measured(&[&call[..], &["fill 12"]].concat());
     assert_eq!(bench["rows"][0]["without_action"], 12, "12 items are there, and 8 can be removed");
-    ran.says(&["12 of 20 performs made no action; the first refusal", "it is empty"]);
-    run(&[&call[..], &["remove", "--json"]].concat()).refused_with(&["--fill", "it is empty", "returns null"]);
+    ran.says(&["12 of 20 performs produced no action; the first refusal", "it is empty"]);
+    run(&[&call[..], &["remove", "--json"]].concat()).refused_with(&["--fill", "it is empty", "must eventually return null"]);
     run(&["--fill", "fill 12"]).refused_with(&["--call"]);
 }
 
 #[test]
 fn usage_errors_name_the_thing() {
-    run(&["--channel", "tcp", "--at", "all"]).refused_with(&["--at all", "leader or follower"]);
+    run(&["--channel", "tcp", "--at", "all"]).refused_with(&["--at all", "--at leader or --at follower"]);
     run(&["--nodes", "1", "--at", "follower"]).refused_with(&["--at follower", "--nodes is 1"]);
     run(&["--channel", "tcp", "--data", "/dev/null/x"]).refused_with(&["/dev/null/x"]);
     run(&["--seconds", "soon"]).refused_with(&["'soon'", "--seconds"]);

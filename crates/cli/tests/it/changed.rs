@@ -109,12 +109,12 @@ fn an_edited_script_is_refused_with_the_way_and_goes_on_when_it_is_meant() {
     assert_eq!(app.directories(), ["a", "b", "c"]);
 
     app.edit(&with_shout());
-    let told = ["app.js is not what made the data in", "made by code", "add --changed"];
+    let told = ["app.js is not the code that wrote the data in", "made by code", "add --changed"];
     app.dev(&[], "shout \"baz\"\n").refused_with(&told);
     assert_eq!(app.directories(), ["a", "b", "c"]);
     let ran = app.dev(&["--changed"], &format!("shout \"baz\"\n{ALL}")).ended_with(0);
     assert_eq!(ran.answers()[0], json!({"method": "shout", "index": 3, "action": {"type": "APPEND", "word": "BAZ"}}));
-    let told = ["all 2 actions are reduced by the code at hand", ": a.aside-1, b.aside-1, c.aside-1\n"];
+    let told = ["all 2 actions are reduced by the current code", ": a.aside-1, b.aside-1, c.aside-1\n"];
     assert_on_all(ran.says(&told), &["foo", "bar", "BAZ"]);
     assert_eq!(app.directories(), ["a", "a.aside-1", "b", "b.aside-1", "c", "c.aside-1"]);
     // From here on it is as ever, and all nodes are what they were.
@@ -178,7 +178,7 @@ fn actions_that_no_longer_do_anything_are_counted_and_refuse_to_go_on() {
 fn some_actions_of_a_kind_without_effect_are_told() {
     let app = App::new("some", &["--nodes", "1"], WORDS, "append \"foo\"\nappend \"bar\"\nappend \"baz\"\n");
     app.edit(&words_after("if (action.word === 'bar') return state"));
-    let told = "1 of 3 actions APPEND does nothing by this code";
+    let told = "1 of 3 actions APPEND does nothing in the current code";
     app.recover(&["--changed", "--yes"]).ended_with(0).prints(&[told]);
 }
 
@@ -197,7 +197,7 @@ fn a_saved_state_is_migrated_once_into_the_form_of_a_new_version() {
     app.edit(&MIGRATING.replace("words: state", "words: undefined.state").replace("version < 2", "true"));
     app.recover(&["--changed", "--yes"]).refused_with(&["cannot go on", "migrate", "TypeError"]);
     app.edit(WORDS);
-    let older = ["has version 1, and the state has the shape of version 2"];
+    let older = ["has version 1, but the state has the shape of version 2"];
     app.recover(&["--changed", "--yes"]).refused_with(&older);
     app.dev(&["--nodes", "1", "--changed"], "").refused_with(&older);
 }
@@ -222,21 +222,21 @@ fn a_node_that_would_not_run_and_holds_the_most_is_named() {
     let app = App::new("fewer-nodes", &["--nodes", "2"], WORDS, "append \"foo\"\n");
     fs::remove_dir_all(app.0.path("data/a")).expect("it is removed");
     app.edit(&with_shout());
-    app.dev(&["--nodes", "1", "--changed"], "").refused_with(&["node \"b\" holds the most", "--nodes 2"]);
+    app.dev(&["--nodes", "1", "--changed"], "").refused_with(&["node \"b\" has the most recent data", "--nodes 2"]);
 }
 
 #[test]
 fn recover_and_node_say_what_has_changed_and_what_goes_on_with_it() {
     let app = App::new("recovered", &[], WORDS, "append \"foo\"\n");
     app.edit(&with_shout());
-    app.recover(&["--yes"]).refused_with(&["made by code", "say --changed to go on with the one at hand"]);
+    app.recover(&["--yes"]).refused_with(&["made by code", "pass --changed to continue with the current code"]);
     let way = format!("--id a --data {} --changed --dry-run", app.0.path("data/a"));
     for check in [&["--check"][..], &[]] {
         let flags = [&["--listen", "127.0.0.1:0", "--cluster-size", "3"], check].concat();
-        let told = ["is not what made the data in", "conflux recover", &way];
+        let told = ["is not the code that wrote the data in", "conflux recover", &way];
         app.of_node("node", &flags).refused_with(&told);
     }
-    let told = ["it was made by other code (version 1, code ", "all 1 actions are reduced by the code at hand"];
+    let told = ["the data was written by different code (version 1, code ", "all 1 actions are reduced by the current code"];
     app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&told);
     app.recover(&["--changed", "--yes"]).ended_with(0);
     let ran = app.recover(&["--changed", "--dry-run"]).ended_with(0);

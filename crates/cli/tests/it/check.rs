@@ -15,8 +15,8 @@ fn an_honest_container_passes() {
     let lines = "append \"again\"\n".repeat(200);
     check("words.js", &format!("# words\n{lines}clear\nclear\nappend 7\n:state\n"))
         .ended_with(0)
-        .prints(&["\n201 actions, 1 with nothing to do, 1 rejections, 0 failed, 0 bad lines, 1 command passed over; \
-         no difference when made again on a restored state\n"]);
+        .prints(&["\n201 actions, 1 with nothing to do, 1 rejections, 0 failed, 0 bad lines, 1 command skipped; \
+         no difference when repeated on a restored state\n"]);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn the_application_to_start_from_works() {
     // The README's own lines.
     conflux(&["check", &app, &place.path("todo/lines.txt")], "")
         .ended_with(0)
-        .prints(&[" 1 rejections, 0 failed, 0 bad lines, 1 command passed over"]);
+        .prints(&[" 1 rejections, 0 failed, 0 bad lines, 1 command skipped"]);
     conflux(&["dev", &app], &place.read("todo/lines.txt")).ended_with(0);
     // A second time, everything is there.
     conflux(&["init", &directory], "").refused_with(&["app.js", "conflux.d.ts", "lines.txt", "README.md"]);

@@ -116,7 +116,7 @@ fn too_few_nodes_for_a_directory_are_refused_at_once() {
     let data = Place::new("too-few").path("");
     let dev = |nodes: &str, input: &str| dev(&["--nodes", nodes, "--data", &data], input);
     dev("3", &append("kept")).ended_with(0);
-    dev("1", ":state\n").refused_with(&["holds the data of 3 nodes, a, b, c", "--nodes 1", "say --nodes 3"]);
+    dev("1", ":state\n").refused_with(&["holds the data of 3 nodes, a, b, c", "--nodes 1", "pass --nodes 3"]);
     let ran = dev("2", ":state\n").ended_with(0);
     assert_eq!(ran.answers()[0]["state"], json!(["kept"]), "two of three are a majority");
     dev("4", ":state\n").ended_with(0);
@@ -208,6 +208,6 @@ fn enough_is_enough_for_head() {
     let (_, said, code, _) = ended(None, "words.js", "append \"again\"");
     // Quietly, and not as a success: lines took effect whose answers nobody has.
     assert_eq!(code, Some(141), "{said}");
-    assert!(said.contains("digest at") && !said.contains("badly"), "the nodes end as ever: {said}");
+    assert!(said.contains("digest at") && !said.contains("did not close cleanly"), "the nodes end as ever: {said}");
     assert_eq!(said.lines().count(), 4, "nothing but the table is said: {said}");
 }

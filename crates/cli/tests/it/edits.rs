@@ -77,11 +77,11 @@ fn the_state_goes_on_in_the_edited_code() {
     // What does not load changes nothing, and is loaded once it can be: here, when the other file is there.
     dev.place.write("app.js", AFTER);
     dev.wait_for("tag.js");
-    dev.wait_for("go on with the code from before");
+    dev.wait_for("keep running the code from before");
     assert_eq!(dev.ask("append \"baz\"")["index"], 3);
     dev.place.write("tag.js", TAG);
     let said = dev.wait_for("state.tags: nothing | []");
-    for part in ["app.js was edited, and goes on with the state at index 3\n", "new methods: tag\n", "gone: clear\n"] {
+    for part in ["app.js was edited and reloaded; continuing with the state at index 3\n", "new methods: tag\n", "gone: clear\n"] {
         assert!(said.contains(part), "{part:?} is not in\n{said}");
     }
     assert_eq!(dev.ask("tag \"t\""), json!({"method": "tag", "index": 4, "action": {"type": "TAG", "word": "t"}}));
@@ -94,7 +94,7 @@ fn the_state_goes_on_in_the_edited_code() {
 
     // An imported file counts, too.
     dev.place.write("tag.js", TAG.replace("word })", "word: word + '!' })"));
-    dev.wait_for("goes on with the state at index 6");
+    dev.wait_for("continuing with the state at index 6");
     assert_eq!(dev.ask("tag \"u\"")["action"]["word"], "u!");
     dev.end();
 }
@@ -106,10 +106,10 @@ fn code_that_cannot_go_on_with_the_state_is_not_taken_up() {
     dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ throw new Error('not this') }}"));
     let said = dev.wait_for("not this");
     assert!(!said.contains("snapshot") && !said.contains(".rs:"), "it is no damage, and no bug of conflux: {said}");
-    dev.wait_for("go on with the code from before");
+    dev.wait_for("keep running the code from before");
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.place.write("app.js", BEFORE);
-    dev.wait_for("is again what the nodes run");
+    dev.wait_for("matches the running code again");
     assert_eq!(dev.ask(":state"), json!({"state": {"words": ["foo", "bar"]}, "index": 2}));
     dev.end();
 }
@@ -121,11 +121,11 @@ fn undo_and_redo_migrate_once() {
     let migrate = "(state, version) => version < 2 ? { words: state.words.map((text) => ({ text })) } : state";
     let converting = format!("{BEFORE}\nexport const version = 2, migrate = {migrate}");
     dev.place.write("app.js", &converting);
-    dev.wait_for("goes on with the state");
+    dev.wait_for("continuing with the state");
     dev.place.write("app.js", BEFORE);
-    dev.wait_for("has version 1, and the state has the shape of version 2");
+    dev.wait_for("has version 1, but the state has the shape of version 2");
     dev.place.write("app.js", &converting);
-    dev.wait_for("is again what the nodes run");
+    dev.wait_for("matches the running code again");
     assert_eq!(dev.ask(":state")["state"], json!({"words": [{"text": "foo"}]}));
     dev.end();
 }
@@ -138,12 +138,12 @@ fn an_edit_waits_for_nodes_that_are_down_or_cut_off() {
     dev.ask(":partition a | c");
     dev.place.write("tag.js", TAG);
     dev.place.write("app.js", AFTER);
-    dev.wait_for("taken up once all nodes are up and hear each other");
+    dev.wait_for("loaded once all nodes are up and connected");
     dev.ask(":heal");
     // One that is down holds what was answered: its disk stays.
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.ask(":restart b");
-    dev.wait_for("goes on with the state at index 2");
+    dev.wait_for("continuing with the state at index 2");
     assert_eq!(dev.ask("@b tag \"t\"")["index"], 3);
     assert_eq!(dev.ask("@b :state"), json!({"state": {"words": ["foo", "bar"], "tags": ["t"]}, "index": 3}));
     dev.end();
@@ -160,7 +160,7 @@ fn an_endless_loop_keeps_no_later_edit_away() {
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.place.write("tag.js", TAG);
     dev.place.write("app.js", AFTER);
-    dev.wait_for("goes on with the state at index 2");
+    dev.wait_for("continuing with the state at index 2");
     dev.end();
 }
 

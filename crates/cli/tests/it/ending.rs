@@ -130,7 +130,7 @@ fn a_node_with_certificates_reads_them_again_until_its_terminal_is_gone() {
     let (mut node, terminal) = on_a_terminal(&["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]);
     node.says("leader");
     node.process.signal("-HUP");
-    node.says("the certificates were read again");
+    node.says("the certificates were reloaded");
     drop(terminal);
     assert_eq!(node.end(), Some(0));
 }
@@ -161,8 +161,8 @@ fn a_request_that_never_ends_is_named_and_not_waited_for_too_long() {
     conflux(&["status", "--at", &http], "").ended_with(0);
     node.process.signal("-TERM");
     assert_eq!(node.end(), Some(0));
-    node.says("is about to end, and waits for requests that are under way");
+    node.says("shutting down, waiting for requests in progress");
     // Not before.
-    assert!(node.says("ends").ends_with("Z a: ends"));
+    assert!(node.says("exiting").ends_with("Z a: exiting"));
     assert!(node.lines.recv_timeout(PATIENCE).is_err(), "that is its last word");
 }

@@ -70,7 +70,7 @@ fn a_check_refuses_what_a_start_refuses() {
     check(&[&ALONE, &["--deadline", "1h"]]).refused_with(&["--deadline is 1h"]);
 
     let (app, place) = (container("words.js"), Place::new("input-data"));
-    let told = ["--data ", "words.js/data cannot be made"];
+    let told = ["--data ", "words.js/data cannot be created"];
     check(&[&ALONE, &["--data", &format!("{app}/data")]]).refused_with(&told);
     check(&[&ALONE, &["--data", &place.path("deep/er")]]).ended_with(0);
     assert!(place.names("").is_empty(), "a check leaves nothing behind");
@@ -117,7 +117,7 @@ fn a_check_takes_data_and_another_script_that_may_be_deployed() {
         // While it runs, that is not known.
         check(&[&options])
             .ended_with(0)
-            .says(&[&format!("warning: {http} is in use"), "what the node holds is not checked"])
+            .says(&[&format!("warning: {http} is in use"), "the node's data was not checked"])
             .prints(&[&format!("serves http://{http}")]);
         drop(node);
         let flags = [&["node", &app, "--id", "a", "--cluster-size", "1"], &options[..]].concat();

@@ -80,7 +80,7 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
     case.check_with("four", "word]", "word === 'four' ? 'FOUR' : word]").ended_with(0);
 
     let told = r#"monday.replay.jsonl:2: at index 2 {"type":"APPEND","word":"two"}: state.words[1] is "TWO", and "two" is expected"#;
-    let told = [told, "if that is meant: delete ", "monday.incident ... --test "];
+    let told = [told, "if that is intended: delete ", "monday.incident ... --test "];
     case.check_with("loud", "word]", "word.toUpperCase()]").ended_with(1).prints(&told);
     let told = r#"monday.replay.jsonl:3: at index 3 {"type":"APPEND","word":"three"}: the reducer fails: "#;
     let ran = case.check_with("picky", "({ words", "word === 'three' ? no() : ({ words").ended_with(1);
@@ -119,7 +119,7 @@ fn what_broke_is_a_test_that_fails_until_it_is_corrected() {
 #[test]
 fn a_part_of_an_incident_is_a_test_too() {
     let case = Case::new("regression-part", &["one", "two", "three"]);
-    let told = "--to 4 is not in the incident: it goes from 0 to 3; --uncommitted";
+    let told = "--to 4 is not in the incident: it covers indexes 0 to 3; --uncommitted";
     case.write("app", &["--to", "4"]).ended_with(2).says(&[told]);
     assert!(!case.0.0.join("tests").exists());
     case.write("app", &["--to", "2"]).ended_with(0);
@@ -152,12 +152,12 @@ fn what_is_no_test_and_what_would_be_lost_is_told() {
 
     let case = Case::new("regression-refused", &["one"]);
     case.write("app", &[]).ended_with(0);
-    let told = "already there, and never overwritten; delete it";
+    let told = "already exists and is never overwritten; delete it";
     case.write("app", &[]).refused_with(&["monday.replay.jsonl: ", told]);
     let test = case.0.read(TEST);
     fs::remove_file(case.0.path(TEST)).expect("it was written");
     let kept = case.0.write("tests/monday.incident", "mine");
-    let told = "monday.incident: already there, never overwritten, and not this incident";
+    let told = "monday.incident: already exists with other contents and is never overwritten";
     case.write("app", &[]).refused_with(&[told]);
     assert_eq!(case.0.read("tests/monday.incident"), "mine");
 

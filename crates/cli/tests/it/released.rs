@@ -51,7 +51,7 @@ fn assert_serves(node: &Node) {
 fn recovered_directory_serves_on_three_nodes() {
     let (data, script) = (directories("released-three"), released("shop.js"));
     // It is a copy, and a dry run takes nothing over.
-    recover(&script, &data, "a", &["--yes"]).ended_with(2).says(&["say --moved"]);
+    recover(&script, &data, "a", &["--yes"]).ended_with(2).says(&["pass --moved"]);
     recover(&script, &data, "a", &["--moved", "--dry-run"]).ended_with(0);
     recover(&script, &data, "a", &["--yes"]).ended_with(2);
     recover(&script, &data, "a", &["--moved", "--yes"]).ended_with(0).prints(&["done: "]);
@@ -107,7 +107,7 @@ fn another_script_is_refused_with_what_to_do() {
     let text = fs::read_to_string(released("shop.js")).expect("it is there");
     let other = data.write("shop.js", format!("{text}\nexport const other = true\n"));
     let node = ["node", &other, "--id", "a", "--data", &data.path("a"), "--moved", "--cluster-size", "1"];
-    let told = ["is not what made the data", "conflux upgrade ", "--changed --dry-run"];
+    let told = ["is not the code that wrote the data", "conflux upgrade ", "--changed --dry-run"];
     conflux(&[&node[..], &["--listen", "127.0.0.1:0", "--check"]].concat(), "").refused_with(&told);
 }
 

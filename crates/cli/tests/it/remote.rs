@@ -131,7 +131,7 @@ fn a_perform_that_is_unknown_says_how_it_is_performed_again() {
     let append =
         |word: &str, at: &str| conflux(&["perform", "append", word, "--timeout", "1s", "--at", at], "").ended_with(4);
     let unknown = append("\"it's\"", &between).says(&[" --request-id ", " --first-try "]);
-    let (_, again) = unknown.stderr.split_once("however late: ").expect("it says how");
+    let (_, again) = unknown.stderr.split_once("at any time: ").expect("it says how");
     let again = again.replacen("conflux", env!("CARGO_BIN_EXE_conflux"), 1).replace(&between, &node.at);
     let ran = std::process::Command::new("sh").args(["-c", &again]).output().expect("there is a shell");
     let answer: Value = serde_json::from_slice(&ran.stdout)
@@ -287,12 +287,12 @@ fn members_are_shown_and_what_cannot_be_is_refused() {
     node.ask(&["member", "remove", "nobody"]).ended_with(1).says(&["nobody"]);
     // A seat for one that has not come: it is written down, and waited for.
     let added = node.ask(&["member", "add", "b"]).ended_with(4);
-    assert_eq!(added.stdout, "b: it is written down, and not done yet\n");
-    node.ask(&["member", "list"]).ended_with(0).prints(&["not there yet"]);
+    assert_eq!(added.stdout, "b: the change is recorded, but not complete yet\n");
+    node.ask(&["member", "list"]).ended_with(0).prints(&["not joined yet"]);
     for change in ["remove", "demote"] {
         // A seat that nobody came to can be taken back.
         let removed = node.ask(&["member", change, "b"]).ended_with(0);
-        assert!(!removed.stdout.contains("not there yet"), "{}", removed.stdout);
+        assert!(!removed.stdout.contains("not joined yet"), "{}", removed.stdout);
         node.ask(&["member", "add", "b"]).ended_with(4);
     }
     node.ask(&["leader", "transfer", "nobody"]).ended_with(1);
@@ -306,7 +306,7 @@ fn a_backup_is_whole_and_overwrites_nothing() {
     node.ask(&["backup", &file]).ended_with(0).says(&["everything up to 1"]);
     let bytes = std::fs::read(&file).expect("it is there");
     assert_eq!(::conflux::Backup::decode(&bytes).expect("it is a backup").index.0, 1);
-    node.ask(&["backup", &file]).refused_with(&["already there, and never overwritten"]);
+    node.ask(&["backup", &file]).refused_with(&["already exists and is never overwritten"]);
     node.ask(&["backup", &place.path("no/such")]).refused_with(&["no/such: "]);
     // One that could not be taken leaves nothing.
     conflux(&["backup", &place.path("tuesday.backup"), "--at", &nobody()], "").ended_with(5);
@@ -317,7 +317,7 @@ fn a_backup_is_whole_and_overwrites_nothing() {
     let edited = place.write("edited.js", words + "// edited\n");
     let restore = ["restore", &file, &edited, "--id", "a", "--data", &place.path("a")];
     conflux(&restore, "").refused_with(&["made by code", "add --changed"]);
-    let told = "the state at index 1 is taken as it was saved; no action is reduced";
+    let told = "the state at index 1 is used as saved; no action is reduced";
     conflux(&[&restore[..], &["--changed"]].concat(), "").ended_with(0).prints(&[told]);
     let dev = ["dev", &edited, "--nodes", "1", "--data", &place.path("")];
     assert_eq!(conflux(&dev, "append \"more\"\n").ended_with(0).answers()[0]["index"], 2);
@@ -338,9 +338,9 @@ fn a_snapshot_is_taken_and_an_incident_is_kept() {
     let status: Value = serde_json::from_str(&incident.status).expect("it is JSON");
     assert!(status["role"] == "leader" && status["index"] == 3, "{status}");
     for (output, told) in [
-        (&["-o", &file][..], "already there, and never overwritten"),
+        (&["-o", &file][..], "already exists and is never overwritten"),
         (&[], "--output"),
-        (&["-o", "-"], "standard output is not written to"),
+        (&["-o", "-"], "writing to standard output is not supported"),
         (&["-o", &place.path("")], "it is a directory; name a file in it"),
     ] {
         node.ask(&[&["incident"], output].concat()).refused_with(&[told]);

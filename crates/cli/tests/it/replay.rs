@@ -110,11 +110,11 @@ fn a_running_node_s_incident_comes_to_the_same_state() {
     let ran = state("2").says(&["at index 2 the state has digest ", "recorded the digest of index 3 only"]);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["one", "two"]})]);
     assert_eq!(replay(&file, &app, &["--state"]).ended_with(0).answers()[0]["index"], 3);
-    let told = "--from 3 leaves nothing to print: what was gone through ends at index 3";
+    let told = "--from 3 leaves nothing to print: the replay ends at index 3";
     assert_eq!(replay(&file, &app, &["--from", "3"]).ended_with(0).says(&[told]).stdout, "");
     replay(&file, &app, &["--from", "3", "--to", "1"]).ended_with(2);
 
-    let told = "--to 4 is not in the incident: it goes to index 3; --uncommitted";
+    let told = "--to 4 is not in the incident: it ends at index 3; --uncommitted";
     assert_eq!(replay(&file, &app, &["--to", "4", "--state"]).ended_with(2).says(&[told]).stdout, "");
     replay(&file, &app, &["--to", "1"]).ended_with(2).says(&["--to 1 is before index 2", "snapshot"]);
 }
@@ -125,7 +125,7 @@ fn other_code_is_told_and_shown_at_work() {
     let words = ["one", "two", "three", "four"];
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
     let loud = place.write("loud.js", WORDS.replace("action.word]", "action.word.toUpperCase()]"));
-    let told = ["loud.js is not what the node ran: its code is ", "a recorded ", "that is what other code made of it"];
+    let told = ["loud.js is not what the node ran: its code is ", "a recorded ", "the replay used different code"];
     let ran = replay(&file, &loud, &["--state"]).ended_with(6).says(&told);
     assert_eq!(ran.answers(), [json!({"index": 4, "state": ["ONE", "TWO", "THREE", "FOUR"]})]);
 
@@ -162,7 +162,7 @@ fn a_node_that_stopped_left_what_stops_a_replay() {
     // The reducer as it should have been: it goes through what the node could not apply.
     let ran = replay(&file, &place.write("plain.js", WORDS), &["--state"]).ended_with(0);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["one", "last"]})]);
-    ran.says(&[SAME, "the node had not come so far"]);
+    ran.says(&[SAME, "the node had not reached that index"]);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn the_action_that_breaks_the_invariant_is_named() {
     }
     let file = keep(&place, &recorded(&app, &["one", "two"], false));
     let strict = place.write("strict.js", few.replace("< 2", "< 0"));
-    let told = "at index 0, where it begins, the state breaks the invariant: 0 are too many";
+    let told = "at index 0, where the replay begins, the state breaks the invariant: 0 are too many";
     replay(&file, &strict, &[]).ended_with(1).says(&[told, "at index 1 "]);
 }
 
@@ -228,7 +228,7 @@ fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
     assert_eq!(printed(&ran), numbered(&["one", "two", "three"]));
     let marks: Vec<Value> = ran.answers().into_iter().map(|answer| answer["uncommitted"].clone()).collect();
     assert_eq!(marks, [Value::Null, Value::Null, json!(true)]);
-    ran.says(&[SAME, "at index 3 the state has digest ", "the node had not come so far"]);
+    ran.says(&[SAME, "at index 3 the state has digest ", "the node had not reached that index"]);
 
     // It could not be told what its state was.
     incident.digest = None;
@@ -265,9 +265,9 @@ fn what_is_no_whole_incident_is_refused() {
     replay(&place.path("gone"), &app, &[]).refused_with(&["gone: "]);
     replay(&place.path(""), &app, &[]).refused_with(&["irectory"]);
     replay(&file, &place.path("gone.js"), &[]).refused_with(&["gone.js"]);
-    replay(&file, &app, &["--to", "-1"]).refused_with(&["'-1' for '--to <INDEX>': an index is a whole number"]);
+    replay(&file, &app, &["--to", "-1"]).refused_with(&["'-1' for '--to <INDEX>': an index must be a whole number"]);
     replay(&file, &app, &["--from", "1", "--state"]).refused_with(&["cannot be used with"]);
-    conflux(&["replay", &file], "").refused_with(&["it holds no script, so name the one it is of"]);
+    conflux(&["replay", &file], "").refused_with(&["the file contains no script; pass APP.js after FILE"]);
 
     // Whole, and the beginning of the log is not in it.
     let mut holed = incident;
@@ -317,7 +317,7 @@ fn an_interrupt_ends_it_cleanly() {
     replay.signal("-INT");
     let rest: Vec<String> = lines.collect();
     assert_eq!(replay.end(), Some(130), "{rest:?}");
-    assert!(rest.iter().any(|line| line.starts_with("ended at index ")), "{rest:?}");
+    assert!(rest.iter().any(|line| line.starts_with("interrupted at index ")), "{rest:?}");
     let printed = std::io::read_to_string(replay.0.stdout.take().expect("it is piped"));
     assert_eq!(printed.expect("it is text"), "");
 }

@@ -44,14 +44,14 @@ fn a_broken_invariant_is_made_short_and_repeated() {
 fn what_cannot_be_simulated_is_told() {
     let app = container("words.js");
     for (options, told) in [
-        (&["--seeds", "5..5"][..], "there are no seeds in it"),
+        (&["--seeds", "5..5"][..], "there are no seeds in this range"),
         (&["--faults", "plague"], "there is no fault \"plague\"; there are partition, "),
-        (&["--nodes", "12"], "the number of nodes is a number from 1 to 9"),
+        (&["--nodes", "12"], "the number of nodes must be a number from 1 to 9"),
         (&["--keep", "nodes=1"], "--seed"),
         (&["--seeds", "3", "--keep", "nodes=1"], "cannot be used with"),
         (&["--nodes", "1", "--faults", "join"], "--faults join cannot happen with --nodes 1"),
         (&["--seed", "1", "--keep", "nodes=none"], "nodes is 1 to 9"),
-        (&["--seed", "1", "--keep", ""], "it names nothing"),
+        (&["--seed", "1", "--keep", ""], "the value is empty"),
         (&["--seed", "1", "--keep", "asks=9-3"], "\"9-3\" goes down"),
         (&["--seed", "1", "--keep", "asks=99999"], "asks goes to 99999, and it has those from 0 to "),
         (&["--seed", "1", "--nodes", "3", "--keep", "nodes=4"], "nodes=4, and it has 3"),
@@ -164,7 +164,7 @@ fn a_trace_replaces_nothing_before_it_is_there() {
 fn what_is_no_call_is_told() {
     let place = Place::new("sim-calls");
     let app = place.write("app.js", COUNTER);
-    for (line, told) in [(":kill a", "it is a command of `dev`"), ("@z up", "leave out @z"), ("sideways", "sideways")] {
+    for (line, told) in [(":kill a", "this is a `dev` command"), ("@z up", "leave out @z"), ("sideways", "sideways")] {
         let lines = place.write("lines.txt", format!("up\n{line}\n"));
         sim(&app, &["--calls", &lines]).refused_with(&["lines.txt:2: ", told]);
     }

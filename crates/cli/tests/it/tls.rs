@@ -53,7 +53,7 @@ fn an_authority_that_is_there_signs_for_one_more_and_nothing_is_overwritten() {
     let tls = Place::new("tls-more");
     init(&tls, "a,b").ended_with(0);
     let (ca, key) = (tls.read("ca.pem"), tls.read("a-key.pem"));
-    init(&tls, "a,c").refused_with(&["a.pem, ", "a-key.pem: already there, and never overwritten"]);
+    init(&tls, "a,c").refused_with(&["a.pem, ", "a-key.pem: already exists and is never overwritten"]);
     assert!(!tls.0.join("c.pem").exists());
     init(&tls, "c").ended_with(0);
     assert_eq!((tls.read("ca.pem"), tls.read("a-key.pem")), (ca, key));
@@ -63,15 +63,15 @@ fn an_authority_that_is_there_signs_for_one_more_and_nothing_is_overwritten() {
 #[test]
 fn what_cannot_be_is_refused_and_leaves_nothing() {
     let tls = Place::new("tls-refused");
-    init(&tls, "a,a").refused_with(&["a.pem would be for two"]);
-    init(&tls, "ca").refused_with(&["ca.pem would be for two"]);
-    init(&tls, "a,a-key").refused_with(&["a-key.pem would be for two"]);
+    init(&tls, "a,a").refused_with(&["a.pem would be written twice"]);
+    init(&tls, "ca").refused_with(&["ca.pem would be written twice"]);
+    init(&tls, "a,a-key").refused_with(&["a-key.pem would be written twice"]);
     init(&tls, "a,").refused_with(&["--names", "1 to 256 bytes"]);
     conflux(&["tls", "init"], "").refused_with(&["--names"]);
     assert!(tls.names("").is_empty());
 
     tls.write("ca.pem", "lost its key");
-    init(&tls, "a").refused_with(&["ca-key.pem: missing, although", "ca.pem is there"]);
+    init(&tls, "a").refused_with(&["ca-key.pem: missing, although", "ca.pem exists"]);
     let key = tls.write("ca-key.pem", "no key");
     #[cfg(unix)]
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("it is ours");

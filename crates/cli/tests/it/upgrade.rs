@@ -32,7 +32,7 @@ fn a_cluster_goes_on_with_another_script() {
         "no invariant is broken",
         "the new reducer was tried on: 2",
         "new methods: tell",
-        "methods that go: clear",
+        "removed methods: clear",
         "state.count: nothing | 2",
         "none of the 2 recent actions of type APPEND changes anything any more: was it renamed?",
     ]);
@@ -43,7 +43,7 @@ fn a_cluster_goes_on_with_another_script() {
     let done = node.ask(&["perform", "append", "\"last\""]).ended_with(0);
     assert_eq!(done.answers()[0]["action"]["type"], "APPENDED");
     node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no method \"clear\""]);
-    node.ask(&["upgrade", &after]).ended_with(0).prints(&["runs it already, since index 3"]);
+    node.ask(&["upgrade", &after]).ended_with(0).prints(&["already runs it, since index 3"]);
     node.ask(&["upgrade", "--list"]).ended_with(0).prints(&["the beginning", "counts"]);
 
     // What runs changed the state, and nothing changes it back.
@@ -126,7 +126,7 @@ fn the_second_of_two_operators_is_refused() {
     node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
     let tried = node.ask(&["upgrade", &third, "--dry-run"]).ended_with(0).stdout;
     let code = tried.split_once("--tested-on ").expect("it names the code").1.trim();
-    node.ask(&["upgrade", &second, "--tested-on", code]).ended_with(0).says(&["--back` takes that back"]);
+    node.ask(&["upgrade", &second, "--tested-on", code]).ended_with(0).says(&["--back` reverts the upgrade"]);
     node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(1).says(&["it was tested on"]);
     node.ask(&["upgrade", "--back"]).ended_with(0);
     node.ask(&["upgrade", "--list"]).ended_with(0).prints(&["taken back"]);
