@@ -63,7 +63,7 @@ impl Refusal {
     pub(crate) fn in_flags(message: impl fmt::Display) -> Refusal {
         let named = [
             ("open it with `moved`", "pass --moved"),
-            ("name the machine by `machine`", "name the machine with --machine NAME"),
+            ("set the machine's name with `machine`", "set the machine's name with --machine NAME"),
             ("go on with the one at hand: see `Recovery::changed`", "pass --changed to continue with the current code"),
             ("heartbeat_interval is", "--heartbeat-interval is"),
             ("election_timeout_min is", "--election-timeout-min is"),

@@ -74,7 +74,7 @@ impl Call {
                 (Some(_), None, Some(_)) => "at any time if this was its first try, else within five minutes of that",
                 _ => "at any time",
             };
-            tell!("{name}: the call takes effect only once if you retry it with this command {until}: {again}");
+            tell!("{name}: this command retries the call without applying it twice; run it {until}: {again}");
         }
         Ok(exit)
     }

@@ -240,7 +240,7 @@ fn recover_and_node_say_what_has_changed_and_what_goes_on_with_it() {
     app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&told);
     app.recover(&["--changed", "--yes"]).ended_with(0);
     let ran = app.recover(&["--changed", "--dry-run"]).ended_with(0);
-    assert!(!ran.stdout.contains("other code"), "{}", ran.stdout);
+    assert!(!ran.stdout.contains("different code"), "{}", ran.stdout);
     // The others are of the old code, and of another cluster.
     app.dev(&[], "").refused_with(&["add --changed"]);
     let ran = app.dev(&["--changed"], "shout \"bar\"\n:state\n").ended_with(0);
