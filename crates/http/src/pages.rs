@@ -1,5 +1,6 @@
 //! Serves an application's static files next to a node's routes.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
@@ -93,8 +94,26 @@ impl Folder {
                 && file.is_file()
                 && !self.private.iter().any(is_private)
                 && !file.parent().is_some_and(is_data)
-                && !is_secret(&file, named.starts_with(".well-known"))?,
+                && !self.is_secret(&file, named.starts_with(".well-known"))?,
         )
+    }
+
+    /// Recognizes secrets by their contents. They may be copies, or belong to another node.
+    fn is_secret(&self, file: &Path, is_well_known: bool) -> Option<bool> {
+        let head = head_of(file)?;
+        let text = text_of(&head);
+        let is_key = |line: &str| line.starts_with("-----BEGIN ") && line.contains("PRIVATE KEY");
+        let is_data = [&b"CNFLX"[..], b"conflux\0", b"conflux\x01"].iter().any(|magic| head.starts_with(magic));
+        // A certificate challenge is also a single word.
+        let has_token_name = !is_well_known && file.extension().is_none_or(|it| it == "key" || it == "token");
+        let word = text.trim();
+        let is_token = Tokens::parse(&format!("read {word}")).is_ok() && (has_token_name || self.is_private_word(word));
+        Some(is_data || is_token || text.lines().any(is_key) || Tokens::parse(&text).is_ok())
+    }
+
+    fn is_private_word(&self, word: &str) -> bool {
+        let mut heads = self.private.iter().filter(|path| path.is_file()).filter_map(|path| head_of(path));
+        heads.any(|head| text_of(&head).split_whitespace().any(|private| private == word))
     }
 }
 
@@ -114,17 +133,14 @@ fn is_visible(path: &Path) -> bool {
     })
 }
 
-/// Recognizes secrets by their contents. They may be copies, or belong to another node.
-fn is_secret(file: &Path, is_well_known: bool) -> Option<bool> {
+fn head_of(file: &Path) -> Option<Vec<u8>> {
     let mut head = Vec::new();
     File::open(file).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
-    let text = conflux::text::decode(&head).unwrap_or_else(|_| String::from_utf8_lossy(&head));
-    let is_key = |line: &str| line.starts_with("-----BEGIN ") && line.contains("PRIVATE KEY");
-    let is_data = [&b"CNFLX"[..], b"conflux\0", b"conflux\x01"].iter().any(|magic| head.starts_with(magic));
-    // A certificate challenge is also a single word.
-    let is_bare = !is_well_known && file.extension().is_none_or(|it| it == "key" || it == "token");
-    let is_token = is_bare && Tokens::parse(&format!("read {}", text.trim())).is_ok();
-    Some(is_data || is_token || text.lines().any(is_key) || Tokens::parse(&text).is_ok())
+    Some(head)
+}
+
+fn text_of(head: &[u8]) -> Cow<'_, str> {
+    conflux::text::decode(head).unwrap_or_else(|_| String::from_utf8_lossy(head))
 }
 
 /// Returns a copy of the request for the file server, if it is a `GET` or `HEAD`.

@@ -311,7 +311,7 @@ class ConfluxNode {
     checkNames('listen', options, ['host', 'port', 'tokens', 'cors', 'www'])
     const { host = '127.0.0.1', port = 0, tokens, cors = [], www } = options
     if (!Number.isInteger(port) || port < 0 || port > 65_535) throw failure('invalid', `the port is ${String(port)}; it must be 0 to 65535`)
-    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles } },
+    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles.concat(tokens ?? []) } },
       (address) => ({ host: address.host, port: Number(address.port) }))
   }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conflux_http::{Opening, Options, router, with_pages};
+use conflux_http::{Opening, Options, router, with_pages, with_pages_except};
 
 use crate::scripted::Scripted;
 use crate::world::{Server, with_tokens};
@@ -66,5 +66,20 @@ async fn files_are_served_where_no_route_is() {
         assert_eq!(server.get("/state").await.status, if is_open { 401 } else { 503 });
         opening.opened(node.clone());
     }
+    server.end().await;
+}
+
+#[tokio::test]
+async fn a_private_token_is_hidden_under_any_name() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let (token, other) = ("e4f8a1b3c5d7092e", "0123456789abcdef");
+    for (name, text) in [("tokens", &*format!("admin {token}")), ("copy.txt", token), ("verification.txt", other)] {
+        std::fs::write(directory.path().join(name), format!("{text}\n")).expect("there is room");
+    }
+    let routes = router(Arc::new(Scripted::default()), &Options::default());
+    let pages = with_pages_except(routes, directory.path(), vec![directory.path().join("tokens")]);
+    let server = Server::of(pages, Options::default()).await;
+    server.get("/copy.txt").await.error(404, "no_such_path");
+    assert_eq!(server.get("/verification.txt").await.status, 200);
     server.end().await;
 }
