@@ -129,6 +129,8 @@ declare namespace conflux {
     invariant?: (state: State) => boolean | string | Error | null | undefined | void
     /** Converts a state of an earlier version. */
     migrate?: (state: any, version: number) => unknown
+    /** Generates a call for `conflux sim`. A node does not use it. */
+    sample?: (context: { random(): number }) => readonly unknown[] | null
   }
 
   /** A container, such as the exports of a module. */

@@ -1,44 +1,49 @@
-// What conflux gives to a container written in JavaScript, and what it expects of it.
+// Types for a container that is written in JavaScript.
 
-/** What JSON can hold. Actions and states are made of nothing else. */
+/** A JSON value. Actions and states consist of these. */
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [key: string]: Json | undefined }
 
-/** What a state looks like to a method, and an action to a reducer: changing it throws. */
+/** A read-only value, such as the state in a method or the action in a reducer. Changing it throws. */
 export type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T
 
-/** What methods and reducers may know of the world. */
+/** Time and randomness for methods and reducers. */
 export interface Context {
-  /** The place that the action takes: 1, 2, 3 and so on. */
+  /** The index of the action: 1, 2, 3 and so on. */
   readonly index: number
-  /** Milliseconds since 1970, the same on every node. For people. */
+  /** Milliseconds since 1970, the same on every node. It may jump. */
   readonly time: number
-  /** For how many milliseconds this history has been served. The clock for leases and other expiry. */
+  /** Milliseconds for which the cluster has served. It never goes back: use it for leases. */
   readonly elapsed: number
   /** The node at which the method was performed. */
   readonly origin: string
   /** A number from 0 up to 1, the same on every node. */
   random(): number
+  /** A random UUID, the same on every node. */
+  uuid(): string
 }
 
 /** The first argument of every method. */
 export interface MethodContext<State> extends Context {
   /** The newest state, with every action before this one. */
   readonly state: Frozen<State>
-  /** Refuses the call: the caller is told the message, and `data` if there is any. */
+  /** Rejects the call. The caller gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
 
-/** Returns an action; or nothing, where there is nothing to do. Throwing an `Error` rejects, too. */
+/** Returns an action, or nothing if there is nothing to do. Throwing an `Error` rejects, too. */
 export type Method<State, Action> = (context: MethodContext<State>, ...args: any[]) => Action | null | undefined
 
 /** The methods by their names. */
 export type Methods<State, Action> = { readonly [name: string]: Method<State, Action> }
 
-/** Changes the state as an action says, and returns nothing; or changes nothing, and returns the new state. */
+/** Either changes the state in place and returns nothing, or returns the new state. */
 export type Reducer<State, Action> = (state: State, action: Frozen<Action>, context: Context) => State | Frozen<State> | void
 
-/** Whether a state is as it must be. */
-export type Invariant<State> = (state: Frozen<State>) => boolean
+/** Returns `false`, a reason or an `Error` for an invalid state. */
+export type Invariant<State> = (state: Frozen<State>) => boolean | string | Error | null | undefined | void
 
-/** Makes a call up, for a simulation: the name of a method and its arguments; or null, for nothing this time. */
+/** Returns the call that the leader performs once `elapsed` reaches `at`, or the wall clock reaches `time`. */
+export type Wake<State> = (state: Frozen<State>) => (({ at: number } | { time: number }) & { method: string, args?: readonly Json[] }) | null | undefined
+
+/** Generates a call for a simulation: a method's name and its arguments, or null to skip this call. */
 export type Sample = (context: Pick<Context, 'random'>) => [name: string, ...args: Json[]] | null
