@@ -90,9 +90,10 @@ impl Cache {
         if cached.bytes > CACHE_BYTES_MAX {
             *cached = Cached::default();
         }
-        cached.bytes += page.gzip.len() + address.len();
+        let address_bytes = address.len();
+        cached.bytes += page.gzip.len() + address_bytes;
         if let Some(old) = cached.pages.insert(address, page) {
-            cached.bytes -= old.gzip.len();
+            cached.bytes -= old.gzip.len() + address_bytes;
         }
     }
 }
