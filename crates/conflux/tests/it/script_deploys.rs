@@ -35,6 +35,7 @@ impl Machines {
 
     async fn start(&self, name: &str, disk: MemoryDisk, files: u8) -> Node<Adding> {
         let builder = Node::builder(Adding(files), name).founders(NAMES).channel(self.channel.clone());
+        let builder = if files == RELEASED { builder.lowest_format_level() } else { builder };
         builder.disk(disk).open().await.expect("it opens")
     }
 

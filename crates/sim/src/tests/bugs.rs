@@ -44,17 +44,17 @@ const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::StaleAppendTruncates, 0, Promise::OrderOfIndexes),
     (Bug::DamageTakenForTear, 3, Promise::WholeDisks),
     (Bug::SnapshotWithoutMembership, 0, Promise::Liveness),
-    (Bug::SnapshotIndexAhead, 0, Promise::HonestRejections),
+    (Bug::SnapshotIndexAhead, 0, Promise::Subscriptions),
     (Bug::OlderSnapshotOverNewer, 0, Promise::OrderOfIndexes),
     (Bug::StaleRead, 3, Promise::Reads),
-    (Bug::ProvisionalWithoutTail, 6, Promise::Provisional),
+    (Bug::ProvisionalWithoutTail, 2, Promise::Provisional),
     (Bug::UnknownSentAnew, 0, Promise::ExactlyOnce),
     (Bug::GapAtSnapshot, 0, Promise::Subscriptions),
     (Bug::NoUpToDateCheck, 0, Promise::LeaderCompleteness),
     (Bug::StaleAcknowledgement, 0, Promise::HostileBytes),
     (Bug::ApplyBeforeCommit, 0, Promise::Subscriptions),
     (Bug::IncarnationOfTheName, 0, Promise::SafeMembership),
-    (Bug::IdleTimeLost, 0, Promise::Timers),
+    (Bug::IdleTimeLost, 16, Promise::Timers),
 ];
 
 #[test]
