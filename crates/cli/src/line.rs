@@ -473,7 +473,7 @@ mod tests {
         let deep = format!("{}{}", "[".repeat(500), "]".repeat(500));
         assert!(Line::parse(&format!("append {deep}")).is_ok() && arguments(&[deep]).is_ok());
         let error = arguments(&["[".repeat(100_000)]).expect_err("it is too deep");
-        assert_eq!(error, "argument 1 nests more than 500 levels deep: write its inner part as a text");
+        assert_eq!(error, "argument 1 nests more than 500 levels deep: pass its inner part as a string");
     }
 
     fn values() -> impl Strategy<Value = Value> {

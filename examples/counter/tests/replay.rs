@@ -80,5 +80,5 @@ fn an_incident_comes_to_the_same_state() {
     let said = ended(&counter(&["replay", file, "app.js"]), 2, "");
     assert!(said.contains("'app.js'"), "{said}");
     let said = ended(&counter(&["replay", "Cargo.toml"]), 2, "");
-    assert!(said.contains("Cargo.toml: this is no incident of conflux"), "{said}");
+    assert!(said.contains("Cargo.toml: this is not a conflux incident file"), "{said}");
 }

@@ -705,12 +705,12 @@ mod tests {
         );
         for (option, told) in [
             (["--http", "8001"], "--http is \"8001\": it is a port without a host"),
-            (["--http", "https://h:1"], "--http is \"https://h:1\": https:// is not spoken here"),
+            (["--http", "https://h:1"], "--http is \"https://h:1\": https:// is not supported here"),
             (["--advertise", "0.0.0.0:1"], "--advertise is \"0.0.0.0:1\": 0.0.0.0 stands for all addresses"),
             (["--advertise", "http://h:1"], "--advertise is \"http://h:1\": http:// is not"),
             (
                 ["--listen", "::1:7001"],
-                "--listen is \"::1:7001\": an IPv6 address stands in brackets: write [::1]:7001",
+                "--listen is \"::1:7001\": an IPv6 address must be in brackets: write [::1]:7001",
             ),
             (["--peers", "b=h"], "the address of \"b\" in --peers is \"h\": it has no port"),
         ] {

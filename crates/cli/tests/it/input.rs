@@ -75,9 +75,9 @@ fn a_check_refuses_what_a_start_refuses() {
     check(&[&ALONE, &["--data", &place.path("deep/er")]]).ended_with(0);
     assert!(place.names("").is_empty(), "a check leaves nothing behind");
     let notes = place.write("notes.txt", "mine");
-    let told = ["is no data directory: it holds \"notes.txt\""];
+    let told = ["is not a data directory: it contains \"notes.txt\""];
     check(&[&ALONE, &["--data", &place.path("")]]).refused_with(&told);
-    check(&[&ALONE, &["--data", &notes]]).refused_with(&["is no data directory: it is no directory"]);
+    check(&[&ALONE, &["--data", &notes]]).refused_with(&["is not a data directory: it is not a directory"]);
     assert_eq!(place.names(""), ["notes.txt"], "nothing was left there");
 
     let tls = certificates("input-check", "a, b");
@@ -158,7 +158,7 @@ fn addresses_are_taken_as_people_separate_them() {
     }
     conflux(&["state", "--at", ""], "").refused_with(&["--at is empty"]);
     let ran = conflux(&["state", "--at", "http://me:hunter2,x@127.0.0.1:1"], "").ended_with(2);
-    let ran = ran.says(&["a name or a password"]);
+    let ran = ran.says(&["a user name or password"]);
     assert!(!ran.stderr.contains("hunter2"), "{}", ran.stderr);
     let peers = "b=tcp://127.0.0.1:1 c=127.0.0.1:2;d=127.0.0.1:3";
     let dialled = ["dials b at 127.0.0.1:1\n", "dials c at 127.0.0.1:2\n", "dials d at 127.0.0.1:3\n"];

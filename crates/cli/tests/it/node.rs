@@ -298,7 +298,7 @@ fn a_node_that_waits_for_its_relay_is_alive_and_says_why_it_is_not_ready() {
     let mut watch = Running::start(&mut program(&["watch", "--at", &http]));
     let mut why = String::new();
     BufReader::new(watch.0.stderr.take().expect("it is piped")).read_line(&mut why).expect("it is text");
-    assert!(why.contains("is waited for") && why.contains("not connected yet"), "{why}");
+    assert!(why.contains("waiting for it") && why.contains("not connected yet"), "{why}");
 }
 
 #[cfg(unix)]

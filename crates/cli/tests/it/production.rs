@@ -117,7 +117,7 @@ fn text_of_callers_is_escaped_and_a_failing_timer_fails_the_status() {
     let rejected = node.ask(&["perform", "fail", text, "--timeout", "10s"]).ended_with(3);
     node.ask(&["status"]).ended_with(0);
     node.ask(&["perform", "set", text]).ended_with(0);
-    has_notice(&node, "came to nothing");
+    has_notice(&node, "had no effect, and is retried later");
     let (status, state) = (node.ask(&["status"]).ended_with(1), node.ask(&["state"]));
     assert_eq!(state.answers()[0]["state"]["shop"]["text"], "x\nforged\u{1b}[2J\u{9b}");
     for shown in [rejected.stdout, rejected.stderr, status.stdout, state.stdout] {

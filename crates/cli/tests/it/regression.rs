@@ -79,7 +79,7 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
     case.check_with("methods", "append: (_, word)", "append: (_, word, more)").ended_with(0);
     case.check_with("four", "word]", "word === 'four' ? 'FOUR' : word]").ended_with(0);
 
-    let told = r#"monday.replay.jsonl:2: at index 2 {"type":"APPEND","word":"two"}: state.words[1] is "TWO", and "two" is expected"#;
+    let told = r#"monday.replay.jsonl:2: at index 2 {"type":"APPEND","word":"two"}: state.words[1] is "TWO", expected "two""#;
     let told = [told, "if that is intended: delete ", "monday.incident ... --test "];
     case.check_with("loud", "word]", "word.toUpperCase()]").ended_with(1).prints(&told);
     let told = r#"monday.replay.jsonl:3: at index 3 {"type":"APPEND","word":"three"}: the reducer fails: "#;
@@ -88,7 +88,7 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
     let told = "at index 2 {\"type\":\"APPEND\",\"word\":\"two\"}: the invariant does not hold: there is a bad word";
     case.check_with("strict", "'bad'", "'two'").ended_with(1).prints(&[told]);
     // The state that it begins with is one that the script of that day saved.
-    let told = "jsonl:1: at index 1, where it begins: state.all is [], and nothing is expected";
+    let told = "jsonl:1: at index 1, where the replay begins: state.all is [], expected nothing";
     case.check_with("renamed", "words", "all").ended_with(1).prints(&[told]);
 
     // Lines and tests are checked together.
@@ -111,7 +111,7 @@ fn what_broke_is_a_test_that_fails_until_it_is_corrected() {
     let ran = case.write("mended", &[]).ended_with(0).says(&["warning: ", "mended.js is not what the node ran"]);
     assert!(!ran.stdout.contains("monday.incident\n"), "it was there: {}", ran.stdout);
     case.check("mended").ended_with(0);
-    let told = r####"state.words[1] is "###", and "***" is expected"####;
+    let told = r####"state.words[1] is "###", expected "***""####;
     let worse = mended.replace("***", "###");
     case.check_with("worse", "...state.words, word", &worse).ended_with(1).prints(&[told]);
 }
@@ -133,19 +133,19 @@ fn a_part_of_an_incident_is_a_test_too() {
         case.0.write(TEST, text.replace(from, to));
     };
     edit(r#"["one","two"]"#, r#"["one","zwei"]"#);
-    case.check("app").ended_with(1).prints(&[r#"state.words[1] is "two", and "zwei" is expected"#]);
+    case.check("app").ended_with(1).prints(&[r#"state.words[1] is "two", expected "zwei""#]);
     edit(r#"["one","zwei"]"#, r#"["one","two"]"#);
     case.check("app").ended_with(0);
     edit(r#""word":"two"}"#, r#""word":"zwei"}"#);
     let told =
-        r#"{"type":"APPEND","word":"zwei"}: the incident has another action there: {"type":"APPEND","word":"two"}"#;
+        r#"{"type":"APPEND","word":"zwei"}: the incident has a different action at this index: {"type":"APPEND","word":"two"}"#;
     case.check("app").ended_with(1).prints(&[told]);
 }
 
 #[test]
 fn what_is_no_test_and_what_would_be_lost_is_told() {
     let case = Case::new("regression-refused", &["one", "two", ""]);
-    let told = "monday.incident: it holds no action behind its snapshot at index 2, so there is nothing to test: ";
+    let told = "monday.incident: the incident contains no action after its snapshot at index 2, so there is nothing to test: ";
     case.write("app", &[]).ended_with(2).says(&[told]);
     assert!(!case.0.0.join("tests").exists());
     case.write("app", &["--state"]).refused_with(&["cannot be used with"]);
@@ -165,18 +165,18 @@ fn what_is_no_test_and_what_would_be_lost_is_told() {
         case.0.write(TEST, text);
         case.check("app").refused_with(&[part]);
     };
-    refused(&test, "monday.incident: this is no incident of conflux");
+    refused(&test, "monday.incident: this is not a conflux incident file");
     fs::remove_file(&kept).expect("it was written");
     refused(&test, "tests/monday.incident: No such file");
-    refused("", "monday.replay.jsonl:1: this is no test of a replay");
-    refused("{\"index\":1}\n", "monday.replay.jsonl:1: this is no test of a replay: its first line has no \"replay\"");
-    refused(&test.replace("\"action\"", "\"axtion\""), "jsonl:2: \"axtion\" is no part of such a line");
-    refused(&test.replace("\"digest\":\"", "\"digest\":\"x"), "jsonl:1: its \"digest\" is none");
+    refused("", "monday.replay.jsonl:1: this is not a replay test");
+    refused("{\"index\":1}\n", "monday.replay.jsonl:1: this is not a replay test: its first line has no \"replay\"");
+    refused(&test.replace("\"action\"", "\"axtion\""), "jsonl:2: unknown key \"axtion\"");
+    refused(&test.replace("\"digest\":\"", "\"digest\":\"x"), "jsonl:1: \"digest\" is invalid");
     refused(&format!("{test}{{\n"), "jsonl:3: EOF while parsing");
     // The incident of another day.
     let other = Case::new("regression-other", &["zero", "", "one"]);
     case.0.write(TEST, &test);
     fs::copy(other.0.path("monday.incident"), &kept).expect("it is written");
-    let told = ["jsonl:1: at index 0, where it begins: ", "belongs to this test?"];
+    let told = ["jsonl:1: at index 0, where the replay begins: ", "belong to this test?"];
     case.check("app").ended_with(1).prints(&told);
 }

@@ -60,7 +60,7 @@ fn a_wrong_command_line_performs_nothing() {
     ] {
         node.ask(arguments).refused_with(parts);
     }
-    conflux(&["state", "--at", "https://x"], "").refused_with(&["https is not spoken here"]);
+    conflux(&["state", "--at", "https://x"], "").refused_with(&["https is not supported"]);
     conflux(&["state", "--at", &elsewhere], "").refused_with(&[&elsewhere, "has nothing at this path", "HOST:PORT"]);
     let nowhere = node.ask(&["backup", "/nonexistent/x"]).refused_with(&["/nonexistent/x: No such file"]);
     assert!(!nowhere.stderr.contains(".part"), "{}", nowhere.stderr);
@@ -86,7 +86,7 @@ fn the_same_request_id_is_performed_once_and_asked_for() {
     let first = append();
     assert_eq!((append(), node.ask(&["outcome", "order-17"]).ended_with(0).answers()), (first.clone(), first));
     node.ask(&["perform", "clear", "--request-id", "order-17"]).refused_with(&["was used for another call"]);
-    node.ask(&["outcome", "order-18"]).ended_with(4).says(&["the log knows no call \"order-18\""]);
+    node.ask(&["outcome", "order-18"]).ended_with(4).says(&["the log has no call \"order-18\""]);
     node.ask(&["outcome", "a/1/1/1"]).ended_with(4);
 }
 
@@ -143,7 +143,7 @@ fn a_perform_that_is_unknown_says_how_it_is_performed_again() {
     assert!(!unknown.stderr.contains("--first-try"), "{}", unknown.stderr);
     assert_eq!(node.ask(&["state"]).answers(), [json!({"index": 2, "state": ["it's", "x"]})]);
     node.ask(&["perform", "clear", "--first-try", "1-1"]).refused_with(&["--request-id"]);
-    node.ask(&["perform", "clear", "--request-id", "x", "--first-try", "now"]).refused_with(&["no time of a cluster"]);
+    node.ask(&["perform", "clear", "--request-id", "x", "--first-try", "now"]).refused_with(&["not a cluster time"]);
 }
 
 #[test]

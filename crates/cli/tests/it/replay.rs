@@ -250,18 +250,18 @@ fn what_is_no_whole_incident_is_refused() {
     let refused = |bytes: &[u8], part: &str| {
         replay(&place.write("broken.incident", bytes), &app, &[]).refused_with(&["broken.incident: ", part]);
     };
-    refused(&bytes[..bytes.len() - 5], "the incident was cut");
-    refused(&bytes[..9], "the incident was cut");
+    refused(&bytes[..bytes.len() - 5], "the incident is truncated");
+    refused(&bytes[..9], "the incident is truncated");
     let mut changed = bytes.clone();
     changed[bytes.windows(3).position(|text| text == b"two").expect("it is in there")] ^= 1;
     refused(&changed, "the incident is damaged");
     let mut newer = bytes;
     newer[8] = 9;
     refused(&newer, "has format 9");
-    refused(b"", "this is no incident of conflux");
+    refused(b"", "this is not a conflux incident file");
     let file = keep(&place, &incident);
     // The names in the other order.
-    replay(&app, &file, &[]).refused_with(&["plain.js: this is no incident of conflux"]);
+    replay(&app, &file, &[]).refused_with(&["plain.js: this is not a conflux incident file"]);
     replay(&place.path("gone"), &app, &[]).refused_with(&["gone: "]);
     replay(&place.path(""), &app, &[]).refused_with(&["irectory"]);
     replay(&file, &place.path("gone.js"), &[]).refused_with(&["gone.js"]);
@@ -272,7 +272,7 @@ fn what_is_no_whole_incident_is_refused() {
     // Whole, and the beginning of the log is not in it.
     let mut holed = incident;
     holed.entries.remove(0);
-    let told = "kept.incident: the incident has a hole: its log begins at entry 1";
+    let told = "kept.incident: the incident has a gap: its log begins at entry 1";
     assert_eq!(replay(&keep(&place, &holed), &app, &[]).ended_with(2).says(&[told]).stdout, "");
 }
 

@@ -50,11 +50,11 @@ fn what_cannot_be_simulated_is_told() {
         (&["--keep", "nodes=1"], "--seed"),
         (&["--seeds", "3", "--keep", "nodes=1"], "cannot be used with"),
         (&["--nodes", "1", "--faults", "join"], "--faults join cannot happen with --nodes 1"),
-        (&["--seed", "1", "--keep", "nodes=none"], "nodes is 1 to 9"),
+        (&["--seed", "1", "--keep", "nodes=none"], "nodes must be 1 to 9"),
         (&["--seed", "1", "--keep", ""], "the value is empty"),
-        (&["--seed", "1", "--keep", "asks=9-3"], "\"9-3\" goes down"),
-        (&["--seed", "1", "--keep", "asks=99999"], "asks goes to 99999, and it has those from 0 to "),
-        (&["--seed", "1", "--nodes", "3", "--keep", "nodes=4"], "nodes=4, and it has 3"),
+        (&["--seed", "1", "--keep", "asks=9-3"], "\"9-3\" is in descending order"),
+        (&["--seed", "1", "--keep", "asks=99999"], "asks includes 99999, but the schedule has only 0 to "),
+        (&["--seed", "1", "--nodes", "3", "--keep", "nodes=4"], "nodes=4, but the schedule has 3"),
         (&["--calls", "nowhere.txt"], "nowhere.txt"),
         (&["--trace", "nowhere/trace.json"], "--trace nowhere/trace.json: the trace cannot be written there"),
     ] {
@@ -110,7 +110,7 @@ fn a_call_without_an_end_ends_the_run() {
     let script = COUNTER.replace("() => ({ d: 1 })", "() => { for (;;) {} }");
     let app = Place::new("sim-endless").write("app.js", script);
     let run = || sim(&app, &["--seed", "3", "--seconds", "1", "--nodes", "1"]).ended_with(1);
-    let told = "the container's calls come to an end: up: up ran longer than 500ms and was stopped at ";
+    let told = "the container's calls terminate: up: up ran longer than 500ms and was stopped at ";
     assert_eq!(run().prints(&[told, "app.js:3"]).stdout, run().stdout, "it is stopped by its steps");
 }
 
@@ -129,7 +129,7 @@ fn calls_that_fail_are_told_and_are_no_success_where_nothing_else_is() {
     let throws = COUNTER.replace("() => ({ d: 1 })", "({ state }) => state.no.way");
     let app = place.write("app.js", &throws);
     let ran = sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0);
-    let ran = ran.prints(&[" calls FAILED, as this one: up: up: TypeError: ", "app.js:3"]);
+    let ran = ran.prints(&[" calls FAILED, for example: up: up: TypeError: ", "app.js:3"]);
     assert!(!ran.stdout.contains("WARNING"), "{}", ran.stdout);
     place.write("app.js", throws.replace("(_, why) => ({ d: -1 })", "() => no()"));
     for options in [["--seeds", "2", "--seconds", "5"], ["--seed", "1", "--seconds", "5"]] {
@@ -169,7 +169,7 @@ fn what_is_no_call_is_told() {
         sim(&app, &["--calls", &lines]).refused_with(&["lines.txt:2: ", told]);
     }
     place.write("app.js", format!("{COUNTER}export const sample = () => ['sideways']"));
-    sim(&app, &["--seeds", "1"]).refused_with(&["seed 0: no call could be made up: ", "sideways"]);
+    sim(&app, &["--seeds", "1"]).refused_with(&["seed 0: no call could be generated: ", "sideways"]);
 }
 
 /// Nodes that stop by a fault say so in their logs, which are not the user's.

@@ -60,7 +60,7 @@ fn a_cluster_goes_on_with_another_script() {
     let broken = place.write("broken.js", format!("{BEFORE}; thereIsNoSuchVariable"));
     node.ask(&["upgrade", &broken]).ended_with(2).says(&["broken.js:"]);
     node.ask(&["upgrade", &after, "--back"]).ended_with(2).says(&["--back"]);
-    node.ask(&["upgrade"]).ended_with(1).says(&["ran before what this node was started with: name the file"]);
+    node.ask(&["upgrade"]).ended_with(1).says(&["files that the cluster ran earlier: name the file"]);
     let other = "export const initialState = 0, methods = { vote: () => 1 }, reduce = (n) => n + 1";
     node.ask(&["upgrade", &place.write("other.js", other)]).ended_with(1).says(&["for another application?"]);
 }

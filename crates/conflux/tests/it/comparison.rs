@@ -151,7 +151,7 @@ async fn a_replica_that_parts_again_and_again_stops_and_says_why() {
     let cluster = open(&NAMES, "b", |index| index >= 25).await;
     perform(cluster.node("a"), 1..=200).await;
     let stopped = cluster.node("b").status().stopped.expect("it stopped");
-    assert!(stopped.contains("it ought to be"), "{stopped}");
+    assert!(stopped.contains("it should be"), "{stopped}");
     assert_eq!(["a", "c"].map(|name| cluster.node(name).status().stopped), [None, None]);
     assert_eq!(*cluster.node("a").state(), Vec::from_iter(1..=200));
 }
@@ -241,7 +241,7 @@ async fn where_no_state_is_that_of_most_all_stop() {
     }
     for node in cluster.nodes() {
         let stopped = until(node, |status| status.stopped.clone()).await;
-        assert!(stopped.contains("none is that of most"), "{stopped}");
+        assert!(stopped.contains("no digest has a majority"), "{stopped}");
     }
 }
 

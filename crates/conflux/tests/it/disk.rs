@@ -232,7 +232,7 @@ async fn a_node_that_breaks_on_hearing_of_its_disk_stops_and_says_why() {
     breaks.0.store(true, Ordering::Relaxed);
     let unheard = node.perform(append("unheard")).timeout(Duration::from_secs(30)).start();
     let why = node.watch_status().find(|status| status.stopped.clone()).await.expect("its disk has ended");
-    assert!(why.contains("was not heard") && why.contains("it cannot bear it"), "{why}");
+    assert!(why.contains("could not be delivered") && why.contains("it cannot bear it"), "{why}");
     unheard.await.expect_err("nobody knows what became of it");
     node.close().await;
     let again = FileDisk::new(directory.path().join("a"));

@@ -135,7 +135,7 @@ async fn what_cannot_be_is_refused_with_the_reason() {
     c.perform(say("two of two")).await.expect("they serve");
     a.remove_member("c").await.expect("one is left");
     a.perform(say("alone")).await.expect("it serves");
-    assert_eq!(why(a.remove_member("a").await), "a is the only voter: give another node a seat first");
+    assert_eq!(why(a.remove_member("a").await), "a is the only voter: make another node a voter first");
 }
 
 #[tokio::test(start_paused = true)]

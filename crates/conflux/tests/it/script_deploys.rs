@@ -183,7 +183,7 @@ async fn status_tells_of_different_new_files() {
 async fn a_loss_waits_for_a_command() {
     for (files, why) in [
         (LOSES, "`migrate` changes what is in the state"),
-        (FEWER_METHODS, "these methods would go: plus"),
+        (FEWER_METHODS, "these methods would be removed: plus"),
         (STRICT, "the invariant would not hold"),
     ] {
         let mut machines = Machines::founded_by(1).await;

@@ -85,11 +85,11 @@ mod tests {
     fn what_is_no_address_says_why() {
         for (text, problem) in [
             ("", "it is empty"),
-            ("ftp://x", "ftp:// is not spoken here: write http://x"),
+            ("ftp://x", "ftp:// is not supported here: write http://x"),
             ("https://x", "https is not supported"),
             ("http://me:secret@x", "a user name or password"),
             ("http://x?token=secret", "it has a query"),
-            ("ws://x/words?token=secret", "ws:// is not spoken here: write http://x/words"),
+            ("ws://x/words?token=secret", "ws:// is not supported here: write http://x/words"),
             ("http://x y", "more than one address"),
             ("::1:8001", "write [::1]:8001"),
         ] {

@@ -40,7 +40,7 @@ pub(crate) struct Given {
 const NO_ROOM: &str = "this node is overloaded";
 
 /// The error for a request id that the leader did not accept.
-const PASSED_OVER: &str = "the leader passed its request id over";
+const PASSED_OVER: &str = "the leader did not accept the request id";
 
 /// Checks that an unknown outcome or a refusal is only reported at the deadline, or earlier for a valid reason.
 pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked {

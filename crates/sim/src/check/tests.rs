@@ -395,7 +395,7 @@ fn a_perform_that_is_not_answered_or_given_up_early() {
     for claim in [&never("no leader"), &unknown, &late_here] {
         assert_eq!(told(claim, Given { after: second, ..at_once }), Ok(()), "{claim}");
     }
-    assert_eq!(told(&never("this node is overloaded: 8 calls are on their way"), at_once), Ok(()));
+    assert_eq!(told(&never("this node is overloaded: 8 calls are in flight"), at_once), Ok(()));
     let expired = never("this node was cut off for so long that its session expired");
     assert_eq!(told(&expired, at_once), Err(Promise::NothingByHand));
     for claim in [&unknown, &expired] {
@@ -403,7 +403,7 @@ fn a_perform_that_is_not_answered_or_given_up_early() {
     }
     assert_eq!(told(&Claim::Conflict, Given { chosen: true, ..at_once }), Ok(()));
     assert_eq!(told(&unknown, Given { may_be_forgotten: true, ..at_once }), Ok(()));
-    let passed_over = never("the leader passed its request id over, and the call never took effect");
+    let passed_over = never("the leader did not accept the request id, and the call never took effect");
     for (may_be_doubted, fair) in [(true, Ok(())), (false, Err(Promise::NothingByHand))] {
         assert_eq!(told(&passed_over, Given { may_be_doubted, ..at_once }), fair);
         assert_eq!(told(&unknown, Given { may_be_doubted, ..at_once }), Err(Promise::NothingByHand));
