@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::examples::{self, Compare};
 use crate::steps::{Failure, Steps, run};
-use crate::{apps, documents, imports, instructions, npm, production, selects, tools, words};
+use crate::{apps, documents, imports, instructions, npm, production, reference, selects, tools, words};
 
 /// Runs all checks. With `quick`, runs only the static checks and the unit tests.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
@@ -48,9 +48,10 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
 
 /// Saves the current output of the examples as their expected output.
 pub(crate) fn bless(root: &Path) -> bool {
-    let mut steps = Steps::new(root, 2, false);
+    let mut steps = Steps::new(root, 3, false);
     steps.cargo("build", BUILD, &[]);
     steps.step("examples", |root| examples::all(root, Compare::Write));
+    steps.step("reference", |root| reference::commands(root, Compare::Write));
     println!("\nLook at what changed in {} before you keep it.", steps.root().join("examples").display());
     steps.finish()
 }

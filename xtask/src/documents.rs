@@ -7,7 +7,8 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-use crate::examples::{built, read};
+use crate::examples::{Compare, built, read};
+use crate::reference;
 use crate::steps::{Failure, feed};
 
 /// The prefix of the README's commands.
@@ -41,6 +42,7 @@ const TESTED: &str = "crates/conflux/src/lib.rs";
 
 /// Follows the links of all pages, compares the files that they show, and runs the README's commands.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
+    reference::commands(root, Compare::Check)?;
     let pages = Pages::read(root)?;
     let tested = read(&root.join(TESTED))?;
     for (page, text) in &pages.0 {

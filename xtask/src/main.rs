@@ -16,6 +16,7 @@ mod npm;
 mod npm_parts;
 mod packing;
 mod production;
+mod reference;
 mod sanitize;
 mod selects;
 mod soak;
@@ -57,7 +58,7 @@ Commands:
   imports whether files import downward only; a step of `test`
   sanitize
           the tests of scripts' states under the address sanitizer: they hold the only unsafe code. Linux on x86-64
-  bless   run the examples, and write what they print as what is expected of them
+  bless   regenerate the expected output of the examples, and the reference of the commands
   help    this text";
 
 fn main() -> ExitCode {
