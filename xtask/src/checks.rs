@@ -29,7 +29,7 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
         steps.step("recipes for production", production::check);
         steps.step("the package for Node", npm::check);
         steps.step("pages of applications", apps::check);
-        steps.step("the words of 2016", words::check);
+        steps.step("a long input", words::check);
         // Exclude the example that depends on unpublished crates.
         let packages = "cargo package --workspace --exclude conflux-example-upgrade --no-verify --allow-dirty --quiet";
         steps.cargo("packages", packages, &[]);

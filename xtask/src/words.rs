@@ -1,4 +1,4 @@
-//! Appends the README of conflux 1 word by word to a three-node cluster and checks the result.
+//! Appends the README word by word to a three-node cluster and checks the result.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -7,17 +7,12 @@ use std::time::Duration;
 use crate::examples::{built, read};
 use crate::steps::{Failure, feed};
 
-/// A third-party text that is not part of this repository.
-const TEXT: &str = "../shared/reference/conflux-1.1.8-readme.txt";
+/// A long text with punctuation, quotes and code.
+const TEXT: &str = "README.md";
 
 /// Calls `append` for each word, then checks that all nodes hold the words in input order.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
-    let path = root.join(TEXT);
-    if !path.exists() {
-        println!("     {TEXT} is not here: passed over");
-        return Ok(());
-    }
-    let text = read(&path)?;
+    let text = read(&root.join(TEXT))?;
     // Split like `tr -s ' ' '\n'`.
     let words: Vec<String> = text.split([' ', '\n']).filter(|word| !word.is_empty()).map(json).collect();
     let mut input: String = words.iter().map(|word| format!("append {word}\n")).collect();
