@@ -43,8 +43,10 @@ impl TakenUp {
         let planned = preview.recovered();
         let how = planned.changed.as_ref().map(|made| taken_up(made, planned.index));
         let lost = lost(preview.ignored()).map(|lost| {
-            format!("{lost}: their effects are missing from the state. If that is not intended, go back to the old \
-                data listed below")
+            format!(
+                "{lost}: their effects are missing from the state. If that is not intended, go back to the old \
+                data listed below"
+            )
         });
         let notes = lost.into_iter().chain(idle(preview.partly_ignored())).collect();
         TakenUp { node: name.clone(), index: planned.index, how, notes }
@@ -94,7 +96,9 @@ pub(crate) fn settle<F: Factory>(
     let planned = preview.recovered();
     if (0..size).all(|nth| name_of(nth) != name) {
         let nodes = (0..NODES_MAX).position(|nth| name_of(nth) == name).map_or(size, |nth| nth + 1);
-        return Err(Refusal::new(format!("node {name:?} has the most recent data, but would not be started: pass --nodes {nodes}")));
+        return Err(Refusal::new(format!(
+            "node {name:?} has the most recent data, but would not be started: pass --nodes {nodes}"
+        )));
     }
     if allowed != Allowed::LostActions {
         refuse_loss(preview.ignored())?;

@@ -130,7 +130,8 @@ impl<'a> Words<'a> {
 
     fn take_number<N: std::str::FromStr>(&mut self, what: &str) -> Result<N, CommandError> {
         let word = self.take(what)?;
-        word.parse().map_err(|_| self.error(format!("{what} must be a non-negative integer, got {:?}", shortened(word, 40))))
+        word.parse()
+            .map_err(|_| self.error(format!("{what} must be a non-negative integer, got {:?}", shortened(word, 40))))
     }
 
     fn take_flag(&mut self, flag: &str) -> bool {

@@ -64,7 +64,10 @@ impl Refusal {
         let named = [
             ("open it with `moved`", "pass --moved"),
             ("set the machine's name with `machine`", "set the machine's name with --machine NAME"),
-            ("continue with the current code: see `Recovery::changed`", "pass --changed to continue with the current code"),
+            (
+                "continue with the current code: see `Recovery::changed`",
+                "pass --changed to continue with the current code",
+            ),
             ("heartbeat_interval is", "--heartbeat-interval is"),
             ("election_timeout_min is", "--election-timeout-min is"),
             ("election_timeout is", "--election-timeout-min and -max are"),

@@ -57,9 +57,7 @@ pub(crate) fn access(access: &Access) -> &'static str {
 pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
     for (name, is_given) in [("--www", has_www), ("--cors", !cors.is_empty())] {
         if is_given && !has_http {
-            return Err(Refusal::new(format!(
-                "{name} requires HTTP, which is not enabled: pass --http HOST:PORT"
-            )));
+            return Err(Refusal::new(format!("{name} requires HTTP, which is not enabled: pass --http HOST:PORT")));
         }
     }
     match cors.iter().find(|origin| *origin != "*" && !is_origin(origin)) {

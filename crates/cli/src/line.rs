@@ -49,10 +49,7 @@ pub(crate) enum LineError {
     Touching { method: String, nth: usize, column: usize },
     #[error("{}: a semicolon follows argument {nth} at column {column}; leave it out", shortened(method, 40))]
     Semicolon { method: String, nth: usize, column: usize },
-    #[error(
-        "arguments follow the method without parentheses or commas, as in: {} \"foo\" 1",
-        shortened(method, 40)
-    )]
+    #[error("arguments follow the method without parentheses or commas, as in: {} \"foo\" 1", shortened(method, 40))]
     Parentheses { method: String },
     #[error(transparent)]
     Command(#[from] CommandError),
@@ -70,9 +67,7 @@ pub(crate) enum LineError {
     Encoding(String),
     #[error("the line is longer than {LINE_BYTES_MAX} bytes and was skipped")]
     TooLong,
-    #[error(
-        "the line is far longer than {LINE_BYTES_MAX} bytes: the input is not a list of lines, so reading stopped"
-    )]
+    #[error("the line is far longer than {LINE_BYTES_MAX} bytes: the input is not a list of lines, so reading stopped")]
     Endless,
     #[error("the input cannot be read further: {reason}")]
     Unreadable { reason: String },

@@ -29,9 +29,7 @@ pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBu
     if HOME.contains(&&*first) {
         return match std::env::home_dir() {
             Some(home) => Ok(home.join(parts.as_path())),
-            None => {
-                Err(format!("{first} is the home directory, and HOME is not set: write the full path"))
-            }
+            None => Err(format!("{first} is the home directory, and HOME is not set: write the full path")),
         };
     }
     let is_user = first.starts_with('~') && parts.next().is_some();

@@ -130,10 +130,7 @@ fn describe(id: &str, planned: &Recovered) -> Result<(), Refusal> {
         say!("  the old data will be overwritten: copy the directory first if you may want to go back")?;
     }
     if committed < index {
-        say!(
-            "  indexes {} to {index} are not known to be committed: they will count as committed",
-            committed.next()
-        )?;
+        say!("  indexes {} to {index} are not known to be committed: they will count as committed", committed.next())?;
     }
     say!(
         "  actions that {} committed and this node had not received will be lost: do a dry run on each node, and use \
@@ -151,9 +148,7 @@ pub(crate) fn taken_up(changed: &Changed, index: Index) -> String {
         _ if saved.0 == 0 => {
             format!("all {reduced} actions are reduced by the current code, starting from its initial state")
         }
-        1 => format!(
-            "the state at index {saved} is used as saved; 1 action after it is reduced by the current code"
-        ),
+        1 => format!("the state at index {saved} is used as saved; 1 action after it is reduced by the current code"),
         _ => format!(
             "the state at index {saved} is used as saved; {reduced} actions after it are reduced by the current code"
         ),

@@ -52,7 +52,9 @@ pub(crate) fn write<F: Factory>(
                 true => "",
                 false => "; --uncommitted includes entries that were not known to be committed",
             };
-            return Err(Refusal::new(format!("--to {to} is not in the incident: it covers indexes {begin} to {end}{hint}")));
+            return Err(Refusal::new(format!(
+                "--to {to} is not in the incident: it covers indexes {begin} to {end}{hint}"
+            )));
         }
         Err(error) => return Err(Refusal::naming(path, &error)),
     };

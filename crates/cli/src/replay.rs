@@ -113,7 +113,9 @@ fn replay<F: Factory>(
     if let (Some(from), Some(to)) = (options.from, options.to)
         && from >= to
     {
-        return Err(Refusal::new(format!("--from {from} --to {to} leaves nothing to print: --from must be before --to")));
+        return Err(Refusal::new(format!(
+            "--from {from} --to {to} leaves nothing to print: --from must be before --to"
+        )));
     }
     if let Some(to) = options.to.filter(|to| *to < begin.0) {
         return Err(Refusal::new(format!(
@@ -190,8 +192,10 @@ pub(crate) fn code_of<C: Container>(name: &str, container: &C, incident: &Incide
         false => format!("it has version {version}, and the node had {}", incident.container_version),
         true => format!("its code is {code}, and the node's was {}", incident.code),
     };
-    tell!("warning: {name} is not what the node ran: {differs}. The output shows the result of the same actions with \
-        {name}");
+    tell!(
+        "warning: {name} is not what the node ran: {differs}. The output shows the result of the same actions with \
+        {name}"
+    );
     Code::Changed
 }
 
@@ -473,9 +477,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
         match self.skipped {
             0 => {}
-            1 => tell!(
-                "1 batch was skipped, as on every node: it was judged on a state that was never committed"
-            ),
+            1 => tell!("1 batch was skipped, as on every node: it was judged on a state that was never committed"),
             skipped => tell!(
                 "{skipped} batches were skipped, as on every node: they were judged on states that were never \
                  committed"
@@ -488,7 +490,9 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         if left > 0 && !self.options.uncommitted && matches!(end.why, Why::Through) {
             let follow =
                 if left == 1 { "1 batch follows that was" } else { &format!("{left} batches follow that were") };
-            tell!("{follow} not known to be committed, and may have been discarded; --uncommitted includes such batches");
+            tell!(
+                "{follow} not known to be committed, and may have been discarded; --uncommitted includes such batches"
+            );
         }
         Ok(match (agrees, end.why) {
             (Some(false), _) => Exit::Diverged,
@@ -499,8 +503,11 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     fn not_reached(&self, to: u64, reached: Index) -> Refusal {
-        let hint =
-            if self.options.uncommitted { "" } else { "; --uncommitted includes entries that were not known to be committed" };
+        let hint = if self.options.uncommitted {
+            ""
+        } else {
+            "; --uncommitted includes entries that were not known to be committed"
+        };
         Refusal::new(format!("--to {to} is not in the incident: it ends at index {reached}{hint}"))
     }
 

@@ -102,7 +102,11 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
         Some((from, to)) => number(from)?..number(to)?,
         None => 0..number(text)?,
     };
-    if range.is_empty() { Err("there are no seeds in this range: expected a positive number, or FROM..TO".into()) } else { Ok(range) }
+    if range.is_empty() {
+        Err("there are no seeds in this range: expected a positive number, or FROM..TO".into())
+    } else {
+        Ok(range)
+    }
 }
 
 fn nodes(text: &str) -> Result<usize, String> {
@@ -113,7 +117,8 @@ fn part(text: &str) -> Result<Kept, String> {
     match text.trim() {
         "" => {
             Err("the value is empty: expected nodes=N;faults=LIST;asks=LIST, or some of these, as printed by a failed \
-                run".into())
+                run"
+            .into())
         }
         text => text.parse(),
     }
@@ -226,7 +231,11 @@ fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, 
             }
         }
     }
-    if calls.is_empty() { Err(Refusal::new(format!("{}: the file contains no calls", file.display()))) } else { Ok(calls) }
+    if calls.is_empty() {
+        Err(Refusal::new(format!("{}: the file contains no calls", file.display())))
+    } else {
+        Ok(calls)
+    }
 }
 
 fn one<C: Container>(

@@ -207,7 +207,10 @@ fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
     let is_untried = "could be tried: time ran out, or `migrate` fails on the state before them";
     let untried = trial.untried.iter().map(|actions| none_of(actions, is_untried));
     let broken = trial.broken.iter().map(|broken| format!("warning: the invariant does not hold: {broken}"));
-    let wake = trial.wake_failure.iter().map(|failure| format!("warning: `wake` fails, so no timed call would run: {failure}"));
+    let wake = trial
+        .wake_failure
+        .iter()
+        .map(|failure| format!("warning: `wake` fails, so no timed call would run: {failure}"));
     ignored
         .chain(untried)
         .chain(broken)

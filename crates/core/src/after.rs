@@ -365,9 +365,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         match edition::version(edition) {
             Some(version) if version == new => Ok(self.running(false)),
             Some(version) if version == old => Ok(self.running(true)),
-            _ => Err(format!(
-                "this program has only versions {old} and {new} of the container: start the new program"
-            )),
+            _ => Err(format!("this program has only versions {old} and {new} of the container: start the new program")),
         }
     }
 

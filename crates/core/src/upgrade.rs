@@ -230,6 +230,9 @@ impl<C: Container> Fork<C> {
             },
         };
         self.go_on_with(before);
-        Err(Failure { message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"), at: None })
+        Err(Failure {
+            message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"),
+            at: None,
+        })
     }
 }

@@ -8,6 +8,10 @@ use crate::answer::Refused;
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
     tokio::task::spawn_blocking(work).await.map_err(|error| {
         tracing::error!("a state could not be serialized: {error}");
-        Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "the state could not be serialized; see the node's log for the cause")
+        Refused::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal",
+            "the state could not be serialized; see the node's log for the cause",
+        )
     })
 }

@@ -67,7 +67,10 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
     };
     if let Some(code) = tested_on {
         let digits = u128::from_str_radix(&code, 16).map_err(|_| {
-            Refused::bad("bad_body", format!("tested_on is {code:?}: expected the code of an edition, 32 hexadecimal digits"))
+            Refused::bad(
+                "bad_body",
+                format!("tested_on is {code:?}: expected the code of an edition, 32 hexadecimal digits"),
+            )
         })?;
         new = new.tested_on(Digest(digits));
     }

@@ -92,8 +92,7 @@ impl Door {
         if is_admitted {
             return Ok(());
         }
-        let message =
-            "without tokens, requests from pages of other origins are refused: start the server with tokens, or \
+        let message = "without tokens, requests from pages of other origins are refused: start the server with tokens, or \
              allow the origin";
         Err(Refused::new(StatusCode::FORBIDDEN, "origin_refused", message))
     }

@@ -130,8 +130,13 @@ fn render_load(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_performs_in_flight", "Performs of this node that are in flight.", metrics.calls_in_flight);
     let help = "Calls from other nodes that wait for the sequencer here.";
     page.gauge("conflux_inbound_calls", help, metrics.inbound_calls);
-    page.gauge("conflux_inbound_bytes", "Bytes of the calls from other nodes that wait for the sequencer here.", metrics.inbound_bytes);
-    let help = "Messages with calls from other nodes that were dropped because the queue was full. They are sent again.";
+    page.gauge(
+        "conflux_inbound_bytes",
+        "Bytes of the calls from other nodes that wait for the sequencer here.",
+        metrics.inbound_bytes,
+    );
+    let help =
+        "Messages with calls from other nodes that were dropped because the queue was full. They are sent again.";
     page.counter("conflux_inbound_dropped_total", help, metrics.inbound_dropped);
     let help = "Batches of this node's sequencer that are in flight in the log.";
     page.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
@@ -162,11 +167,19 @@ fn render_below(page: &mut Page, metrics: &Metrics) {
     let channel = metrics.channel;
     page.gauge("conflux_channel_connections", "Connections to other nodes.", channel.connected);
     page.counter("conflux_channel_reconnects_total", "Connections that were re-established.", channel.reconnects);
-    page.counter("conflux_channel_frames_sent_total", "Frames that were handed to the operating system.", channel.frames_sent);
+    page.counter(
+        "conflux_channel_frames_sent_total",
+        "Frames that were handed to the operating system.",
+        channel.frames_sent,
+    );
     let help = "Outgoing frames that are known to be lost.";
     page.counter("conflux_channel_frames_lost_total", help, channel.frames_lost);
     page.gauge("conflux_channel_frames_waiting", "Outgoing frames that wait to be sent.", channel.frames_waiting);
-    page.counter("conflux_channel_inbox_lost_total", "Incoming frames that were dropped because the inbox was full.", channel.inbox_lost);
+    page.counter(
+        "conflux_channel_inbox_lost_total",
+        "Incoming frames that were dropped because the inbox was full.",
+        channel.inbox_lost,
+    );
     let help = "Incoming frames that were refused: damaged, hostile, or of another version.";
     page.counter("conflux_wire_frames_refused_total", help, metrics.wire.refused());
     let help = "Messages that were dropped half received.";

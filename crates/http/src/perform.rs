@@ -49,7 +49,9 @@ impl Asked {
         let Some(text) = &self.first_try else { return Ok(None) };
         let bad = |message: String| Refused::bad("bad_first_try", message);
         let time = text.parse().map_err(|error: ClusterTimeError| {
-            bad(format!("first_try cannot be used: {error}; get its value from GET /time before the first try of the call"))
+            bad(format!(
+                "first_try cannot be used: {error}; get its value from GET /time before the first try of the call"
+            ))
         })?;
         match (&self.request_id, self.proposed.unwrap_or_default()) {
             (None, _) => Err(bad("first_try requires request_id: give all tries of one call the same id".into())),
@@ -65,7 +67,8 @@ impl Asked {
         if let Some(came) = self.timeout_ms
             && !(1..=TIMEOUT_MS_MAX).contains(&came)
         {
-            let message = format!("timeout_ms is {came}: it must be a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
+            let message =
+                format!("timeout_ms is {came}: it must be a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
             return Err(Refused::bad("bad_timeout", message));
         }
         Ok(())

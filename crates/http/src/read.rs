@@ -23,7 +23,11 @@ pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<
     let mut found = [const { None }; N];
     for (name, value) in pairs.0 {
         let Some(place) = known.iter().position(|known| *known == name) else {
-            let known = if N == 0 { "this path takes no parameters".into() } else { format!("this path takes {}", known.join(", ")) };
+            let known = if N == 0 {
+                "this path takes no parameters".into()
+            } else {
+                format!("this path takes {}", known.join(", "))
+            };
             return Err(Refused::bad("bad_query", format!("there is no parameter {name:?}; {known}")));
         };
         if found[place].replace(value).is_some() {
@@ -87,7 +91,8 @@ pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<
     match heavy(&front, move || node.digest_at(index)).await? {
         Some(digest) => Ok(answer::value(StatusCode::OK, &json!({"index": index, "digest": digest.to_string()}))),
         None => {
-            let message = format!("the state at {index} is not held here: it is too old, or the node has not reached it yet");
+            let message =
+                format!("the state at {index} is not held here: it is too old, or the node has not reached it yet");
             Err(Refused::new(StatusCode::NOT_FOUND, "not_held", message))
         }
     }
@@ -96,7 +101,11 @@ pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<
 /// `GET /time`.
 pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     let (Some(time), Some(elapsed)) = (front.node.time(), front.node.elapsed()) else {
-        return Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "this node does not report the cluster's time"));
+        return Err(Refused::new(
+            StatusCode::NOT_FOUND,
+            "no_such_path",
+            "this node does not report the cluster's time",
+        ));
     };
     let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     Ok(answer::value(StatusCode::OK, &json!({"time": time.to_string(), "elapsed_ms": elapsed_ms})))
@@ -143,6 +152,10 @@ pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMa
 
 /// Builds a 503 response. The reason may name nodes, files and addresses, so it requires read access.
 fn not_well(front: &Front, headers: &HeaderMap, code: &'static str, why: String) -> Response<Body> {
-    let told = if may_read(&front.options, headers) { why } else { "the check failed; send a token with read access to see why".into() };
+    let told = if may_read(&front.options, headers) {
+        why
+    } else {
+        "the check failed; send a token with read access to see why".into()
+    };
     Refused::new(StatusCode::SERVICE_UNAVAILABLE, code, told).into_response()
 }

@@ -138,7 +138,9 @@ impl Asked {
                 let leader = node.transfer_leadership(to.as_deref()).await.map_err(|error| error.to_string())?;
                 json(&&*leader)
             }
-            Question::Changes { .. } => Err("internal error: a request for changes cannot be answered as plain JSON".into()),
+            Question::Changes { .. } => {
+                Err("internal error: a request for changes cannot be answered as plain JSON".into())
+            }
             Question::EndOfChanges(stream) => {
                 self.streams.lock().unwrap_or_else(PoisonError::into_inner).remove(&stream);
                 Ok("null".into())

@@ -45,7 +45,10 @@ impl Drafts {
         (memory, watch): (&Arc<Memory>, &Arc<Watch>),
     ) -> rquickjs::Result<Arc<Drafts>> {
         let engine = Engine::of(ctx);
-        assert!(engine.checks_numbers(), "the JavaScript engine numbers property names differently than this crate expects");
+        assert!(
+            engine.checks_numbers(),
+            "the JavaScript engine numbers property names differently than this crate expects"
+        );
         let prototype = |kind: &str| -> rquickjs::Result<Held> {
             let kind: Object<'_> = ctx.globals().get(kind)?;
             Ok(engine.hold_value(&kind.get("prototype")?))

@@ -188,7 +188,8 @@ fn load_error(
     let exception = match error {
         CaughtError::Exception(exception) => exception,
         CaughtError::Value(value) => {
-            let message = format!("threw {} while it loaded, which is not an Error; throw an Error", shown_value(value));
+            let message =
+                format!("threw {} while it loaded, which is not an Error; throw an Error", shown_value(value));
             return ScriptError::Threw { at, message };
         }
         CaughtError::Error(error) => return ScriptError::Threw { at, message: error.to_string() },

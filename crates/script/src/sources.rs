@@ -78,8 +78,11 @@ impl Sources {
     /// Uses the file at `path` as the entry file, and its directory as the root.
     pub(crate) fn on_disk(path: &Path) -> Result<Sources, String> {
         let path = path.canonicalize().map_err(|error| said(&error))?;
-        let entry =
-            path.file_name().and_then(|name| name.to_str()).ok_or("its file name is missing or not valid UTF-8")?.to_owned();
+        let entry = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .ok_or("its file name is missing or not valid UTF-8")?
+            .to_owned();
         if path.is_dir() {
             return Err("it is a directory; name the JavaScript file in it".into());
         }
@@ -138,8 +141,8 @@ impl Sources {
 
     /// Reads what [`to_edition`](Self::to_edition) wrote.
     pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, String> {
-        let Edition { entry, files, rules } =
-            serde_json::from_slice::<Edition<String>>(edition).map_err(|error| format!("it is not a valid edition: {error}"))?;
+        let Edition { entry, files, rules } = serde_json::from_slice::<Edition<String>>(edition)
+            .map_err(|error| format!("it is not a valid edition: {error}"))?;
         if !files.contains_key(&entry) {
             return Err(format!("it is not a valid edition: the file {entry:?} is missing"));
         }

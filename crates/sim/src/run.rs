@@ -258,7 +258,11 @@ async fn recover<C: Container>(
     let patience = Instant::now() + BACK_WITHIN;
     while busy(world) {
         if Instant::now() > patience {
-            return Err(stuck("a node does not come back, or does not become a voter again", BACK_WITHIN, &how_they_are(world)));
+            return Err(stuck(
+                "a node does not come back, or does not become a voter again",
+                BACK_WITHIN,
+                &how_they_are(world),
+            ));
         }
         sleep(Duration::from_millis(50)).await;
     }

@@ -399,7 +399,9 @@ impl FromStr for Numbers {
         let number = |text: &str| text.parse::<usize>().map_err(|_| format!("{text:?} is not a number or a range"));
         let range = |text: &str| match text.split_once('-') {
             Some((from, to)) => match number(from)?..number(to)?.saturating_add(1) {
-                range if range.is_empty() => Err(format!("{text:?} is in descending order: a range is FROM-TO, as in 3-9")),
+                range if range.is_empty() => {
+                    Err(format!("{text:?} is in descending order: a range is FROM-TO, as in 3-9"))
+                }
                 range => Ok(range),
             },
             None => number(text).map(|one| one..one.saturating_add(1)),

@@ -76,7 +76,9 @@ impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Progress::Seeds { held, of } => write!(f, "{held} of {of} seeds hold"),
-            Progress::Broken { seed, wrong } => write!(f, "seed {seed} breaks {}; shrinking its schedule", wrong.promise),
+            Progress::Broken { seed, wrong } => {
+                write!(f, "seed {seed} breaks {}; shrinking its schedule", wrong.promise)
+            }
             Progress::Shrinking { seed, tries, nodes, faults, asks } => {
                 let parts =
                     [(nodes, "node"), (faults, "fault"), (asks, "ask")].map(|(count, what)| counted(*count, what));
@@ -322,7 +324,8 @@ impl<C: Container> Simulation<C> {
     /// Reproduces the run named in a failure report and prints its full trace.
     fn again(&self, again: &str) -> Result<Passed, Failed> {
         let (seed, kept) = again.split_once(';').unwrap_or((again, ""));
-        let unusable = |why: String| Failed::Unusable(format!("{AGAIN} must be SEED or SEED;PART, not {again:?}: {why}"));
+        let unusable =
+            |why: String| Failed::Unusable(format!("{AGAIN} must be SEED or SEED;PART, not {again:?}: {why}"));
         let seed = seed.parse().map_err(|error| unusable(format!("{error}")))?;
         let kept: Kept = kept.parse().map_err(unusable)?;
         let looked = Looked { messages: true, view: self.view, print: true };

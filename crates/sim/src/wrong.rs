@@ -134,7 +134,10 @@ mod tests {
         assert!(twice.is_like(&invariant("at 5: key 1 is held twice")));
         assert!(!twice.is_like(&invariant("at 5: key 1 is held by nobody")));
         let stuck = |how: &str| {
-            Wrong::new(Promise::Liveness, format!("a does not become a voter again, within 20s after the faults: {how}"))
+            Wrong::new(
+                Promise::Liveness,
+                format!("a does not become a voter again, within 20s after the faults: {how}"),
+            )
         };
         assert!(stuck("b is down").is_like(&stuck("c leads")));
         assert!(!stuck("b is down").is_like(&Wrong::new(Promise::Liveness, "the run does not end")));

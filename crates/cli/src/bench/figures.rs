@@ -51,7 +51,12 @@ impl Figures {
         if row.idle > 0 {
             let refusal =
                 row.refusal.as_ref().map_or_else(String::new, |refusal| format!("; the first refusal: {refusal}"));
-            tell!("{} callers: {} of {} performs produced no action{refusal}", row.callers, row.idle, row.latency.len());
+            tell!(
+                "{} callers: {} of {} performs produced no action{refusal}",
+                row.callers,
+                row.idle,
+                row.latency.len()
+            );
         }
         self.rows.push(row);
         Ok(())
@@ -88,11 +93,7 @@ impl Figures {
         let Some(row) = self.rows.iter().find(|row| row.callers == 1) else { return Ok(()) };
         let [p50, ..] = quantiles(&row.latency);
         let floor = limits.floor();
-        say!(
-            "1 caller: p50 is {} times the {} of a synced append plus two round trips",
-            ratio(p50, floor),
-            time(floor)
-        )
+        say!("1 caller: p50 is {} times the {} of a synced append plus two round trips", ratio(p50, floor), time(floor))
     }
 }
 

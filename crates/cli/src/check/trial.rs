@@ -287,7 +287,9 @@ impl fmt::Display for Difference {
             Parted::Changed { paths } => {
                 write!(f, "the method produced no action, but changed the state, at {}", paths.join(", "))
             }
-            Parted::Failed(failure) => write!(f, "the call succeeded the first time, but failed when run again: {failure}"),
+            Parted::Failed(failure) => {
+                write!(f, "the call succeeded the first time, but failed when run again: {failure}")
+            }
         }
     }
 }

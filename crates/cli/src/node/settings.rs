@@ -486,9 +486,7 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
         Some("ws" | "wss") => Ok(Medium::Relay { url, key_file, token_file, ca }),
         Some("tcp") => Err(Refusal::new("nodes that dial each other take --listen tcp://HOST:PORT and --peers")),
         // Do not echo the URL, which may contain a password.
-        _ => Err(Refusal::new(
-            "--channel must be redis://HOST/?channel=NAME, ws://HOST:PORT/ROOM or wss://HOST/ROOM",
-        )),
+        _ => Err(Refusal::new("--channel must be redis://HOST/?channel=NAME, ws://HOST:PORT/ROOM or wss://HOST/ROOM")),
     }
 }
 
@@ -518,13 +516,15 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
         Some(address) => socket("--listen", address, "tcp", true)?,
         // Fall back to this node's own entry, so that all nodes can share one list of peers.
         None => own.ok_or_else(|| {
-            let what = "give the address where other nodes reach this node, as in tcp://127.0.0.1:7001, or give --channel URL";
+            let what =
+                "give the address where other nodes reach this node, as in tcp://127.0.0.1:7001, or give --channel URL";
             let peers: Vec<&str> = peers.keys().map(String::as_str).collect();
             match peers.as_slice() {
                 [] => missing("listen", what),
-                peers => {
-                    missing("listen", &format!("{what}; {id:?} is not one of the peers, which are {}", peers.join(", ")))
-                }
+                peers => missing(
+                    "listen",
+                    &format!("{what}; {id:?} is not one of the peers, which are {}", peers.join(", ")),
+                ),
             }
         })?,
     };

@@ -44,7 +44,9 @@ impl At {
             ([], _) => vec![ADDRESS.to_owned()],
             (given, _) => match listed(&given.join(" ")) {
                 // Probably an unset shell variable, so do not fall back to the local default.
-                none if none.is_empty() => return Err(Refusal::new("--at is empty: pass the address where a node serves HTTP")),
+                none if none.is_empty() => {
+                    return Err(Refusal::new("--at is empty: pass the address where a node serves HTTP"));
+                }
                 addresses => addresses,
             },
         };

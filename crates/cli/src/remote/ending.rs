@@ -92,8 +92,10 @@ pub(super) fn said(error: &ClientError) -> String {
             format!("unknown: {why}; it may have taken effect, or may still: check with `outcome {request_id}`")
         }
         ClientError::NotVisible { request_id, index } => {
-            format!("committed, judged at {index}, but the node has not reached that index yet: check with `outcome \
-                {request_id}`")
+            format!(
+                "committed, judged at {index}, but the node has not reached that index yet: check with `outcome \
+                {request_id}`"
+            )
         }
         ClientError::Lost { address, why } => format!(
             "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"

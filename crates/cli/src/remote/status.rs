@@ -195,7 +195,8 @@ impl Rows {
         if let Some((voters, learners)) = voters {
             write!(text, "\nvoters: {}", one_line(&voters.join(", "))).expect("writing to a string cannot fail");
             if !learners.is_empty() {
-                write!(text, "; learners: {}", one_line(&learners.join(", "))).expect("writing to a string cannot fail");
+                write!(text, "; learners: {}", one_line(&learners.join(", ")))
+                    .expect("writing to a string cannot fail");
             }
         }
         let clusters = self.clusters();

@@ -76,9 +76,7 @@ impl Far {
             }
             // Report immediately, because shrinking may take longer than the user wants to wait.
             Progress::Broken { seed, wrong } => bar.suspend(|| {
-                tell!(
-                    "seed {seed} breaks {wrong}\nshrinking it; to run the original:\n  {before} {seed}{behind}"
-                );
+                tell!("seed {seed} breaks {wrong}\nshrinking it; to run the original:\n  {before} {seed}{behind}");
             }),
             Progress::Shrinking { .. } => bar.set_message(progress.to_string()),
         }

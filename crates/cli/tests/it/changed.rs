@@ -236,7 +236,8 @@ fn recover_and_node_say_what_has_changed_and_what_goes_on_with_it() {
         let told = ["is not the code that wrote the data in", "conflux recover", &way];
         app.of_node("node", &flags).refused_with(&told);
     }
-    let told = ["the data was written by different code (version 1, code ", "all 1 actions are reduced by the current code"];
+    let told =
+        ["the data was written by different code (version 1, code ", "all 1 actions are reduced by the current code"];
     app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&told);
     app.recover(&["--changed", "--yes"]).ended_with(0);
     let ran = app.recover(&["--changed", "--dry-run"]).ended_with(0);

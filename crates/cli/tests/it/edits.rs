@@ -81,7 +81,11 @@ fn the_state_goes_on_in_the_edited_code() {
     assert_eq!(dev.ask("append \"baz\"")["index"], 3);
     dev.place.write("tag.js", TAG);
     let said = dev.wait_for("state.tags: nothing | []");
-    for part in ["app.js was edited and reloaded; continuing with the state at index 3\n", "new methods: tag\n", "gone: clear\n"] {
+    for part in [
+        "app.js was edited and reloaded; continuing with the state at index 3\n",
+        "new methods: tag\n",
+        "gone: clear\n",
+    ] {
         assert!(said.contains(part), "{part:?} is not in\n{said}");
     }
     assert_eq!(dev.ask("tag \"t\""), json!({"method": "tag", "index": 4, "action": {"type": "TAG", "word": "t"}}));

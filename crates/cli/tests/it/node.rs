@@ -257,7 +257,9 @@ fn what_cannot_run_is_said_in_a_line_and_checked_beforehand() {
 
     let text = format!("app = {app:?}\nid = \"a\"\ncluster-size = 1\nlisten = \"127.0.0.1:0\"\ndata = \"d\"\n");
     let file = place.write("conflux.toml", text);
-    conflux(&["node", "--config", &file, "--check"], "").ended_with(0).prints(&["founded by the first 1 nodes to connect"]);
+    conflux(&["node", "--config", &file, "--check"], "")
+        .ended_with(0)
+        .prints(&["founded by the first 1 nodes to connect"]);
     assert_eq!(place.names(""), ["conflux.toml"], "checking leaves nothing behind");
     place.write("conflux.toml", "idd = \"a\"\n");
     conflux(&["node", "--config", &file], "").refused_with(&["conflux.toml", "line 1", "idd"]);

@@ -79,7 +79,8 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
     case.check_with("methods", "append: (_, word)", "append: (_, word, more)").ended_with(0);
     case.check_with("four", "word]", "word === 'four' ? 'FOUR' : word]").ended_with(0);
 
-    let told = r#"monday.replay.jsonl:2: at index 2 {"type":"APPEND","word":"two"}: state.words[1] is "TWO", expected "two""#;
+    let told =
+        r#"monday.replay.jsonl:2: at index 2 {"type":"APPEND","word":"two"}: state.words[1] is "TWO", expected "two""#;
     let told = [told, "if that is intended: delete ", "monday.incident ... --test "];
     case.check_with("loud", "word]", "word.toUpperCase()]").ended_with(1).prints(&told);
     let told = r#"monday.replay.jsonl:3: at index 3 {"type":"APPEND","word":"three"}: the reducer fails: "#;
@@ -137,15 +138,15 @@ fn a_part_of_an_incident_is_a_test_too() {
     edit(r#"["one","zwei"]"#, r#"["one","two"]"#);
     case.check("app").ended_with(0);
     edit(r#""word":"two"}"#, r#""word":"zwei"}"#);
-    let told =
-        r#"{"type":"APPEND","word":"zwei"}: the incident has a different action at this index: {"type":"APPEND","word":"two"}"#;
+    let told = r#"{"type":"APPEND","word":"zwei"}: the incident has a different action at this index: {"type":"APPEND","word":"two"}"#;
     case.check("app").ended_with(1).prints(&[told]);
 }
 
 #[test]
 fn what_is_no_test_and_what_would_be_lost_is_told() {
     let case = Case::new("regression-refused", &["one", "two", ""]);
-    let told = "monday.incident: the incident contains no action after its snapshot at index 2, so there is nothing to test: ";
+    let told =
+        "monday.incident: the incident contains no action after its snapshot at index 2, so there is nothing to test: ";
     case.write("app", &[]).ended_with(2).says(&[told]);
     assert!(!case.0.0.join("tests").exists());
     case.write("app", &["--state"]).refused_with(&["cannot be used with"]);

@@ -539,7 +539,9 @@ impl fmt::Display for Unmet {
         }
         match what {
             Wrong::Replay(error) => write!(f, "{error}"),
-            Wrong::Action(Some(came)) => write!(f, "the incident has a different action at this index: {}", shown(came)),
+            Wrong::Action(Some(came)) => {
+                write!(f, "the incident has a different action at this index: {}", shown(came))
+            }
             Wrong::Action(None) => {
                 f.write_str("the incident has no action at this index: does it belong to this test?")
             }

@@ -126,8 +126,10 @@ pub enum IncidentError {
         came: u8,
     },
     /// The file is truncated.
-    #[error("the incident is truncated: {what} at byte {at} needs {needed} bytes, but only {left} are left; fetch it \
-        again")]
+    #[error(
+        "the incident is truncated: {what} at byte {at} needs {needed} bytes, but only {left} are left; fetch it \
+        again"
+    )]
     Cut {
         /// The incomplete part.
         what: &'static str,
@@ -165,9 +167,7 @@ pub enum IncidentError {
         error: CodecError,
     },
     /// Entries are missing between the snapshot, or the initial state, and the start of the log.
-    #[error(
-        "the incident has a gap: its log begins at entry {first}, and nothing in it covers entry {missing}"
-    )]
+    #[error("the incident has a gap: its log begins at entry {first}, and nothing in it covers entry {missing}")]
     Hole {
         /// The index at which the log begins.
         first: u64,

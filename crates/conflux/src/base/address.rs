@@ -55,9 +55,7 @@ pub enum AddressError {
     #[error("{0:?} is not a port: it must be a number from 1 to 65535")]
     BadPort(String),
     /// The host is invalid.
-    #[error(
-        "the host is invalid: write HOST:PORT, as in 10.0.0.2:7001, node-b.example:7001 or [::1]:7001"
-    )]
+    #[error("the host is invalid: write HOST:PORT, as in 10.0.0.2:7001, node-b.example:7001 or [::1]:7001")]
     BadHost,
     /// The text contains more than one address.
     #[error("it is more than one address, but only one is allowed")]

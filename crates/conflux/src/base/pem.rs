@@ -292,7 +292,10 @@ mod tests {
             // Only the identifier of the curve.
             (section("PRIVATE KEY", "MAcGBSuBBAAj"), "the curve P-521, which is not supported: a key must be"),
             (section("PRIVATE KEY", &secret[..40]), "the key is damaged, or of a kind"),
-            (section("OPENSSH PRIVATE KEY", &secret), "no -----BEGIN PRIVATE KEY----- in it; it contains an OpenSSH key"),
+            (
+                section("OPENSSH PRIVATE KEY", &secret),
+                "no -----BEGIN PRIVATE KEY----- in it; it contains an OpenSSH key",
+            ),
             (certificate(), "no -----BEGIN PRIVATE KEY----- in it; it contains a certificate"),
             (secret.clone(), "no -----BEGIN PRIVATE KEY----- in it"),
             ("LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0t".into(), "once more, which `base64 -d FILE` undoes"),

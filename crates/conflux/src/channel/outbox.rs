@@ -223,7 +223,11 @@ impl FrameLimit {
     pub(super) fn allows(&self, frame: &Bytes) -> bool {
         let (len, limit) = (frame.len(), FRAME_BYTES_MIN);
         if len > limit && !self.exceeded.swap(true, Ordering::Relaxed) {
-            tracing::warn!(len, limit, "a frame over the limit was not sent, and later frames over the limit will not be sent either");
+            tracing::warn!(
+                len,
+                limit,
+                "a frame over the limit was not sent, and later frames over the limit will not be sent either"
+            );
         }
         len <= limit
     }

@@ -215,7 +215,10 @@ pub fn lets_one_node_in(disk: &dyn Disk) {
     journal.close();
     drop(journal);
     let second = disk.open(NODE).err();
-    assert!(matches!(second, Some(DiskError::InUse { .. })), "closing an earlier journal again released the lock: {second:?}");
+    assert!(
+        matches!(second, Some(DiskError::InUse { .. })),
+        "closing an earlier journal again released the lock: {second:?}"
+    );
     // Dropping a journal also closes it.
     drop(next);
     assert_eq!(open(disk).0, model);
@@ -253,7 +256,11 @@ pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
         let read = first.bytes.read(offset, max).expect("it can be read still");
         let from = usize::try_from(offset).expect("it is small").min(content.len());
         let rest = &content[from..];
-        assert!(read.len() <= max && rest.starts_with(&read), "{} bytes at {offset} differ from what was written", read.len());
+        assert!(
+            read.len() <= max && rest.starts_with(&read),
+            "{} bytes at {offset} differ from what was written",
+            read.len()
+        );
         assert!(!read.is_empty() || rest.is_empty(), "nothing at {offset}");
     }
     drop((first, second));

@@ -113,7 +113,9 @@ impl Place {
         }
         let number = |name: &str| match &value[name] {
             Value::Null => Ok(None),
-            Value::String(text) => u128::from_str_radix(text, 16).map(Some).map_err(|_| damaged("an id is not a number")),
+            Value::String(text) => {
+                u128::from_str_radix(text, 16).map(Some).map_err(|_| damaged("an id is not a number"))
+            }
             _ => Err(damaged("an id is not a number")),
         };
         Ok(Place {

@@ -185,7 +185,11 @@ pub(super) fn groups<'a>(
     let damaged = |at: usize, index: Option<u64>, what: String| Err(DiskError::damaged(file, at as u64, index, what));
     let limit = end.unwrap_or(bytes.len());
     if limit > bytes.len() || limit < start {
-        return damaged(bytes.len(), None, format!("it has {} bytes, but the next log file expects {limit}", bytes.len()));
+        return damaged(
+            bytes.len(),
+            None,
+            format!("it has {} bytes, but the next log file expects {limit}", bytes.len()),
+        );
     }
     let bytes = &bytes[..limit];
     let mut read = Groups { groups: Vec::new(), torn: None };
@@ -221,8 +225,7 @@ pub(super) fn groups<'a>(
                 let rest = &bytes[begin..];
                 if record::commits(rest, salt).any(|(_, durable)| durable >= next) && !bugs::is(Bug::DamageTakenForTear)
                 {
-                    let what =
-                        "a record is corrupt, and later records show that it was durable";
+                    let what = "a record is corrupt, and later records show that it was durable";
                     return damaged(at, last, what.into());
                 }
                 // Only preallocated zeros follow the end of a log that is not torn.

@@ -298,7 +298,8 @@ impl Core {
         let (mut same, mut differs) = (agreed.max(self.replica.history_begins()), index);
         if !self.differs(differs, there).await? {
             return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \
-                alone".into());
+                alone"
+                .into());
         }
         if same >= differs || self.differs(same, there).await? {
             return Err(format!("it happened before {same}, and earlier states are no longer retained"));

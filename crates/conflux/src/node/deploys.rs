@@ -168,8 +168,7 @@ impl Core {
     /// Handles a cluster that still writes an earlier release's formats. It leaves them by upgrading to the script that
     /// it already runs.
     async fn look_at_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
-        let open =
-            "the cluster still uses the formats of the earlier release of conflux, so that release can be started \
+        let open = "the cluster still uses the formats of the earlier release of conflux, so that release can be started \
              again";
         let offers = self.offers(&[]).await;
         let others = offers.iter().filter(|(_, offer)| !offer.as_ref().is_some_and(|offer| offer.follows));

@@ -193,7 +193,8 @@ impl Core {
                 // The founder refused or is silent. It may be pledged elsewhere, or gone.
                 answer => {
                     if let Ok(Err(error)) = answer {
-                        self.meeting.note(Some(format!("{} did not accept the founding proposal: {error}", founder.name)));
+                        self.meeting
+                            .note(Some(format!("{} did not accept the founding proposal: {error}", founder.name)));
                     }
                     all = false;
                 }

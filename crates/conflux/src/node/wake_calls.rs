@@ -118,8 +118,7 @@ impl<C: Container> Leadership<'_, C> {
                     _ => "the state asks for the same call again".into(),
                 };
                 let call = wake.method.to_json().unwrap_or_default();
-                let why =
-                    format!("the call {call} that `wake` asks for had no effect, and is retried later: {why}");
+                let why = format!("the call {call} that `wake` asks for had no effect, and is retried later: {why}");
                 self.waking.stood_still(key(&wake), now, one_line(&why).into_owned());
             }
         }

@@ -33,7 +33,9 @@ pub enum RequestError {
         limit: usize,
     },
     /// The body is over the limit. The request was not sent.
-    #[error("a request may have at most {limit} bytes, but got {len}: send less, or raise message_bytes_max on all nodes")]
+    #[error(
+        "a request may have at most {limit} bytes, but got {len}: send less, or raise message_bytes_max on all nodes"
+    )]
     TooLarge {
         /// The body's length.
         len: usize,

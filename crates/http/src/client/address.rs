@@ -18,7 +18,9 @@ impl Address {
             parsed => parsed,
         };
         let parsed = parsed.map_err(|error| match error {
-            AddressError::Password => bad("it has a user name or password before @; pass a token with --token-file instead"),
+            AddressError::Password => {
+                bad("it has a user name or password before @; pass a token with --token-file instead")
+            }
             AddressError::Scheme { came, .. } if came == "https" => {
                 bad("https is not supported; connect to the node over http, through a tunnel if necessary")
             }

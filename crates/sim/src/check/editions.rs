@@ -63,6 +63,10 @@ impl Editions {
     /// Called when a node writes a snapshot that the previous release, which founded the cluster, cannot read. This is
     /// only allowed after an upgrade.
     pub(crate) fn new_layout(&self, name: &str) -> Checked {
-        hold!(Upgrades, self.last().is_some(), "{name} wrote a snapshot that the previous release cannot read, before any upgrade")
+        hold!(
+            Upgrades,
+            self.last().is_some(),
+            "{name} wrote a snapshot that the previous release cannot read, before any upgrade"
+        )
     }
 }

@@ -24,11 +24,7 @@ pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
 /// Checks that running a batch's calls again on the preceding state reproduced the recorded verdicts.
 pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'_, C>], again: &[Again<C>]) -> Checked {
     let (was, now) = (judged.len(), again.len());
-    hold!(
-        ExactValidation,
-        was == now,
-        "batch {batch} has {was} decided calls, but {now} when they are run again"
-    )?;
+    hold!(ExactValidation, was == now, "batch {batch} has {was} decided calls, but {now} when they are run again")?;
     for (Judged { session, number, verdict }, again) in judged.iter().zip(again) {
         let (was, now) = (verdict_in_words(verdict), decision_in_words::<C>(again));
         let number = number.0;

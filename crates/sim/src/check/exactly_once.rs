@@ -52,7 +52,9 @@ pub(crate) fn denied_and_done(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     for (tag, tries) in by_call {
         let Some(index) = done.place(tag) else { continue };
         if tries.iter().all(|one| one.claims.iter().any(denies)) {
-            let what = format!("every perform of call {tag} was told that it took no effect, but the call took effect at {index}");
+            let what = format!(
+                "every perform of call {tag} was told that it took no effect, but the call took effect at {index}"
+            );
             wrong.push(Wrong::new(Promise::ExactlyOnce, what));
         }
         // With a caller-chosen id, an answer covers only its own attempt: a retry may have taken effect later.

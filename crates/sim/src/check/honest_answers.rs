@@ -46,9 +46,5 @@ pub(crate) fn stays_over(tag: u64, over: bool) -> Checked {
 /// Checks a "forgotten" answer, which asserts that the call was decided or that its session has ended. A node can never
 /// know this for a caller-chosen id.
 pub(crate) fn forgotten(tag: u64, may_be: bool) -> Checked {
-    hold!(
-        HonestRejections,
-        may_be,
-        "a query reported call {tag} as forgotten, but it may still be decided"
-    )
+    hold!(HonestRejections, may_be, "a query reported call {tag} as forgotten, but it may still be decided")
 }

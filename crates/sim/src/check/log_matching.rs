@@ -33,7 +33,12 @@ impl LogMatching {
             let after_term = before.is_none_or(|before| before.term <= line.id.term);
             hold!(LogMatching, after_term, "{member} appends {} after {before:?}, which has a later term", line.id)?;
             let (digest, follows) = self.entries.entry(line.id).or_insert((line.digest, before));
-            hold!(LogMatching, *digest == line.digest, "two different entries have the id {}: {member} has the second", line.id)?;
+            hold!(
+                LogMatching,
+                *digest == line.digest,
+                "two different entries have the id {}: {member} has the second",
+                line.id
+            )?;
             // The preceding entry may be unknown after a snapshot.
             if let (Some(one), Some(other)) = (*follows, before) {
                 hold!(LogMatching, one == other, "{} follows {one}, but on {member} it follows {other}", line.id)?;

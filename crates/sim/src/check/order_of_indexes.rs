@@ -22,7 +22,11 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
         }
         Noted::Committed(id) => {
             let last = log.last().max(snapshot);
-            hold!(OrderOfIndexes, Some(*id) <= last, "{member} considers {id} committed, but its log ends at {last:?}")?;
+            hold!(
+                OrderOfIndexes,
+                Some(*id) <= last,
+                "{member} considers {id} committed, but its log ends at {last:?}"
+            )?;
             let before = log.committed;
             hold!(OrderOfIndexes, Some(*id) >= before, "{member} knew {before:?} to be committed, and now {id}")?;
         }

@@ -24,7 +24,12 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     // A leader deposed right after a commit records it with its next append, possibly as leader of a later term.
     let own =
         led.is_none_or(|term| term == id.term) || asked.clone().any(|voters| logs.was_on_most_in_its_term(*id, voters));
-    hold!(QuorumDurability, own, "{} leads term {led:?}, and commits {id} of another term by counting replicas", member.0)?;
+    hold!(
+        QuorumDurability,
+        own,
+        "{} leads term {led:?}, and commits {id} of another term by counting replicas",
+        member.0
+    )?;
     let on_most = asked.any(|voters| logs.is_on_most(*id, voters));
     hold!(QuorumDurability, on_most, "{} considers {id} committed, but it is not on the disks of a majority", member.0)
 }

@@ -22,5 +22,9 @@ pub(crate) fn went_on(name: &str, before: u64, now: u64) -> Checked {
 
 /// Checks that a linearizable read is at least at `told`, the highest index reported before it began.
 pub(crate) fn linearizable(name: &str, index: u64, told: u64) -> Checked {
-    hold!(Reads, index >= told, "{name} read {index} by a linearizable read, but index {told} had been reported before it began")
+    hold!(
+        Reads,
+        index >= told,
+        "{name} read {index} by a linearizable read, but index {told} had been reported before it began"
+    )
 }

@@ -14,5 +14,9 @@ pub(crate) fn in_real_time(tag: u64, began: u64, told: u64, claim: &Claim) -> Ch
         Claim::Decided { index, .. } => (*index >= told, *index),
         _ => return Ok(()),
     };
-    hold!(RealTime, behind, "call {tag} began at {began} us, after index {told} had been reported, but was decided at {index}")
+    hold!(
+        RealTime,
+        behind,
+        "call {tag} began at {began} us, after index {told} had been reported, but was decided at {index}"
+    )
 }

@@ -39,7 +39,11 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
         }
     };
     let known = trails.get(index as usize);
-    hold!(Subscriptions, known == Some(&state), "a subscriber is given {state} at {index}; the committed state is {known:?}")?;
+    hold!(
+        Subscriptions,
+        known == Some(&state),
+        "a subscriber is given {state} at {index}; the committed state is {known:?}"
+    )?;
     listener.last = Some(index);
     Ok(())
 }

@@ -72,11 +72,7 @@ async fn serve(endpoint: Arc<Endpoint>, stream: TcpStream, from: SocketAddr, ope
                 Ok(why) => why.to_owned(),
                 Err(OpenError::Io(error)) => explain(&error),
                 Err(OpenError::Layout(error)) => {
-                    tracing::warn!(
-                        node = &*endpoint.name,
-                        peer = &*peer.name,
-                        "invalid data from {from}: {error}"
-                    );
+                    tracing::warn!(node = &*endpoint.name, peer = &*peer.name, "invalid data from {from}: {error}");
                     return;
                 }
             };
@@ -146,7 +142,9 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
             let about = format!("refused by {}", from.ip());
             return Err(Unwanted::Refused { about, why: format!("it refuses this node: {refusal}"), stale: false });
         }
-        Opening::Welcome(_) => return Err(Unwanted::Stranger("it began with a welcome message instead of a hello".into())),
+        Opening::Welcome(_) => {
+            return Err(Unwanted::Stranger("it began with a welcome message instead of a hello".into()));
+        }
     };
 
     let wanted = async {
@@ -162,8 +160,7 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
             return Err(Refusal { kind: RefusalKind::NameTaken, reason });
         }
         let Some(address) = whole_address(&hello.address, from) else {
-            let reason =
-                format!("{:?} advertises the address {:?}, which is not HOST:PORT", hello.from, hello.address);
+            let reason = format!("{:?} advertises the address {:?}, which is not HOST:PORT", hello.from, hello.address);
             return Err(Refusal { kind: RefusalKind::Malformed, reason });
         };
         let peer = endpoint.learn(&hello.from, &address, true)?;
@@ -273,7 +270,10 @@ fn take_in(
                 }
             }
             Record::Ask(_) | Record::Introduce(_) => {
-                return Err(LayoutError::Malformed { what: "a record", why: "only the accepting side may send this kind" });
+                return Err(LayoutError::Malformed {
+                    what: "a record",
+                    why: "only the accepting side may send this kind",
+                });
             }
         }
     }

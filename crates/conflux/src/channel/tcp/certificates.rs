@@ -120,7 +120,9 @@ pub enum TlsError {
         reason: String,
     },
     /// A reload was requested, but the channel was opened without certificates.
-    #[error("the channel was opened without certificates, and cannot enable TLS while it runs: restart the node with them")]
+    #[error(
+        "the channel was opened without certificates, and cannot enable TLS while it runs: restart the node with them"
+    )]
     NotConfigured,
     /// Certificates were given, but the library was built without the `tls` feature.
     #[error("this program was built without TLS: build `conflux` with its feature `tls`")]

@@ -208,9 +208,9 @@ async fn greet(
             Err(Trouble::refused(refusal.reason))
         }
         Opening::Refusal(refusal) => Err(Trouble::refused(format!("{address} refuses this node: {refusal}"))),
-        Opening::Hello(_) => {
-            Err(Trouble::refused(format!("{address} answered with a hello instead of a welcome: it is not a conflux node")))
-        }
+        Opening::Hello(_) => Err(Trouble::refused(format!(
+            "{address} answered with a hello instead of a welcome: it is not a conflux node"
+        ))),
     }
 }
 
@@ -291,7 +291,11 @@ async fn listen(endpoint: &Arc<Endpoint>, peer: &Peer, mut read: ReadHalf<Box<dy
                 Record::Ask(_) => {}
                 Record::Introduce(nodes) => endpoint.introduced(nodes),
                 Record::Frame(_) | Record::Answer(_) => {
-                    return Err(LayoutError::Malformed { what: "a record", why: "only the dialling side may send this kind" }.into());
+                    return Err(LayoutError::Malformed {
+                        what: "a record",
+                        why: "only the dialling side may send this kind",
+                    }
+                    .into());
                 }
             }
         }

@@ -124,8 +124,10 @@ impl Endpoint {
         if peers.values().filter(|peer| peer.is_learned()).count() >= max {
             let idle = peers.values().find(|peer| peer.is_learned() && peer.is_idle()).map(|peer| peer.name.clone());
             let Some(peer) = idle.filter(|_| from_itself).and_then(|idle| peers.remove(&idle)) else {
-                let reason =
-                    format!("{:?} already knows {max} nodes besides those in its options, and accepts no more", self.name);
+                let reason = format!(
+                    "{:?} already knows {max} nodes besides those in its options, and accepts no more",
+                    self.name
+                );
                 return Err(Refusal { kind: RefusalKind::TooMany, reason });
             };
             peer.stop();

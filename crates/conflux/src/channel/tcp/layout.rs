@@ -140,9 +140,7 @@ pub enum LayoutError {
     #[error("got an unexpected TLS handshake: give all nodes certificates, or none")]
     Tls,
     /// The protocol version is not supported.
-    #[error(
-        "protocol version {VERSION} is supported, but got version {came}: run the same release everywhere"
-    )]
+    #[error("protocol version {VERSION} is supported, but got version {came}: run the same release everywhere")]
     Version {
         /// The received version.
         came: u8,

@@ -209,8 +209,10 @@ impl TcpChannel {
                 if attached.name == name {
                     return Err(ChannelError::NameTaken { name });
                 }
-                let reason =
-                    format!("{:?} is already attached to it, and it serves only one node: create a channel for each node", attached.name);
+                let reason = format!(
+                    "{:?} is already attached to it, and it serves only one node: create a channel for each node",
+                    attached.name
+                );
                 return Err(ChannelError::Unreachable { reason });
             }
             state.ended.take()

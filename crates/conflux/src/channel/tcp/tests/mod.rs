@@ -152,7 +152,10 @@ async fn no_more_are_learned_than_there_is_room_for_and_the_idle_make_room() {
     let (_c, welcome) = Raw::greet(&channel, "c", "a", 1, 1).await;
     assert!(matches!(welcome, Opening::Welcome(_)));
     let (_, refused) = Raw::greet(&channel, "d", "a", 1, 1).await;
-    assert_eq!(refusal(refused).reason, "\"a\" already knows 2 nodes besides those in its options, and accepts no more");
+    assert_eq!(
+        refusal(refused).reason,
+        "\"a\" already knows 2 nodes besides those in its options, and accepts no more"
+    );
     drop(b);
     until(&channel, "b", |status| !status.hears).await;
     let (_d, welcome) = Raw::greet(&channel, "d", "a", 1, 1).await;
