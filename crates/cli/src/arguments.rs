@@ -381,7 +381,7 @@ pub(crate) struct DevOptions {
 
 /// A node and its data directory.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct NodeDirectory {
     /// The node's id
     #[arg(long, value_name = "ID")]
     pub(crate) id: String,
@@ -400,7 +400,7 @@ pub(crate) struct RestoreOptions {
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) place: NodeDirectory,
     /// Continue with the existing data although the container has changed
     #[arg(long)]
     pub(crate) changed: bool,
@@ -410,7 +410,7 @@ pub(crate) struct RestoreOptions {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RecoverArguments {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) place: NodeDirectory,
     /// The data directory was moved or copied here on purpose, and the original is gone for good
     #[arg(long)]
     pub(crate) moved: bool,

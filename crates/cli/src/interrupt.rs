@@ -23,10 +23,10 @@ pub(crate) struct Interrupt {
 
 /// While the prompt waits for an answer, Ctrl-C cancels the wait instead of ending the program.
 #[derive(Clone, Default)]
-pub(crate) struct Patience(Arc<Waiting>);
+pub(crate) struct Patience(Arc<InterruptibleWait>);
 
 #[derive(Default)]
-struct Waiting {
+struct InterruptibleWait {
     waits: AtomicBool,
     lost: Notify,
 }

@@ -24,15 +24,15 @@ pub(crate) struct Entrance(Arc<Semaphore>);
 
 /// A line's permit, and when it was acquired.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct LinePermit {
     permit: OwnedSemaphorePermit,
     since: Instant,
 }
 
 impl Entrance {
-    pub(crate) async fn enter(&self) -> Place {
+    pub(crate) async fn enter(&self) -> LinePermit {
         let permit = self.0.clone().acquire_owned().await.expect("the semaphore is never closed");
-        Place { permit, since: Instant::now() }
+        LinePermit { permit, since: Instant::now() }
     }
 }
 
@@ -66,7 +66,7 @@ impl Pace {
     }
 
     /// Records an answer, adjusts the limit, and releases or removes the permit.
-    pub(crate) fn answered(&mut self, place: Place) {
+    pub(crate) fn answered(&mut self, place: LinePermit) {
         let took = place.since.elapsed();
         if self.stale > 0 {
             self.stale -= 1;

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use crate::answer::Answer;
 use crate::exit::complaint;
 use crate::output::tell;
-use crate::pace::{Entrance, IN_FLIGHT_MAX, Pace, Place};
+use crate::pace::{Entrance, IN_FLIGHT_MAX, LinePermit, Pace};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -38,7 +38,7 @@ pub(crate) struct Tally {
 
 enum Item {
     Ready(Answer),
-    Performing { method: String, outcome: BoxFuture<'static, JsonOutcome>, place: Place },
+    Performing { method: String, outcome: BoxFuture<'static, JsonOutcome>, place: LinePermit },
     Barrier(oneshot::Sender<()>),
 }
 
@@ -64,7 +64,7 @@ impl Printer {
     }
 
     /// Waits while too many lines are in flight. Call this before starting a call, which also starts its deadline.
-    pub(crate) async fn enter(&self) -> Place {
+    pub(crate) async fn enter(&self) -> LinePermit {
         self.entrance.enter().await
     }
 
@@ -75,7 +75,7 @@ impl Printer {
     }
 
     /// Queues a pending answer after those of earlier lines.
-    pub(crate) async fn perform(&self, place: Place, method: String, outcome: BoxFuture<'static, JsonOutcome>) {
+    pub(crate) async fn perform(&self, place: LinePermit, method: String, outcome: BoxFuture<'static, JsonOutcome>) {
         self.asked.fetch_add(1, Ordering::Relaxed);
         self.put(Item::Performing { method, outcome, place }).await;
     }

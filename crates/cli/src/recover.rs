@@ -8,7 +8,7 @@ use conflux::level::FORMAT_LEVEL;
 use conflux::{Backup, Changed, FileDisk, Halt, Recovered, Recovery};
 use conflux_core::{Digest, Index, Payload};
 
-use crate::arguments::{Place, RecoverArguments, RestoreOptions};
+use crate::arguments::{NodeDirectory, RecoverArguments, RestoreOptions};
 use crate::carried_script::CarriedScript;
 use crate::exit::{Exit, Refusal};
 use crate::factory::Factory;
@@ -27,7 +27,7 @@ pub(crate) fn disk(data: &Path, moved: bool, machine: Option<&str>) -> FileDisk 
 
 /// Starts a one-node cluster from the contents of a data directory.
 pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> Result<Exit, Refusal> {
-    let RecoverArguments { place: Place { id, data, machine }, moved, changed, dry_run, yes, ignore_actions } =
+    let RecoverArguments { place: NodeDirectory { id, data, machine }, moved, changed, dry_run, yes, ignore_actions } =
         arguments;
     // Opening a missing directory would create it.
     if !data.is_dir() {
@@ -167,7 +167,7 @@ fn ask(id: &str) -> Result<bool, Refusal> {
 }
 
 pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Result<Exit, Refusal> {
-    let RestoreOptions { file, place: Place { id, data, machine }, changed } = options;
+    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed } = options;
     let of_file = |error| Refusal::of_file(file, &error);
     let length = std::fs::metadata(file).map_err(of_file)?.len();
     if length > BACKUP_BYTES_MAX {

@@ -206,7 +206,7 @@ struct Walk<'a, F: Factory, W: Write> {
     interrupt: &'a Interrupt,
     code: Code,
     committed: Option<EntryId>,
-    store: Store<Asked<F>>,
+    store: Store<CheckedContainer<F>>,
     output: W,
     progress: Progress,
     skipped: u64,
@@ -220,7 +220,7 @@ struct Walk<'a, F: Factory, W: Write> {
 }
 
 /// The container, wrapped to check its invariant after each action.
-type Asked<F> = Arc<Guarded<<F as Factory>::Container>>;
+type CheckedContainer<F> = Arc<Guarded<<F as Factory>::Container>>;
 type State<F> = <<F as Factory>::Container as Container>::State;
 
 struct End<F: Factory> {
@@ -264,7 +264,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
                 self.compare_here();
             }
             let before = self.store.index();
-            let batch = match Batch::<Asked<F>>::decode(bytes) {
+            let batch = match Batch::<CheckedContainer<F>>::decode(bytes) {
                 Ok(batch) => batch,
                 Err(error) => {
                     let error = ReplayError::Batch { id, error: error.to_string() };
@@ -301,7 +301,13 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Replays a batch up to an index inside it.
-    fn part(&mut self, id: EntryId, batch: &Batch<Asked<F>>, to: Index, known: bool) -> Result<End<F>, Refusal> {
+    fn part(
+        &mut self,
+        id: EntryId,
+        batch: &Batch<CheckedContainer<F>>,
+        to: Index,
+        known: bool,
+    ) -> Result<End<F>, Refusal> {
         let (before, header) = (self.store.index(), &batch.header);
         let is_allowed = match self.code {
             Code::Same => Halt::check_code(&**self.store.container(), header.version, header.code),
@@ -340,7 +346,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    fn again(&self, at: EntryId) -> Option<Box<Broken<Asked<F>>>> {
+    fn again(&self, at: EntryId) -> Option<Box<Broken<CheckedContainer<F>>>> {
         let container = Arc::new(self.factory.make().ok()?);
         let mut store = self.incident.store_by(container, self.code).ok()?;
         for (id, bytes) in self.incident.batches() {
@@ -356,7 +362,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         None
     }
 
-    fn broken_at(&mut self, id: EntryId, broken: Broken<Asked<F>>, known: bool) -> Result<End<F>, Refusal> {
+    fn broken_at(&mut self, id: EntryId, broken: Broken<CheckedContainer<F>>, known: bool) -> Result<End<F>, Refusal> {
         self.show(&broken.passed, known)?;
         let JsonChange { index, action, origin, .. } = JsonChange::of(&broken.action);
         let (action, failure) = (shown(&action.to_string()), &broken.failure);
@@ -368,7 +374,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Prints actions, unless `--state` was given.
-    fn show(&mut self, actions: &[Committed<Asked<F>>], is_committed: bool) -> Result<(), Refusal> {
+    fn show(&mut self, actions: &[Committed<CheckedContainer<F>>], is_committed: bool) -> Result<(), Refusal> {
         if self.options.state {
             return Ok(());
         }

@@ -171,7 +171,7 @@ pub(crate) struct Predicted {
 
 /// A point at which states are compared: just before `batch`, at `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct Checkpoint {
     pub(crate) batch: BatchId,
     pub(crate) index: Index,
 }
@@ -180,7 +180,7 @@ pub(crate) struct Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Compared {
     pub(crate) incarnation: Incarnation,
-    pub(crate) place: Place,
+    pub(crate) place: Checkpoint,
     pub(crate) digest: Digest,
 }
 
@@ -284,7 +284,7 @@ impl Message for HandOver {
 
 impl Message for Compared {
     fn write(&self, bytes: &mut Vec<u8>) {
-        let Compared { incarnation, place: Place { batch, index }, digest } = self;
+        let Compared { incarnation, place: Checkpoint { batch, index }, digest } = self;
         bytes.put_u64(incarnation.0);
         bytes.put_batch_id(*batch);
         bytes.put_u64(index.0);
@@ -293,7 +293,7 @@ impl Message for Compared {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let incarnation = Incarnation(reader.u64("an incarnation")?);
-        let place = Place { batch: reader.batch_id()?, index: Index(reader.u64("an index")?) };
+        let place = Checkpoint { batch: reader.batch_id()?, index: Index(reader.u64("an index")?) };
         Ok(Compared { incarnation, place, digest: reader.digest("the digest of a state")? })
     }
 }

@@ -118,7 +118,7 @@ impl<Old: Container, New: Container> After<Old, New> {
     }
 
     fn of_old(&self, state: Old::State) -> Converted<Old::State, New::State> {
-        Converted(Held::Old { state, convert: self.convert, seen: OnceLock::new() })
+        Converted(Versioned::Old { state, convert: self.convert, seen: OnceLock::new() })
     }
 
     /// Converts a method to the earlier version's type.
@@ -185,9 +185,9 @@ fn kept<From: Payload, To: Payload>(value: &From, role: &str) -> Result<To, Fail
 }
 
 /// A state of either version, which dereferences to the new version's state type.
-pub struct Converted<Old, New>(Held<Old, New>);
+pub struct Converted<Old, New>(Versioned<Old, New>);
 
-enum Held<Old, New> {
+enum Versioned<Old, New> {
     Old {
         state: Old,
         convert: fn(Old) -> New,
@@ -200,10 +200,10 @@ enum Held<Old, New> {
 impl<Old: Clone, New: Clone> Clone for Converted<Old, New> {
     fn clone(&self) -> Self {
         Converted(match &self.0 {
-            Held::Old { state, convert, .. } => {
-                Held::Old { state: state.clone(), convert: *convert, seen: OnceLock::new() }
+            Versioned::Old { state, convert, .. } => {
+                Versioned::Old { state: state.clone(), convert: *convert, seen: OnceLock::new() }
             }
-            Held::New(state) => Held::New(state.clone()),
+            Versioned::New(state) => Versioned::New(state.clone()),
         })
     }
 }
@@ -213,8 +213,8 @@ impl<Old: Clone, New> Deref for Converted<Old, New> {
 
     fn deref(&self) -> &New {
         match &self.0 {
-            Held::Old { state, convert, seen } => seen.get_or_init(|| convert(state.clone())),
-            Held::New(state) => state,
+            Versioned::Old { state, convert, seen } => seen.get_or_init(|| convert(state.clone())),
+            Versioned::New(state) => state,
         }
     }
 }
@@ -228,20 +228,20 @@ impl<Old: Clone, New: fmt::Debug> fmt::Debug for Converted<Old, New> {
 impl<Old: Payload + Clone, New: Payload> Payload for Converted<Old, New> {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         match &self.0 {
-            Held::Old { state, .. } => state.encode(bytes),
-            Held::New(state) => state.encode(bytes),
+            Versioned::Old { state, .. } => state.encode(bytes),
+            Versioned::New(state) => state.encode(bytes),
         }
     }
 
     fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
         match &self.0 {
-            Held::Old { state, .. } => state.write(output),
-            Held::New(state) => state.write(output),
+            Versioned::Old { state, .. } => state.write(output),
+            Versioned::New(state) => state.write(output),
         }
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
-        Ok(Converted(Held::New(New::decode(bytes)?)))
+        Ok(Converted(Versioned::New(New::decode(bytes)?)))
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
@@ -250,20 +250,20 @@ impl<Old: Payload + Clone, New: Payload> Payload for Converted<Old, New> {
 
     fn digest(&self) -> Result<Digest, PayloadError> {
         match &self.0 {
-            Held::Old { state, .. } => state.digest(),
-            Held::New(state) => state.digest(),
+            Versioned::Old { state, .. } => state.digest(),
+            Versioned::New(state) => state.digest(),
         }
     }
 
     fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
         match &self.0 {
-            Held::Old { state, .. } => state.extent(levels_max),
-            Held::New(state) => state.extent(levels_max),
+            Versioned::Old { state, .. } => state.extent(levels_max),
+            Versioned::New(state) => state.extent(levels_max),
         }
     }
 
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
-        Ok(Converted(Held::New(New::from_call(name, arguments)?)))
+        Ok(Converted(Versioned::New(New::from_call(name, arguments)?)))
     }
 }
 
@@ -274,7 +274,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     type Rejection = New::Rejection;
 
     fn initial(&self) -> Self::State {
-        if self.runs_old { self.of_old(self.old.initial()) } else { Converted(Held::New(self.new.initial())) }
+        if self.runs_old { self.of_old(self.old.initial()) } else { Converted(Versioned::New(self.new.initial())) }
     }
 
     fn decide(
@@ -293,19 +293,19 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         context: &Context<'_>,
     ) -> Result<Result<Option<New::Action>, New::Rejection>, Failure> {
         match &state.0 {
-            Held::Old { state, .. } => self.judge_by_old(state, &method, context),
-            Held::New(state) => self.new.judge(state, method, context),
+            Versioned::Old { state, .. } => self.judge_by_old(state, &method, context),
+            Versioned::New(state) => self.new.judge(state, method, context),
         }
     }
 
     fn reduce(&self, state: &mut Self::State, action: &New::Action, context: &Context<'_>) {
         match &mut state.0 {
-            Held::Old { state, seen, .. } => {
+            Versioned::Old { state, seen, .. } => {
                 seen.take();
                 let action = carried(action).unwrap_or_else(|error| panic!("version {}: {error}", self.old.version()));
                 self.old.reduce(state, &action, context);
             }
-            Held::New(state) => self.new.reduce(state, action, context),
+            Versioned::New(state) => self.new.reduce(state, action, context),
         }
     }
 
@@ -315,11 +315,11 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
 
     fn migrate(&self, from_version: u32, state: &mut Self::State) {
         match &mut state.0 {
-            Held::Old { state: old, convert, .. } if !self.runs_old => {
-                state.0 = Held::New(convert(old.clone()));
+            Versioned::Old { state: old, convert, .. } if !self.runs_old => {
+                state.0 = Versioned::New(convert(old.clone()));
             }
-            Held::Old { state, .. } => self.old.migrate(from_version, state),
-            Held::New(state) => self.new.migrate(from_version, state),
+            Versioned::Old { state, .. } => self.old.migrate(from_version, state),
+            Versioned::New(state) => self.new.migrate(from_version, state),
         }
     }
 
@@ -327,7 +327,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         // Also convert a saved and restored copy, in which a `HashMap` has a different order, as on another node.
         let failed = |error: PayloadError| Failure { message: format!("the state: {error}"), at: None };
         let mut again = match &state.0 {
-            Held::Old { state, .. } if is_trial => {
+            Versioned::Old { state, .. } if is_trial => {
                 let mut saved = Vec::new();
                 self.old.save(state, &mut saved).map_err(failed)?;
                 Some(self.of_old(self.old.restore(&mut &*saved).map_err(failed)?))
@@ -392,12 +392,12 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
 
     fn wake(&self, state: &Self::State) -> Option<Wake<New::Method>> {
         match &state.0 {
-            Held::Old { state, .. } => {
+            Versioned::Old { state, .. } => {
                 let Wake { at, method } = self.old.wake(state)?;
                 let method = kept(&method, "method").unwrap_or_else(|failure| panic!("{failure}"));
                 Some(Wake { at, method })
             }
-            Held::New(state) => self.new.wake(state),
+            Versioned::New(state) => self.new.wake(state),
         }
     }
 
@@ -419,15 +419,15 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
 
     fn invariant(&self, state: &Self::State) -> Result<(), String> {
         match &state.0 {
-            Held::Old { state, .. } => self.old.invariant(state),
-            Held::New(state) => self.new.invariant(state),
+            Versioned::Old { state, .. } => self.old.invariant(state),
+            Versioned::New(state) => self.new.invariant(state),
         }
     }
 
     fn save(&self, state: &Self::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {
         match &state.0 {
-            Held::Old { state, .. } => self.old.save(state, output),
-            Held::New(state) => self.new.save(state, output),
+            Versioned::Old { state, .. } => self.old.save(state, output),
+            Versioned::New(state) => self.new.save(state, output),
         }
     }
 
@@ -435,6 +435,6 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         if self.runs_old {
             return Ok(self.of_old(self.old.restore(input)?));
         }
-        Ok(Converted(Held::New(self.new.restore(input)?)))
+        Ok(Converted(Versioned::New(self.new.restore(input)?)))
     }
 }

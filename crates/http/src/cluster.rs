@@ -32,7 +32,7 @@ fn answer_members(front: &Front) -> Response<Body> {
 /// The body of `POST /members`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object")]
-struct Asked {
+struct MemberRequest {
     change: MemberChange,
     name: String,
 }
@@ -40,7 +40,7 @@ struct Asked {
 /// `POST /members`.
 pub(crate) async fn change(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "change (add, promote, demote or remove) and name (a node's id)";
-    let Asked { change, name } = body::read(request, &front.options.limits, form).await?;
+    let MemberRequest { change, name } = body::read(request, &front.options.limits, form).await?;
     let done = match change {
         // Both grant a seat. If the node has not joined yet, the seat waits for it.
         MemberChange::Add | MemberChange::Promote => front.node.add_member(&name),

@@ -28,7 +28,7 @@ pub(crate) async fn editions(State(front): State<Arc<Front>>) -> Response<Body> 
 /// The body of `POST /editions`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object")]
-struct Asked {
+struct UpgradeRequest {
     /// `{"entry", "files"}`. Defaults to the code that the node was started with.
     #[serde(default)]
     edition: Option<Value>,
@@ -55,7 +55,7 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
         back, and optionally tested_on, since, by, note, without, dry_run";
     let body_bytes_max = front.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
     let limits = Limits { body_bytes_max, ..front.options.limits.clone() };
-    let Asked { edition, back, tested_on, since, by, note, without, dry_run } =
+    let UpgradeRequest { edition, back, tested_on, since, by, note, without, dry_run } =
         body::read(request, &limits, form).await?;
     let mut new = match edition {
         Some(_) if back => {

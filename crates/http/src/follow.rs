@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::answer::Refused;
 use crate::event_id::EventId;
 use crate::feed::{RETRY_MS, feed};
-use crate::followed::{Followed, Told};
+use crate::followed::{FollowEvent, Followed};
 use crate::front::Front;
 use crate::read::parameters;
 use crate::serve::Ending;
@@ -38,7 +38,7 @@ pub(crate) async fn follow(
 struct Follower {
     front: Arc<Front>,
     followed: Arc<Followed>,
-    state: watch::Receiver<Told>,
+    state: watch::Receiver<FollowEvent>,
     /// The number of the last state that the client has.
     seen: Option<u64>,
     /// Chunks queued for sending.

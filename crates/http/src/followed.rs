@@ -54,12 +54,12 @@ impl Follows {
 pub(crate) struct Followed {
     /// A random id that replaces the history in event ids, because the state numbers are only valid here.
     pub(crate) series: History,
-    pub(crate) state: watch::Receiver<Told>,
+    pub(crate) state: watch::Receiver<FollowEvent>,
     /// The serialized full state that patches apply to, kept while it is being sent to any client.
     whole: Mutex<Weak<Whole>>,
 }
 
-pub(crate) struct Told {
+pub(crate) struct FollowEvent {
     /// How many states were read before this one.
     pub(crate) number: u64,
     history: History,
@@ -70,7 +70,7 @@ pub(crate) struct Told {
     patches_bytes: usize,
 }
 
-impl Told {
+impl FollowEvent {
     /// Returns the patches after state `number`, if all of them are still kept.
     pub(crate) fn after(&self, number: u64) -> Option<impl ExactSizeIterator<Item = &Bytes>> {
         let missing = usize::try_from(self.number.checked_sub(number)?).ok()?;
@@ -124,7 +124,7 @@ impl Followed {
         let reader = node.clone();
         let (history, index, state) = blocking(move || read(&*reader)).await.ok()?;
         let series = History { cluster: rand::rng().random(), generation: 0 };
-        let told = Told { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
+        let told = FollowEvent { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
         let (sender, state) = watch::channel(told);
         let followed = Arc::new(Followed { series, state, whole: Mutex::default() });
         tokio::spawn(keep(node, news, followed.clone(), sender));
@@ -153,7 +153,7 @@ async fn keep(
     node: Arc<dyn JsonNode>,
     mut news: BoxStream<'static, JsonNews>,
     followed: Arc<Followed>,
-    told: watch::Sender<Told>,
+    told: watch::Sender<FollowEvent>,
 ) {
     let mut statuses = node.watch_status();
     let mut last_use = Instant::now();
@@ -243,8 +243,9 @@ mod tests {
     fn only_so_many_patches_are_kept() {
         let history = History { cluster: 1, generation: 0 };
         let state = Arc::new(Value::Null);
-        let mut told = Told { number: 0, history, index: Index(0), state, patches: VecDeque::new(), patches_bytes: 0 };
-        let count = |told: &Told, after| told.after(after).map(|patches| patches.len());
+        let mut told =
+            FollowEvent { number: 0, history, index: Index(0), state, patches: VecDeque::new(), patches_bytes: 0 };
+        let count = |told: &FollowEvent, after| told.after(after).map(|patches| patches.len());
         assert_eq!([count(&told, 0), count(&told, 1)], [Some(0), None]);
         let mut go_on = |patch: Option<&'static [u8]>| {
             told.go_on((history, Index(0), Arc::new(Value::Null)), patch.map(Bytes::from_static));

@@ -18,7 +18,7 @@ use tokio::sync::SemaphorePermit;
 use crate::answer::Refused;
 use crate::front::Front;
 use crate::options::{Access, Cors, Options};
-use crate::places::Place;
+use crate::places::PermitKind;
 use crate::tokens::Role;
 
 /// The requirements of a route.
@@ -27,19 +27,19 @@ pub(crate) struct Need {
     /// The minimum role; `None` for public routes.
     role: Option<Role>,
     /// The pool of in-flight permits that the request uses.
-    place: Option<Place>,
+    place: Option<PermitKind>,
 }
 
 impl Need {
     /// Health probes and public files.
     pub(crate) const NOTHING: Need = Need { role: None, place: None };
-    pub(crate) const READ: Need = Need { role: Some(Role::Read), place: Some(Place::Reads) };
+    pub(crate) const READ: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Reads) };
     /// Reading the status of the node and the cluster.
-    pub(crate) const LOOK: Need = Need { role: Some(Role::Read), place: Some(Place::Operating) };
+    pub(crate) const LOOK: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Operating) };
     /// Streaming reads. Subscribers have their own limit.
     pub(crate) const FOLLOW: Need = Need { role: Some(Role::Read), place: None };
-    pub(crate) const ADMIN: Need = Need { role: Some(Role::Admin), place: Some(Place::Operating) };
-    pub(crate) const PERFORM: Need = Need { role: Some(Role::Perform), place: Some(Place::Performs) };
+    pub(crate) const ADMIN: Need = Need { role: Some(Role::Admin), place: Some(PermitKind::Operating) };
+    pub(crate) const PERFORM: Need = Need { role: Some(Role::Perform), place: Some(PermitKind::Performs) };
 }
 
 /// The checks that apply to every path, including unknown ones.

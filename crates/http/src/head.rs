@@ -20,11 +20,11 @@ pub(crate) const IDLE_TIMES: u32 = 5;
 #[derive(Clone)]
 pub(crate) struct HeadTimer {
     head_time: Duration,
-    waiting: Arc<Mutex<Waiting>>,
+    waiting: Arc<Mutex<HeadWait>>,
 }
 
 /// The state of the wait for a request head.
-struct Waiting {
+struct HeadWait {
     /// The timeout until the first byte.
     patience: Duration,
     /// When the first byte arrived.
@@ -34,10 +34,10 @@ struct Waiting {
 impl HeadTimer {
     pub(crate) fn new(head_time: Duration) -> HeadTimer {
         // The first request gets no extra idle time.
-        HeadTimer { head_time, waiting: Arc::new(Mutex::new(Waiting { patience: head_time, begun: None })) }
+        HeadTimer { head_time, waiting: Arc::new(Mutex::new(HeadWait { patience: head_time, begun: None })) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, HeadWait> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

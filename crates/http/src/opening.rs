@@ -120,7 +120,7 @@ impl Shared {
             && let Ok(permit) = self.subscribers.clone().try_acquire_owned()
         {
             let ending = request.extensions().get::<Ending>().cloned().unwrap_or_default();
-            let waiting = Waiting {
+            let waiting = EarlySubscriber {
                 shared: self.clone(),
                 ending,
                 begun: false,
@@ -147,7 +147,7 @@ impl Shared {
 }
 
 /// A subscriber that connected before the node was open.
-struct Waiting {
+struct EarlySubscriber {
     shared: Arc<Shared>,
     ending: Ending,
     /// Whether the "not ready" comment has been sent.
@@ -162,7 +162,7 @@ enum Stage {
     Over,
 }
 
-impl Waiting {
+impl EarlySubscriber {
     fn chunks(self) -> impl futures_core::Stream<Item = Bytes> {
         futures_util::stream::unfold(self, |mut waiting| async move {
             let chunk = waiting.next().await?;

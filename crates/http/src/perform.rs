@@ -25,7 +25,7 @@ const EDITION_TIME: Duration = Duration::from_secs(1);
 /// The body of `POST /perform`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object")]
-struct Asked {
+struct PerformRequest {
     method: String,
     /// Clients may send `null` for omitted fields.
     #[serde(default)]
@@ -40,7 +40,7 @@ struct Asked {
     proposed: Option<bool>,
 }
 
-impl Asked {
+impl PerformRequest {
     const FORM: &str = "method (a string), and optionally args (an array), request_id (a string), first_try (a \
         string), timeout_ms (a number), proposed (true or false)";
 
@@ -109,10 +109,10 @@ async fn await_edition(front: &Front, method: &str) {
 }
 
 async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, Response<Body>), Refused> {
-    let asked: Asked = body::read(request, &front.options.limits, Asked::FORM).await?;
+    let asked: PerformRequest = body::read(request, &front.options.limits, PerformRequest::FORM).await?;
     asked.check()?;
     let first_try = asked.first_try()?;
-    let Asked { method, args, request_id, timeout_ms, proposed, .. } = asked;
+    let PerformRequest { method, args, request_id, timeout_ms, proposed, .. } = asked;
     let args = args.unwrap_or_default();
     await_edition(front, &method).await;
     let options = JsonPerform { timeout: timeout_ms.map(Duration::from_millis), request_id };

@@ -5,7 +5,7 @@ use tokio::sync::Semaphore;
 /// A pool of permits. Calls and linearizable reads block without a leader, and must not lock out the operator who
 /// investigates.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum PermitKind {
     Performs,
     Reads,
     Operating,
@@ -48,16 +48,16 @@ impl Places {
     }
 
     /// Returns how many permits a request with a body of this size takes.
-    pub(crate) fn permits(&self, place: Place, body_bytes: usize) -> u32 {
-        let permits = if matches!(place, Place::Performs) { 1 + body_bytes / PERMIT_BYTES } else { 1 };
+    pub(crate) fn permits(&self, place: PermitKind, body_bytes: usize) -> u32 {
+        let permits = if matches!(place, PermitKind::Performs) { 1 + body_bytes / PERMIT_BYTES } else { 1 };
         u32::try_from(permits.min(self.performs_max.div_ceil(2)).max(1)).unwrap_or(u32::MAX)
     }
 
-    pub(crate) fn of(&self, place: Place) -> &Semaphore {
+    pub(crate) fn of(&self, place: PermitKind) -> &Semaphore {
         match place {
-            Place::Performs => &self.performs,
-            Place::Reads => &self.reads,
-            Place::Operating => &self.operating,
+            PermitKind::Performs => &self.performs,
+            PermitKind::Reads => &self.reads,
+            PermitKind::Operating => &self.operating,
         }
     }
 }

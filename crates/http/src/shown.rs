@@ -55,15 +55,15 @@ pub(crate) struct Shown {
     pub(crate) index: Index,
     pub(crate) history: History,
     era: Era,
-    json: Held,
+    json: CachedState,
 }
 
-struct Held {
+struct CachedState {
     bytes: Vec<u8>,
     _room: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for CachedState {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -84,9 +84,9 @@ impl Shown {
 }
 
 /// Counts a reader that is waiting for the newest state.
-struct Waiting<'a>(&'a States);
+struct ReaderGuard<'a>(&'a States);
 
-impl Drop for Waiting<'_> {
+impl Drop for ReaderGuard<'_> {
     fn drop(&mut self) {
         if self.0.waiting.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.0.hold(None);
@@ -123,7 +123,7 @@ impl States {
     pub(crate) async fn newest(&self, node: &Arc<dyn JsonNode>) -> Result<Arc<Shown>, Refused> {
         let asked = node.status();
         self.waiting.fetch_add(1, Ordering::SeqCst);
-        let waiting = Waiting(self);
+        let waiting = ReaderGuard(self);
         let mut newest = timeout(self.patience, self.newest.lock()).await.map_err(|_| busy())?;
         let now = node.status();
         let era = Era::of(&now);
@@ -164,11 +164,11 @@ impl States {
         Ok(Bytes::from_owner(self.with_room(bytes).await?))
     }
 
-    async fn with_room(&self, bytes: Vec<u8>) -> Result<Held, Refused> {
+    async fn with_room(&self, bytes: Vec<u8>) -> Result<CachedState, Refused> {
         // A state above the limit takes all permits.
         let units = u32::try_from(bytes.len() / UNIT + 1).unwrap_or(u32::MAX).min(self.units_max);
         let room = timeout(self.patience, self.room.clone().acquire_many_owned(units)).await.map_err(|_| busy())?;
-        Ok(Held { bytes, _room: room.expect("it is never closed") })
+        Ok(CachedState { bytes, _room: room.expect("it is never closed") })
     }
 
     fn hold(&self, shown: Option<Arc<Shown>>) {

@@ -60,7 +60,7 @@ pub(crate) enum Question {
 }
 
 /// An open node, with its streams and HTTP servers.
-pub(crate) struct Asked {
+pub(crate) struct OpenNode {
     pub(crate) node: Node<JsContainer>,
     pub(crate) teller: Arc<Teller>,
     streams: Mutex<HashMap<u32, Arc<Stream>>>,
@@ -75,9 +75,15 @@ fn json(value: &impl serde::Serialize) -> Result<String, String> {
     serde_json::to_string(value).map_err(|error| error.to_string())
 }
 
-impl Asked {
-    pub(crate) fn new(node: Node<JsContainer>, teller: Arc<Teller>) -> Asked {
-        Asked { node, teller, streams: Mutex::default(), closing: watch::channel(false).0, servers: Mutex::default() }
+impl OpenNode {
+    pub(crate) fn new(node: Node<JsContainer>, teller: Arc<Teller>) -> OpenNode {
+        OpenNode {
+            node,
+            teller,
+            streams: Mutex::default(),
+            closing: watch::channel(false).0,
+            servers: Mutex::default(),
+        }
     }
 
     /// Closes the node and its servers, and waits until they have stopped.

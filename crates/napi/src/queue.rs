@@ -39,7 +39,7 @@ pub(crate) struct Ended;
 
 /// Jobs for one JavaScript thread, stored as items of the JSON array that `realm.js` reads.
 pub(crate) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingJobs>,
     /// Notified when jobs are added or taken.
     moved: Condvar,
     wake: Wake,
@@ -47,7 +47,7 @@ pub(crate) struct Queue {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingJobs {
     jobs: String,
     /// States that Rust no longer needs.
     released: Vec<u64>,
@@ -60,7 +60,7 @@ struct Waiting {
     sleepers: usize,
 }
 
-impl Waiting {
+impl PendingJobs {
     fn add(&mut self, job: impl FnOnce(&mut String)) {
         if !self.jobs.is_empty() {
             self.jobs.push(',');
@@ -82,7 +82,7 @@ impl Queue {
         Queue { waiting: Mutex::default(), moved: Condvar::new(), wake, last_state: AtomicU64::new(0) }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, PendingJobs> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -91,7 +91,7 @@ impl Queue {
         self.last_state.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn add(&self, mut waiting: MutexGuard<'_, Waiting>, job: impl FnOnce(&mut String)) {
+    fn add(&self, mut waiting: MutexGuard<'_, PendingJobs>, job: impl FnOnce(&mut String)) {
         if waiting.has_ended {
             return;
         }
@@ -100,7 +100,7 @@ impl Queue {
     }
 
     /// Releases the lock and then wakes the thread, which would otherwise block on the lock immediately.
-    fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
+    fn wake(&self, mut waiting: MutexGuard<'_, PendingJobs>) {
         let (was_woken, sleepers) = (std::mem::replace(&mut waiting.is_woken, true), waiting.sleepers);
         drop(waiting);
         if sleepers > 0 {
@@ -114,10 +114,10 @@ impl Queue {
     /// Waits on `moved` while `holds` is true, for at most `patience`.
     fn sleep_while<'a>(
         &'a self,
-        mut waiting: MutexGuard<'a, Waiting>,
+        mut waiting: MutexGuard<'a, PendingJobs>,
         patience: Duration,
-        holds: impl FnMut(&mut Waiting) -> bool,
-    ) -> MutexGuard<'a, Waiting> {
+        holds: impl FnMut(&mut PendingJobs) -> bool,
+    ) -> MutexGuard<'a, PendingJobs> {
         waiting.sleepers += 1;
         let woken = self.moved.wait_timeout_while(waiting, patience, holds);
         let mut waiting = woken.map_or_else(|poisoned| poisoned.into_inner().0, |(waiting, _)| waiting);
@@ -136,7 +136,7 @@ impl Queue {
         let mut waiting = self.waiting();
         while waiting.jobs.len() > BYTES_MAX && !waiting.has_ended {
             long::goes_on();
-            let is_full = |waiting: &mut Waiting| waiting.jobs.len() > BYTES_MAX && !waiting.has_ended;
+            let is_full = |waiting: &mut PendingJobs| waiting.jobs.len() > BYTES_MAX && !waiting.has_ended;
             waiting = block_in_place(|| self.sleep_while(waiting, PATIENCE, is_full));
         }
         if waiting.has_ended {
@@ -227,7 +227,7 @@ impl Queue {
     pub(crate) fn end(&self) {
         let mut waiting = self.waiting();
         let sleepers = waiting.sleepers;
-        *waiting = Waiting { has_ended: true, sleepers, ..Waiting::default() };
+        *waiting = PendingJobs { has_ended: true, sleepers, ..PendingJobs::default() };
         drop(waiting);
         self.moved.notify_all();
     }

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::container::{JsContainer, quoted};
 use crate::description::NotOpened;
 use crate::program::Failed;
-use crate::questions::{Asked, Question};
+use crate::questions::{OpenNode, Question};
 use crate::queue::Queue;
 use crate::teller::Teller;
 use crate::{calls, description, recovery};
@@ -45,7 +45,7 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 });
 
 struct Opened {
-    asked: Arc<Asked>,
+    asked: Arc<OpenNode>,
     calls: UnboundedSender<String>,
     /// Finishes when `calls` is closed and all calls are answered.
     performing: JoinHandle<()>,
@@ -181,7 +181,7 @@ impl Realm {
             teller.tell(&opened.state());
             let performing = RUNTIME.spawn(calls::perform(opened.clone(), written, teller.clone()));
             let telling = RUNTIME.spawn(tell_stop(queue.clone(), node, opened.clone())).abort_handle();
-            let asked = Arc::new(Asked::new(opened, teller.clone()));
+            let asked = Arc::new(OpenNode::new(opened, teller.clone()));
             let opened = Opened { asked, calls, performing, telling };
             {
                 // The node may have been closed in the meantime.
@@ -285,7 +285,7 @@ impl Realm {
         }
     }
 
-    fn asked(&self, node: u32) -> Option<Arc<Asked>> {
+    fn asked(&self, node: u32) -> Option<Arc<OpenNode>> {
         lock(&self.nodes).get(&node).map(|opened| opened.asked.clone())
     }
 }

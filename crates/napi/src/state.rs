@@ -11,14 +11,14 @@ use crate::queue::Queue;
 
 /// A handle that keeps a state alive in JavaScript. States are immutable, so clones share the same one.
 #[derive(Clone)]
-pub(crate) struct JsState(Arc<Held>);
+pub(crate) struct JsState(Arc<StateHandle>);
 
-struct Held {
+struct StateHandle {
     queue: Arc<Queue>,
     number: u64,
 }
 
-impl Drop for Held {
+impl Drop for StateHandle {
     fn drop(&mut self) {
         self.queue.release(self.number);
     }
@@ -27,7 +27,7 @@ impl Drop for Held {
 impl JsState {
     /// Allocates a handle for the state that a job is about to produce.
     pub(crate) fn to_come(queue: &Arc<Queue>) -> JsState {
-        JsState(Arc::new(Held { queue: queue.clone(), number: queue.next_state() }))
+        JsState(Arc::new(StateHandle { queue: queue.clone(), number: queue.next_state() }))
     }
 
     pub(crate) fn number(&self) -> u64 {
@@ -37,7 +37,7 @@ impl JsState {
     /// Returns the state's JSON text. With `is_shown`, a state of an earlier edition is converted to the form that
     /// readers see.
     fn text(&self, is_shown: bool) -> Result<String, PayloadError> {
-        let Held { queue, number } = &*self.0;
+        let StateHandle { queue, number } = &*self.0;
         let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown}]")));
         let said = said.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
         // An empty answer means that the state does not exist because its reducer failed.

@@ -26,7 +26,7 @@ use rquickjs::{Ctx, Object, Value};
 
 use self::advice::Advice;
 use self::advice::LARGE;
-use self::engine::{Atom, Engine, Held, Thrown};
+use self::engine::{Atom, Engine, OwnedValue, Thrown};
 use self::immer::Immer;
 use self::lent::Lent;
 pub(crate) use self::parts::Drafts;
@@ -49,7 +49,7 @@ impl Drafts {
             engine.checks_numbers(),
             "the JavaScript engine numbers property names differently than this crate expects"
         );
-        let prototype = |kind: &str| -> rquickjs::Result<Held> {
+        let prototype = |kind: &str| -> rquickjs::Result<OwnedValue> {
             let kind: Object<'_> = ctx.globals().get(kind)?;
             Ok(engine.hold_value(&kind.get("prototype")?))
         };
@@ -254,16 +254,22 @@ impl Drafts {
         self.changed.load(Relaxed) > 0
     }
 
-    fn show(&self, engine: Engine<'_>, view: View) -> Result<Held, Thrown> {
+    fn show(&self, engine: Engine<'_>, view: View) -> Result<OwnedValue, Thrown> {
         self.classes.show(engine, view)
     }
 
-    fn view<'a>(&self, value: &'a Held) -> Option<&'a View> {
+    fn view<'a>(&self, value: &'a OwnedValue) -> Option<&'a View> {
         self.classes.view(value)
     }
 
     /// Looks up the special properties that a view provides in addition to those of its tree.
-    fn special(&self, engine: Engine<'_>, object: &Held, name: &Atom, is_list: bool) -> Result<Option<Held>, Thrown> {
+    fn special(
+        &self,
+        engine: Engine<'_>,
+        object: &OwnedValue,
+        name: &Atom,
+        is_list: bool,
+    ) -> Result<Option<OwnedValue>, Thrown> {
         let Symbols { immer, is_spread, tag, to_json, methods } = self.symbols;
         let is_draft = || self.view(object).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
         match name.raw() {

@@ -34,11 +34,11 @@ pub struct Simulation<C: Container> {
     threads: usize,
     /// Whether to keep the full trace of a failing run for a viewer.
     view: bool,
-    progress: Option<Told>,
+    progress: Option<ProgressCallback>,
 }
 
 /// A progress callback.
-type Told = Arc<dyn Fn(&Progress) + Send + Sync>;
+type ProgressCallback = Arc<dyn Fn(&Progress) + Send + Sync>;
 
 /// A progress report from a simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]

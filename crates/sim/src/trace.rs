@@ -19,10 +19,10 @@ const TAIL: usize = 40;
 
 pub(crate) struct Trace {
     begun: Instant,
-    told: Mutex<Told>,
+    told: Mutex<TraceBuffer>,
 }
 
-struct Told {
+struct TraceBuffer {
     hash: u64,
     /// How many lines so far.
     said: u64,
@@ -55,7 +55,8 @@ impl Trace {
 
     /// If `view` is set, all events are kept for [`view`](Self::view).
     pub(crate) fn new(view: bool, print: bool) -> Self {
-        let told = Told { hash: fnv(&[]), said: 0, tails: Default::default(), view: view.then(View::default), print };
+        let told =
+            TraceBuffer { hash: fnv(&[]), said: 0, tails: Default::default(), view: view.then(View::default), print };
         Trace { begun: Instant::now(), told: Mutex::new(told) }
     }
 
@@ -171,7 +172,7 @@ impl Trace {
         Some(view.text(title))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Told> {
+    fn lock(&self) -> MutexGuard<'_, TraceBuffer> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -25,7 +25,7 @@ use tokio::time::{interval, sleep, timeout};
 use self::ports::Ports;
 use self::settings::{Founders, Medium};
 pub(crate) use self::settings::{NodeArguments, Settings, of_text};
-use self::signals::{Signals, Told};
+use self::signals::{NodeSignal, Signals};
 use crate::channel::NodeChannel;
 use crate::exit::{Exit, Refusal};
 use crate::factory::Factory;
@@ -158,7 +158,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
 
 /// Shuts down as cleanly as time allows, or immediately on a second signal. Answered calls are on disk either way.
 async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals) {
-    let again = async { while signals.next().await != Told::End {} };
+    let again = async { while signals.next().await != NodeSignal::End {} };
     tokio::select! {
         biased;
         () = closing => tell!("{id}: exiting"),
@@ -276,7 +276,7 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
 
 /// Waits for a termination signal, reloading the certificates on each reload signal.
 async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
-    while signals.next().await == Told::Reload {
+    while signals.next().await == NodeSignal::Reload {
         let NodeChannel::Tcp(channel) = channel else { continue };
         match channel.reload_tls() {
             Ok(()) => tell!("{id}: the certificates were reloaded; new connections use them"),

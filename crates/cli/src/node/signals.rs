@@ -6,7 +6,7 @@ use crate::exit::Exit;
 use crate::{signals, terminal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum NodeSignal {
     /// Shut down: SIGTERM, Ctrl-C, or a closed terminal.
     End,
     /// Reload the certificates: SIGHUP.
@@ -25,12 +25,12 @@ struct HangUp {
 }
 
 impl HangUp {
-    fn told(self, has_terminal: bool) -> Option<Told> {
+    fn told(self, has_terminal: bool) -> Option<NodeSignal> {
         let is_gone = self.had_terminal && !has_terminal;
         match (self.is_ignored, is_gone || !self.reloads) {
-            (true, _) => self.reloads.then_some(Told::Reload),
-            (false, true) => Some(Told::End),
-            (false, false) => Some(Told::Reload),
+            (true, _) => self.reloads.then_some(NodeSignal::Reload),
+            (false, true) => Some(NodeSignal::End),
+            (false, false) => Some(NodeSignal::Reload),
         }
     }
 }
@@ -48,7 +48,7 @@ impl Signals {
         Ok(Signals { heard: signals::Signals::listen(true)?, hang_up: HangUp { reloads, is_ignored, had_terminal } })
     }
 
-    pub(crate) async fn next(&mut self) -> Told {
+    pub(crate) async fn next(&mut self) -> NodeSignal {
         loop {
             match self.heard.next().await {
                 Exit::HungUp => {
@@ -56,7 +56,7 @@ impl Signals {
                         return told;
                     }
                 }
-                _ => return Told::End,
+                _ => return NodeSignal::End,
             }
         }
     }
@@ -70,13 +70,13 @@ mod tests {
     fn a_hang_up_reloads_only_where_somebody_may_mean_that() {
         let hang_up = |reloads, is_ignored, had_terminal| HangUp { reloads, is_ignored, had_terminal };
         // A service with certificates, and one without.
-        assert_eq!(hang_up(true, false, false).told(false), Some(Told::Reload));
-        assert_eq!(hang_up(false, false, false).told(false), Some(Told::End));
+        assert_eq!(hang_up(true, false, false).told(false), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(false, false, false).told(false), Some(NodeSignal::End));
         // In a terminal: `kill -HUP`, then closing the terminal.
-        assert_eq!(hang_up(true, false, true).told(true), Some(Told::Reload));
-        assert_eq!(hang_up(true, false, true).told(false), Some(Told::End));
+        assert_eq!(hang_up(true, false, true).told(true), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(true, false, true).told(false), Some(NodeSignal::End));
         // Under `nohup`.
-        assert_eq!(hang_up(true, true, true).told(false), Some(Told::Reload));
+        assert_eq!(hang_up(true, true, true).told(false), Some(NodeSignal::Reload));
         assert_eq!(hang_up(false, true, true).told(false), None);
     }
 }

@@ -37,7 +37,7 @@ const SESSION_OVER: &str = "this node was cut off for so long that its session e
      perform it again";
 
 /// An answer, and the sender that delivers it to the caller.
-pub(super) type Told<C> = (oneshot::Sender<Heard<C>>, Heard<C>);
+pub(super) type PendingAnswer<C> = (oneshot::Sender<Heard<C>>, Heard<C>);
 
 /// The calls numbered `first..first + pending.len()`. The log decides them in this order, so they are answered from the
 /// front.
@@ -100,7 +100,7 @@ impl<C: Container> PendingCall<C> {
     }
 }
 
-pub(super) fn send<C: Container>((sender, heard): Told<C>) {
+pub(super) fn send<C: Container>((sender, heard): PendingAnswer<C>) {
     // The receiver may have been dropped, which does not affect the outcome.
     let _ = sender.send(heard);
 }
@@ -197,7 +197,7 @@ impl<C: Container> Window<C> {
         number: CallNumber,
         outcome: Outcome<C>,
         chosen_forgotten: Duration,
-    ) -> Option<Told<C>> {
+    ) -> Option<PendingAnswer<C>> {
         if number != self.first {
             // A lower number was already answered from a snapshot. A higher one is impossible, because the log decides
             // in order.

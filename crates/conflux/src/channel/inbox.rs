@@ -177,11 +177,11 @@ struct Queue {
     limits: InboxLimits,
     budget: Option<Arc<Budget>>,
     door: OnceLock<Door>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<InboxQueue>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct InboxQueue {
     messages: VecDeque<Message>,
     /// The sum of the frames' lengths in `messages`; at most `bytes_max`.
     bytes: usize,
@@ -220,7 +220,7 @@ impl Queue {
         true
     }
 
-    fn pop(&self, waiting: &mut Waiting) -> Option<Message> {
+    fn pop(&self, waiting: &mut InboxQueue) -> Option<Message> {
         let message = waiting.messages.pop_front()?;
         waiting.bytes -= message.frame.len();
         if let Some(budget) = &self.budget {

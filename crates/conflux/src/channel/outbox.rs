@@ -24,11 +24,11 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// and a new frame never displaces one that has already waited.
 pub(super) struct Outbox<N> {
     limits: InboxLimits,
-    waiting: Mutex<Waiting<N>>,
+    waiting: Mutex<OutboxQueue<N>>,
     ring: Notify,
 }
 
-struct Waiting<N> {
+struct OutboxQueue<N> {
     notes: VecDeque<N>,
     /// One non-empty lane per recipient, in round-robin order.
     lanes: VecDeque<Lane>,
@@ -63,7 +63,7 @@ pub(super) struct Flight<'a, N> {
 
 impl<N> Outbox<N> {
     pub(super) fn new(limits: InboxLimits) -> Self {
-        let waiting = Waiting {
+        let waiting = OutboxQueue {
             notes: VecDeque::new(),
             lanes: VecDeque::new(),
             for_all: VecDeque::new(),
@@ -162,7 +162,7 @@ impl<N> Outbox<N> {
     }
 }
 
-impl<N> Waiting<N> {
+impl<N> OutboxQueue<N> {
     fn has_news(&self) -> bool {
         self.closed || !self.notes.is_empty() || self.frames > 0
     }

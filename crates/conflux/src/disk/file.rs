@@ -20,7 +20,7 @@ use bytes::Bytes;
 use super::directory::{Directory, TEMPORARY};
 use super::files::{Exclusive, Files, RealFiles};
 use super::incidents;
-use super::place::{self, Place};
+use super::place::{self, DiskIdentity};
 use super::segments::{OpenLog, SEGMENT_BYTES, Segments, number_of};
 use super::simulated::SimulatedFiles;
 use super::snapshot::{self, Writing};
@@ -165,15 +165,15 @@ impl Disk for FileDisk {
 
         let place = if is_new {
             let disk = u128::from(files.draw()) << 64 | u128::from(files.draw());
-            Place::of(&directory, node, disk, self.machine.as_deref())?
+            DiskIdentity::of(&directory, node, disk, self.machine.as_deref())?
         } else {
-            Place::read(&directory)?
+            DiskIdentity::read(&directory)?
         };
         if place.node != node {
             let disk = self.path.clone();
             return Err(DiskError::OtherNode { disk, was: place.node, asked: node.to_owned() });
         }
-        let mut here = Place::of(&directory, node, place.disk, self.machine.as_deref())?;
+        let mut here = DiskIdentity::of(&directory, node, place.disk, self.machine.as_deref())?;
         let moved = place.differs(&here);
         // Keep the stored machine name if none is given this time.
         here.named = here.named.or(place.named);
@@ -294,7 +294,7 @@ struct FileJournal {
     thread: Mutex<Option<JoinHandle<()>>>,
     exclusive: Mutex<Option<Exclusive>>,
     /// The new location of a moved directory. It is recorded only after the node has stored its new identity.
-    arrival: Mutex<Option<Place>>,
+    arrival: Mutex<Option<DiskIdentity>>,
 }
 
 impl Journal for FileJournal {

@@ -20,7 +20,7 @@ const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct DiskIdentity {
     /// A random id, generated when the directory was created. The log and snapshot files contain it too.
     pub(super) disk: u128,
     pub(super) node: String,
@@ -35,9 +35,14 @@ pub(super) struct Place {
     pub(super) written: Option<u64>,
 }
 
-impl Place {
+impl DiskIdentity {
     /// Returns the directory's current location. `named` is the configured machine name.
-    pub(super) fn of(directory: &Directory, node: &str, disk: u128, named: Option<&str>) -> Result<Place, DiskError> {
+    pub(super) fn of(
+        directory: &Directory,
+        node: &str,
+        disk: u128,
+        named: Option<&str>,
+    ) -> Result<DiskIdentity, DiskError> {
         let Directory { files, path } = directory;
         let looked = DiskError::io("read the metadata of", path);
         let digest = |id: &str| Digest::of_bytes(format!("conflux {id}").as_bytes()).0;
@@ -45,7 +50,7 @@ impl Place {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             born => born.map_err(&looked)?,
         };
-        Ok(Place {
+        Ok(DiskIdentity {
             disk,
             node: node.to_owned(),
             machine: files.machine().as_deref().map(digest),
@@ -57,7 +62,7 @@ impl Place {
     }
 
     /// Describes how `here` differs from this location, if it does. Values unknown on either side are ignored.
-    pub(super) fn differs(&self, here: &Place) -> Option<&'static str> {
+    pub(super) fn differs(&self, here: &DiskIdentity) -> Option<&'static str> {
         fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
             a.zip(b).is_some_and(|(a, b)| a != b)
         }
@@ -95,7 +100,7 @@ impl Place {
         format!("{line}\n{:08x}\n", crc32fast::hash(line.as_bytes())).into_bytes()
     }
 
-    pub(super) fn decode(file: &Path, bytes: &[u8]) -> Result<Place, DiskError> {
+    pub(super) fn decode(file: &Path, bytes: &[u8]) -> Result<DiskIdentity, DiskError> {
         let damaged = |what: &str| DiskError::damaged(file, 0, None, what);
         let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not UTF-8 text"))?;
         let (line, checksum) = text.split_once('\n').ok_or_else(|| damaged("it has no second line"))?;
@@ -118,7 +123,7 @@ impl Place {
             }
             _ => Err(damaged("an id is not a number")),
         };
-        Ok(Place {
+        Ok(DiskIdentity {
             disk: number("disk")?.ok_or_else(|| damaged("it has no disk id"))?,
             node: value["node"].as_str().ok_or_else(|| damaged("it has no node id"))?.to_owned(),
             machine: number("machine")?,
@@ -129,8 +134,8 @@ impl Place {
         })
     }
 
-    pub(super) fn read(directory: &Directory) -> Result<Place, DiskError> {
-        Place::decode(&directory.file(NAME), &directory.read(NAME, BYTES_MAX)?)
+    pub(super) fn read(directory: &Directory) -> Result<DiskIdentity, DiskError> {
+        DiskIdentity::decode(&directory.file(NAME), &directory.read(NAME, BYTES_MAX)?)
     }
 
     pub(super) fn write(&self, directory: &Directory) -> Result<(), DiskError> {
@@ -150,7 +155,7 @@ impl Place {
         let handle = directory.files.open(&temporary, Open::Create).map_err(DiskError::io("create", &temporary))?;
         let written = directory.files.born(&temporary).map_err(DiskError::io("read the metadata of", &temporary))?;
         let written = written.filter(|_| dated);
-        let bytes = Place { written, ..self.clone() }.encode();
+        let bytes = DiskIdentity { written, ..self.clone() }.encode();
         handle.write_at(0, &bytes).map_err(DiskError::io("write to", &temporary))?;
         handle.sync().map_err(DiskError::io("sync", &temporary))?;
         directory.put_in_place(NAME)?;
@@ -165,42 +170,43 @@ mod tests {
     #[test]
     fn what_is_not_known_is_not_held_against_a_directory() {
         let (machine, inode, born, written) = (Some(2), Some(3), Some(4), Some(5));
-        let made = Place { disk: 1, node: "a".into(), machine, named: None, inode, born, written };
+        let made = DiskIdentity { disk: 1, node: "a".into(), machine, named: None, inode, born, written };
         assert_eq!(made.differs(&made), None);
-        assert_eq!(made.differs(&Place { disk: 1, node: "a".into(), ..Place::default() }), None);
-        assert_eq!(made.differs(&Place { machine: Some(9), ..made.clone() }), Some("on another machine"));
-        assert_eq!(made.differs(&Place { inode: Some(9), ..made.clone() }), Some("as another directory"));
-        assert_eq!(made.differs(&Place { born: Some(9), ..made.clone() }), Some("as another directory"));
-        let copied = made.differs(&Place { written: Some(9), ..made.clone() });
+        assert_eq!(made.differs(&DiskIdentity { disk: 1, node: "a".into(), ..DiskIdentity::default() }), None);
+        assert_eq!(made.differs(&DiskIdentity { machine: Some(9), ..made.clone() }), Some("on another machine"));
+        assert_eq!(made.differs(&DiskIdentity { inode: Some(9), ..made.clone() }), Some("as another directory"));
+        assert_eq!(made.differs(&DiskIdentity { born: Some(9), ..made.clone() }), Some("as another directory"));
+        let copied = made.differs(&DiskIdentity { written: Some(9), ..made.clone() });
         assert_eq!(copied, Some("with other files, of which these are copies"));
     }
 
     #[test]
     fn a_machine_with_a_name_may_change_its_id() {
-        let made = Place { machine: Some(2), ..Place::default() };
-        let here = Place { machine: Some(9), named: Some(1), ..Place::default() };
+        let made = DiskIdentity { machine: Some(2), ..DiskIdentity::default() };
+        let here = DiskIdentity { machine: Some(9), named: Some(1), ..DiskIdentity::default() };
         assert_eq!((made.differs(&here), here.differs(&here)), (None, None));
-        assert_eq!(here.differs(&Place { named: Some(8), ..here.clone() }), Some("on another machine"));
-        assert_eq!(here.differs(&Place { named: None, ..here.clone() }), None);
+        assert_eq!(here.differs(&DiskIdentity { named: Some(8), ..here.clone() }), Some("on another machine"));
+        assert_eq!(here.differs(&DiskIdentity { named: None, ..here.clone() }), None);
     }
 
     #[test]
     fn every_byte_counts() {
-        let place = Place { disk: 7, node: "a\n\"b".into(), machine: Some(u128::MAX), ..Place::default() };
-        let place = Place { born: Some(u64::MAX), written: Some(0), ..place };
+        let place =
+            DiskIdentity { disk: 7, node: "a\n\"b".into(), machine: Some(u128::MAX), ..DiskIdentity::default() };
+        let place = DiskIdentity { born: Some(u64::MAX), written: Some(0), ..place };
         let bytes = place.encode();
         let file = Path::new("disk");
-        assert_eq!(Place::decode(file, &bytes), Ok(place));
+        assert_eq!(DiskIdentity::decode(file, &bytes), Ok(place));
         for at in 0..bytes.len() {
             for bit in 0..8 {
                 let mut flipped = bytes.clone();
                 flipped[at] ^= 1 << bit;
-                assert!(Place::decode(file, &flipped).is_err(), "bit {bit} of byte {at}");
+                assert!(DiskIdentity::decode(file, &flipped).is_err(), "bit {bit} of byte {at}");
             }
-            assert!(Place::decode(file, &bytes[..at]).is_err(), "cut at {at}");
+            assert!(DiskIdentity::decode(file, &bytes[..at]).is_err(), "cut at {at}");
         }
         let later = br#"{"format":2}"#;
         let later = [&later[..], format!("\n{:08x}\n", crc32fast::hash(later)).as_bytes()].concat();
-        assert!(matches!(Place::decode(file, &later), Err(DiskError::Version { came: 2, allowed: 1, .. })));
+        assert!(matches!(DiskIdentity::decode(file, &later), Err(DiskError::Version { came: 2, allowed: 1, .. })));
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::base::notice::Notice;
 use crate::member::Member;
-use crate::message::Place;
+use crate::message::Checkpoint;
 
 /// The number of comparison points kept per member.
 const PLACES_MAX: usize = 4;
@@ -44,11 +44,11 @@ pub(crate) struct Comparison {
 
 #[derive(Default)]
 pub(super) struct Known {
-    pub(super) mine: VecDeque<(Place, Digest)>,
+    pub(super) mine: VecDeque<(Checkpoint, Digest)>,
     /// The reset count that `mine` belongs to: see [`Sample::resets`].
     pub(super) resets: u64,
     /// Holds only voters, which bounds its size.
-    pub(super) others: LiteMap<Member, VecDeque<(Place, Digest)>>,
+    pub(super) others: LiteMap<Member, VecDeque<(Checkpoint, Digest)>>,
     /// The last index at which a majority of the voters had the same state as this replica.
     pub(super) agreed: Option<Index>,
     /// The last index that this replica sampled.
@@ -61,7 +61,7 @@ pub(super) struct Known {
     /// Since when the leader's state has differed while too few voters have reported.
     pub(super) undecided: Option<Instant>,
     /// The members already reported as diverged.
-    accused: BTreeSet<(Place, Member)>,
+    accused: BTreeSet<(Checkpoint, Member)>,
     pub(super) cost: Duration,
 }
 
@@ -112,7 +112,7 @@ impl Known {
     }
 
     /// Evaluates the digests at `place`, where `me` has the digest `mine`.
-    pub(crate) fn judge(&self, place: Place, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
+    pub(crate) fn judge(&self, place: Checkpoint, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
         let mut told: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
         for voter in voters {
             let digest = if voter == me { Some(mine) } else { self.others.get(voter).and_then(|it| at(it, place)) };
@@ -133,7 +133,7 @@ impl Known {
     /// Like `judge`, after a change of shape. If no state has a majority, the leader's wins.
     pub(crate) fn judge_reshaped(
         &mut self,
-        place: Place,
+        place: Checkpoint,
         mine: Digest,
         me: &Member,
         voters: &BTreeSet<Member>,
@@ -156,7 +156,7 @@ impl Known {
     }
 
     /// Returns the members whose digest differs from `ought`, except those already reported for `place`.
-    pub(crate) fn accuse(&mut self, place: Place, ought: Digest) -> Vec<Member> {
+    pub(crate) fn accuse(&mut self, place: Checkpoint, ought: Digest) -> Vec<Member> {
         let odd: Vec<Member> = self
             .others
             .iter()
@@ -168,11 +168,11 @@ impl Known {
     }
 }
 
-pub(super) fn at(told: &VecDeque<(Place, Digest)>, place: Place) -> Option<Digest> {
+pub(super) fn at(told: &VecDeque<(Checkpoint, Digest)>, place: Checkpoint) -> Option<Digest> {
     told.iter().find(|(of, _)| *of == place).map(|(_, digest)| *digest)
 }
 
-pub(super) fn keep(told: &mut VecDeque<(Place, Digest)>, place: Place, digest: Digest) {
+pub(super) fn keep(told: &mut VecDeque<(Checkpoint, Digest)>, place: Checkpoint, digest: Digest) {
     if told.len() == PLACES_MAX {
         told.pop_front();
     }
@@ -189,8 +189,8 @@ mod tests {
         Member { name: name.into(), incarnation: Incarnation(1) }
     }
 
-    fn place(counter: u64) -> Place {
-        Place { batch: BatchId { term: 1, incarnation: Incarnation(1), counter }, index: Index(counter * 10) }
+    fn place(counter: u64) -> Checkpoint {
+        Checkpoint { batch: BatchId { term: 1, incarnation: Incarnation(1), counter }, index: Index(counter * 10) }
     }
 
     /// Returns the finding of `a`, whose digest is 1, given the others' digests.

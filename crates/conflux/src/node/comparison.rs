@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::base::{process, watch};
 use crate::member::Member;
-use crate::message::{Compared, Message, Place, StateWanted};
+use crate::message::{Checkpoint, Compared, Message, StateWanted};
 use crate::node::agreement::{Finding, SILENT_TIME, at, keep};
 use crate::node::core::Core;
 use crate::raft::View;
@@ -210,7 +210,7 @@ impl Core {
     /// Repairs this diverged replica by copying another member's state.
     async fn mend(
         self: &Arc<Self>,
-        place: Place,
+        place: Checkpoint,
         is: Digest,
         ought: Digest,
         witness: &Member,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::message::{Message, Source};
 use crate::node::core::Core;
 use crate::node::marks::Mark;
-use crate::node::members::Asked;
+use crate::node::members::LeaderReply;
 use crate::node::status::NOTICES;
 use crate::node::upgrades::Cause;
 use crate::node::upgrading::{DeployNews, UpgradeWanted};
@@ -148,7 +148,7 @@ impl Core {
             return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
         }
         if seen.refused.is_none()
-            && let Asked::Refused(why) = self.lead_upgrade(&self.own_upgrade(from, &all)?, Cause::Deploy).await
+            && let LeaderReply::Refused(why) = self.lead_upgrade(&self.own_upgrade(from, &all)?, Cause::Deploy).await
             && self.source() == from
         {
             seen.refused = Some(why);
@@ -180,7 +180,7 @@ impl Core {
         let left = way_back.all_follow(Instant::now());
         if left.is_zero() || self.published.news_now().level == Some(FORMAT_LEVEL) {
             let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
-            if let Asked::Done = self.lead_upgrade(&wanted, Cause::Command).await {
+            if let LeaderReply::Done = self.lead_upgrade(&wanted, Cause::Command).await {
                 return None;
             }
         }

@@ -16,12 +16,12 @@ const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 const WAITING_CHANGES_MAX: usize = 64;
 
 pub(crate) struct Inbound {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<InboundQueue>,
     wake: Arc<Notify>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct InboundQueue {
     calls: VecDeque<(Calls, usize)>,
     bytes: usize,
     /// The number of messages dropped because the queue was full.
@@ -35,7 +35,7 @@ impl Inbound {
         Inbound { waiting: Mutex::default(), wake }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, InboundQueue> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -87,7 +87,7 @@ impl Inbound {
 
     pub(crate) fn clear(&self) {
         let mut waiting = self.lock();
-        *waiting = Waiting { dropped: waiting.dropped, ..Waiting::default() };
+        *waiting = InboundQueue { dropped: waiting.dropped, ..InboundQueue::default() };
     }
 
     /// Returns the number of queued calls, their size in bytes, and the number of dropped messages.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::node::core::Core;
 use crate::node::marks::Mark;
-use crate::node::members::{Asked, MemberError};
+use crate::node::members::{LeaderReply, MemberError};
 use crate::node::upgrades::Offers;
 use crate::node::way_back::WayBack;
 use crate::wire::kind;
@@ -59,7 +59,7 @@ impl Core {
         }
         let left = way_back.all_follow(Instant::now());
         let is_due = left.is_zero() || self.upgrading.is_level_overdue.load(Ordering::Relaxed);
-        if is_due && matches!(self.lead_level().await, Asked::Done) {
+        if is_due && matches!(self.lead_level().await, LeaderReply::Done) {
             return None;
         }
         let hours = left.as_secs().div_ceil(3600);
@@ -78,16 +78,16 @@ impl Core {
     }
 
     /// Raises the level, as the leader.
-    pub(super) async fn lead_level(&self) -> Asked {
-        let not_done = || Asked::NotLeading("the leader could not commit the change".into());
+    pub(super) async fn lead_level(&self) -> LeaderReply {
+        let not_done = || LeaderReply::NotLeading("the leader could not commit the change".into());
         let Some(term) = self.engine.leading() else { return not_done() };
         let _voters_stay = self.upgrading.voters.lock().await;
         if self.published.news_now().level == Some(FORMAT_LEVEL) {
-            return Asked::Done;
+            return LeaderReply::Done;
         }
         let offers = self.offers(&[]).await;
         if let Err(why) = check_members(&offers) {
-            return Asked::Refused(why);
+            return LeaderReply::Refused(why);
         }
         // An upgrade below this level could not record the files that it superseded.
         let others = offers.iter().filter_map(|(_, offer)| offer.as_ref()).map(|it| (it.is_fresh, it.source.code));
@@ -96,7 +96,7 @@ impl Core {
         let mark =
             Mark { raises_level: true, settled: superseded.filter(|_| has_upgraded).map(|(_, code)| code).collect() };
         if self.commit_mark(term, mark, self.options.timing.election_timeout_max * 2).await {
-            Asked::Done
+            LeaderReply::Done
         } else {
             not_done()
         }

@@ -58,7 +58,7 @@ pub enum MemberError {
     Closed,
 }
 
-pub(super) enum Asked {
+pub(super) enum LeaderReply {
     Done,
     Refused(String),
     /// This node is not, or no longer, the leader. Ask another node.
@@ -221,7 +221,7 @@ impl Core {
         let mut why = "there is no leader".to_owned();
         while Instant::now() < deadline {
             let asked = match watcher.view().leader {
-                None => Asked::NotLeading("there is no leader".into()),
+                None => LeaderReply::NotLeading("there is no leader".into()),
                 Some(leader) if leader == *self.me() => self.answer_members(kind, &body).await,
                 Some(leader) => {
                     let answer = self.request(&leader.name, kind, body.clone());
@@ -229,24 +229,24 @@ impl Core {
                     tokio::select! {
                         biased;
                         answer = timeout(answer_time, answer) => match answer {
-                            Ok(Ok(answer)) if *answer == *DONE => Asked::Done,
+                            Ok(Ok(answer)) if *answer == *DONE => LeaderReply::Done,
                             Ok(Ok(answer)) => match answer.split_first() {
-                                Some((&REFUSED, why)) => Asked::Refused(String::from_utf8_lossy(why).into_owned()),
-                                _ => Asked::Refused("the leader's response could not be decoded".into()),
+                                Some((&REFUSED, why)) => LeaderReply::Refused(String::from_utf8_lossy(why).into_owned()),
+                                _ => LeaderReply::Refused("the leader's response could not be decoded".into()),
                             },
-                            Ok(Err(error)) => Asked::NotLeading(error.to_string()),
-                            Err(_) => Asked::NotLeading(format!("{} did not answer", leader.name)),
+                            Ok(Err(error)) => LeaderReply::NotLeading(error.to_string()),
+                            Err(_) => LeaderReply::NotLeading(format!("{} did not answer", leader.name)),
                         },
                         () = leads_no_more(&mut watcher, &leader) => {
-                            Asked::NotLeading(format!("{} is no longer the leader", leader.name))
+                            LeaderReply::NotLeading(format!("{} is no longer the leader", leader.name))
                         }
                     }
                 }
             };
             match asked {
-                Asked::Done => return Ok(()),
-                Asked::Refused(why) => return Err(MemberError::Refused(why)),
-                Asked::NotLeading(reason) => why = reason,
+                LeaderReply::Done => return Ok(()),
+                LeaderReply::Refused(why) => return Err(MemberError::Refused(why)),
+                LeaderReply::NotLeading(reason) => why = reason,
             }
             if self.stopped.borrow().is_some() {
                 return Err(MemberError::Closed);
@@ -271,16 +271,16 @@ impl Core {
         process::spawn(async move {
             let _permit = permit;
             match core.answer_members(arrival.head.kind, &arrival.body).await {
-                Asked::Done => reply.send(Bytes::from_static(DONE)),
-                Asked::Refused(why) => reply.send([&[REFUSED], why.as_bytes()].concat().into()),
-                Asked::NotLeading(why) => reply.refuse(&why),
+                LeaderReply::Done => reply.send(Bytes::from_static(DONE)),
+                LeaderReply::Refused(why) => reply.send([&[REFUSED], why.as_bytes()].concat().into()),
+                LeaderReply::NotLeading(why) => reply.refuse(&why),
             }
         });
     }
 
-    async fn answer_members(&self, kind: Kind, body: &[u8]) -> Asked {
+    async fn answer_members(&self, kind: Kind, body: &[u8]) -> LeaderReply {
         if !self.engine.leads_with_all() {
-            return Asked::NotLeading(format!("{} is not the leader, or is not ready yet", self.me().name));
+            return LeaderReply::NotLeading(format!("{} is not the leader, or is not ready yet", self.me().name));
         }
         if kind == kind::UPGRADE {
             return self.answer_upgrade(body).await;
@@ -292,20 +292,20 @@ impl Core {
             return match HandOver::decode(body) {
                 // The first request succeeded, but its answer was lost.
                 Ok(HandOver { term, to: None }) if self.engine.leading().is_some_and(|leading| leading > term) => {
-                    Asked::Done
+                    LeaderReply::Done
                 }
                 Ok(HandOver { to, .. }) => self.hand_over_to(to.as_deref()).await,
-                Err(error) => Asked::Refused(error.to_string()),
+                Err(error) => LeaderReply::Refused(error.to_string()),
             };
         }
         match RosterChange::decode(body) {
             Ok(change) => self.write_down(change).await,
-            Err(error) => Asked::Refused(error.to_string()),
+            Err(error) => LeaderReply::Refused(error.to_string()),
         }
     }
 
     /// Commits a roster change to the history.
-    async fn write_down(&self, change: RosterChange) -> Asked {
+    async fn write_down(&self, change: RosterChange) -> LeaderReply {
         let mut roster = self.published.watch_roster();
         let until = Instant::now() + self.options.timing.election_timeout_max * 3;
         // A new leader has not heard from any member yet.
@@ -334,23 +334,23 @@ impl Core {
                 // Removing a seat that was never filled leaves no trace. The request may also be a retry whose first
                 // answer was lost with a leader.
                 if asked || matches!(&change, RosterChange::Remove { .. }) && known.has_removed(name) {
-                    return Asked::Done;
+                    return LeaderReply::Done;
                 }
                 let all: Vec<String> =
                     names(&view.voters).union(&names(&view.learners)).map(ToString::to_string).collect();
-                return Asked::Refused(format!("there is no member {name}; the members are {}", all.join(", ")));
+                return LeaderReply::Refused(format!("there is no member {name}; the members are {}", all.join(", ")));
             }
             match known.after(&change, &voters) {
-                Err(error) => return Asked::Refused(error.to_string()),
+                Err(error) => return LeaderReply::Refused(error.to_string()),
                 // Once the change is committed, there may be nothing left to remove.
-                Ok(next) if next == known => return Asked::Done,
+                Ok(next) if next == known => return LeaderReply::Done,
                 Ok(next) => {
                     if let Err(why) = self.leaves_a_majority(&next, &view) {
                         if Instant::now() >= heard_by {
-                            return Asked::Refused(why);
+                            return LeaderReply::Refused(why);
                         }
                         if self.engine.progressed(heard_by).await.is_err() || self.engine.leading().is_none() {
-                            return Asked::NotLeading(format!("{} is no longer the leader", self.me().name));
+                            return LeaderReply::NotLeading(format!("{} is no longer the leader", self.me().name));
                         }
                         continue;
                     }
@@ -361,7 +361,7 @@ impl Core {
             let again = self.options.timing.heartbeat * 4;
             let _ = timeout(again, roster.changed()).await;
             if self.engine.leading().is_none() || Instant::now() > until {
-                return Asked::NotLeading("the leader could not commit the change".into());
+                return LeaderReply::NotLeading("the leader could not commit the change".into());
             }
         }
     }
@@ -386,9 +386,9 @@ impl Core {
         ))
     }
 
-    async fn hand_over_to(&self, name: Option<&str>) -> Asked {
+    async fn hand_over_to(&self, name: Option<&str>) -> LeaderReply {
         if name.is_some_and(|name| *name == *self.me().name) {
-            return Asked::Done;
+            return LeaderReply::Done;
         }
         self.commit_time_now().await;
         let (asked, timeout) = (Instant::now(), self.options.timing.election_timeout_max);
@@ -396,8 +396,8 @@ impl Core {
             let view = self.engine.view();
             if let Some(member) = self.successor(&view.voters, name) {
                 return match self.engine.hand_over(&member).await {
-                    Ok(()) => Asked::Done,
-                    Err(error) => Asked::NotLeading(error.0),
+                    Ok(()) => LeaderReply::Done,
+                    Err(error) => LeaderReply::NotLeading(error.0),
                 };
             }
             // Wait for a candidate: under load a voter is always slightly behind, and a new leader has not heard from
@@ -411,17 +411,17 @@ impl Core {
             // catch up.
             let until = asked + if named.is_some_and(|voter| self.is_there(voter)) { timeout * 3 } else { timeout };
             if !may_come || Instant::now() >= until {
-                return Asked::Refused(unfit(&names(&view.voters), name));
+                return LeaderReply::Refused(unfit(&names(&view.voters), name));
             }
             if self.engine.progressed(until).await.is_err() || self.engine.leading().is_none() {
-                return Asked::NotLeading(format!("{} is no longer the leader", self.me().name));
+                return LeaderReply::NotLeading(format!("{} is no longer the leader", self.me().name));
             }
         }
     }
 
     /// Transfers leadership to any other voter. Returns `false` if none can lead now.
     pub(crate) async fn offer_leadership(&self) -> bool {
-        matches!(self.hand_over_to(None).await, Asked::Done)
+        matches!(self.hand_over_to(None).await, LeaderReply::Done)
     }
 
     /// Returns one of `voters`, other than this node, that can lead immediately.

@@ -6,12 +6,12 @@ use tokio::sync::{Notify, oneshot};
 
 #[derive(Default)]
 pub(crate) struct Reads {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueuedReads>,
     wake: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueuedReads {
     readers: Vec<oneshot::Sender<u64>>,
     /// Set once no more rounds will run.
     closed: bool,
@@ -32,12 +32,12 @@ impl Reads {
 
     /// Fails all current and future reads.
     pub(crate) fn close(&self) {
-        let ended = std::mem::replace(&mut *self.lock(), Waiting { readers: Vec::new(), closed: true });
+        let ended = std::mem::replace(&mut *self.lock(), QueuedReads { readers: Vec::new(), closed: true });
         // Wake the readers outside the lock, because they may read again at once.
         drop(ended);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, QueuedReads> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

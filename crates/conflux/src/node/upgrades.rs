@@ -17,7 +17,7 @@ use crate::message::{Message, Source};
 use crate::node::core::Core;
 use crate::node::level::behind;
 use crate::node::marks::Mark;
-use crate::node::members::{Asked, MemberError};
+use crate::node::members::{LeaderReply, MemberError};
 use crate::node::reads::ReadError;
 use crate::node::upgrading::{Offer, ReadyUpgrade, UpgradeWanted};
 use crate::raft::View;
@@ -71,8 +71,8 @@ fn is_of(edition: &Edition, source: Source) -> bool {
     (edition.version, edition.code) == (source.version, source.code)
 }
 
-fn not_done() -> Asked {
-    Asked::NotLeading("the leader could not commit the upgrade".into())
+fn not_done() -> LeaderReply {
+    LeaderReply::NotLeading("the leader could not commit the upgrade".into())
 }
 
 /// Does the part of an upgrade that can run without blocking calls.
@@ -122,21 +122,21 @@ impl Core {
     }
 
     /// Handles an [`UpgradeWanted`] request as the leader.
-    pub(super) async fn answer_upgrade(&self, body: &[u8]) -> Asked {
+    pub(super) async fn answer_upgrade(&self, body: &[u8]) -> LeaderReply {
         let wanted = match UpgradeWanted::decode(body) {
             Ok(wanted) => wanted,
-            Err(error) => return Asked::Refused(error.to_string()),
+            Err(error) => return LeaderReply::Refused(error.to_string()),
         };
         let asked = self.lead_upgrade(&wanted, Cause::Command).await;
-        if !matches!(asked, Asked::Refused(_)) {
+        if !matches!(asked, LeaderReply::Refused(_)) {
             return asked;
         }
         // A refusal promises that nothing has changed. This node may be a deposed leader whose successor did the
         // upgrade.
         match self.read_barrier(self.options.timing.election_timeout_max * 4).await {
-            Ok(()) if self.has_upgraded(&wanted) => Asked::Done,
+            Ok(()) if self.has_upgraded(&wanted) => LeaderReply::Done,
             Ok(()) => asked,
-            Err(error) => Asked::NotLeading(error.to_string()),
+            Err(error) => LeaderReply::NotLeading(error.to_string()),
         }
     }
 
@@ -148,36 +148,36 @@ impl Core {
     }
 
     /// Runs an upgrade as the leader. Calls wait only during the last step, which the sequencer runs.
-    pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> Asked {
+    pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
         let Some(term) = self.engine.leading() else { return not_done() };
         let mut refused = self.upgrading.alone.lock().await;
         // A channel may deliver a request twice. The duplicate must not succeed after the caller got a refusal.
         if let Some((_, why)) = refused.iter().find(|(id, _)| *id == wanted.id) {
-            return Asked::Refused(why.clone());
+            return LeaderReply::Refused(why.clone());
         }
         let asked = self.upgrade_in_term(term, wanted, cause).await;
-        if let Asked::Refused(why) = &asked {
+        if let LeaderReply::Refused(why) = &asked {
             refused.push_front((wanted.id, why.clone()));
             refused.truncate(REFUSALS_MAX);
         }
         asked
     }
 
-    async fn upgrade_in_term(&self, term: u64, wanted: &UpgradeWanted, cause: Cause) -> Asked {
+    async fn upgrade_in_term(&self, term: u64, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
         if self.has_upgraded(wanted) {
             // The answer to the first request was lost.
-            return Asked::Done;
+            return LeaderReply::Done;
         }
         let (from, since, running) = (wanted.from, wanted.since, self.published.running());
         if running.source != from || running.since() > since {
             let running = format!("{} since index {}", running.source, running.since());
-            return Asked::Refused(format!(
+            return LeaderReply::Refused(format!(
                 "the cluster no longer runs the edition that this upgrade was made for ({running}, instead of \
                  {from}): check `conflux upgrade --list`, and try again"
             ));
         }
         if let Err(why) = self.check_without(&wanted.without) {
-            return Asked::Refused(why);
+            return LeaderReply::Refused(why);
         }
         // A Rust program with two versions was written to convert the state.
         let is_careful = cause == Cause::Deploy && self.started_with.follows;
@@ -185,15 +185,15 @@ impl Core {
         let replica = self.replica.clone();
         let upgrade = match process::off_task(move || prepared(&*replica, upgrade, is_careful)).await {
             Ok(Ok(upgrade)) => upgrade,
-            Ok(Err(why)) => return Asked::Refused(why),
+            Ok(Err(why)) => return LeaderReply::Refused(why),
             Err(_) => return not_done(),
         };
         let last_steps = async {
             let _voters_stay = self.upgrading.voters.lock().await;
             let offers = self.offers(&wanted.without).await;
             match (self.can_all_follow(wanted.to, &offers), cause) {
-                (Err(why), Cause::Command) => return Asked::Refused(why),
-                (Err(why), Cause::Deploy) => return Asked::NotLeading(why),
+                (Err(why), Cause::Command) => return LeaderReply::Refused(why),
+                (Err(why), Cause::Deploy) => return LeaderReply::NotLeading(why),
                 (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
                 (Ok(()), _) => {}
             }
@@ -209,8 +209,8 @@ impl Core {
             tokio::select! {
                 biased;
                 answer = answered => match answer {
-                    Ok(Ok(())) => Asked::Done,
-                    Ok(Err(why)) => Asked::Refused(why),
+                    Ok(Ok(())) => LeaderReply::Done,
+                    Ok(Err(why)) => LeaderReply::Refused(why),
                     Err(_) => not_done(),
                 },
                 () = deposed => not_done(),

@@ -12,17 +12,17 @@ use tokio::task::yield_now;
 use super::types::AppendRequest;
 use crate::member::Member;
 
-pub(super) type Held = (Member, AppendRequest);
+pub(super) type DeferredAppend = (Member, AppendRequest);
 
 /// Pending commit updates, at most one per member.
 #[derive(Default)]
 pub(super) struct CommitUpdates {
-    held: Mutex<Vec<Held>>,
+    held: Mutex<Vec<DeferredAppend>>,
     wake: Notify,
 }
 
 impl CommitUpdates {
-    fn lock(&self) -> MutexGuard<'_, Vec<Held>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<DeferredAppend>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -38,7 +38,7 @@ impl CommitUpdates {
     }
 
     /// Waits for a pending update, yields once so that an append can carry it, and returns the remaining updates.
-    pub(super) async fn next(&self) -> Vec<Held> {
+    pub(super) async fn next(&self) -> Vec<DeferredAppend> {
         self.wake.notified().await;
         // Let the callers waiting for the commit run first.
         yield_now().await;

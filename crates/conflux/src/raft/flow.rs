@@ -70,7 +70,7 @@ fn scaled(time: Duration, by: usize, of: usize) -> Duration {
 pub(super) struct Window(Arc<Semaphore>);
 
 /// A reservation in a `Window`, released on drop.
-pub(super) struct Place {
+pub(super) struct Reservation {
     /// The bytes in flight, including earlier appends.
     pub(super) bytes: usize,
     _permit: Option<OwnedSemaphorePermit>,
@@ -82,7 +82,7 @@ impl Window {
     }
 
     /// Waits until the window has room for `bytes` bytes.
-    pub(super) async fn enter(self, bytes: usize) -> Place {
+    pub(super) async fn enter(self, bytes: usize) -> Reservation {
         let permit = match bytes {
             ..SMALL => None,
             _ => {
@@ -90,7 +90,7 @@ impl Window {
                 Some(self.0.clone().acquire_many_owned(permits).await.expect("the semaphore is never closed"))
             }
         };
-        Place { bytes: bytes.max(UNDER_WAY_MAX - self.0.available_permits()), _permit: permit }
+        Reservation { bytes: bytes.max(UNDER_WAY_MAX - self.0.available_permits()), _permit: permit }
     }
 }
 

@@ -6,7 +6,7 @@ use conflux_core::level::SettledFiles;
 use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade};
 
 use crate::base::offload::Offload;
-use crate::message::{Place, Source};
+use crate::message::{Checkpoint, Source};
 use crate::raft::Ignored;
 
 /// The operations on a replica that do not depend on the container type.
@@ -46,7 +46,7 @@ pub(crate) trait AnyReplica: Send + Sync {
 
 /// The digest of a state sampled for comparison with other replicas.
 pub(crate) struct SampleDigest {
-    pub(crate) place: Place,
+    pub(crate) place: Checkpoint,
     /// The replica's reset count when the sample was taken.
     pub(crate) resets: u64,
     pub(crate) digest: Result<Digest, PayloadError>,

@@ -18,7 +18,7 @@ use crate::base::offload::Offload;
 use crate::base::process;
 use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
-use crate::message::{Place, Source};
+use crate::message::{Checkpoint, Source};
 use crate::raft::{Effects, Ignored, Install, Proposal, Replica, Saved, Verdict};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::fit;
@@ -62,7 +62,7 @@ pub(crate) struct Made<C: Container> {
 }
 
 pub(crate) struct Sample<C: Container> {
-    pub(crate) place: Place,
+    pub(crate) place: Checkpoint,
     pub(crate) state: Arc<C::State>,
     /// The replica's reset count. The sample is invalid once the count has changed.
     pub(crate) resets: u64,
@@ -318,7 +318,7 @@ impl<C: Container> Local<C> {
         for (batch, length) in batches {
             let mine = self.calls.key(&store);
             if batch.header.compare && batch.header.prev == store.head() {
-                let place = Place { batch: batch.header.id, index: store.index() };
+                let place = Checkpoint { batch: batch.header.id, index: store.index() };
                 let sample = Sample { place, state: store.state().clone(), resets: self.resets() };
                 *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
                 self.published.sampled.notify_one();

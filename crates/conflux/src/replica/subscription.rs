@@ -79,11 +79,11 @@ pub(crate) struct Actions<C: Container> {
 
 pub(crate) enum Next<C: Container> {
     Action(Committed<C>),
-    Reset { held: Held<C>, index: Index },
+    Reset { held: StateWithContainer<C>, index: Index },
 }
 
 /// A state and its container. After an upgrade, undelivered earlier actions still need the old container.
-pub(crate) struct Held<C: Container> {
+pub(crate) struct StateWithContainer<C: Container> {
     container: Arc<C>,
     state: Arc<C::State>,
 }
@@ -95,10 +95,13 @@ impl<C: Container> Actions<C> {
     }
 
     /// Starts at the current state, and returns that state too.
-    pub(crate) fn from_now(local: Arc<Local<C>>) -> (Self, Held<C>) {
+    pub(crate) fn from_now(local: Arc<Local<C>>) -> (Self, StateWithContainer<C>) {
         let news = local.published.news();
         let Present { container, state, index: last, resets } = local.present();
-        (Actions { local, news, last, resets: Some(resets), fetched: VecDeque::new() }, Held { container, state })
+        (
+            Actions { local, news, last, resets: Some(resets), fetched: VecDeque::new() },
+            StateWithContainer { container, state },
+        )
     }
 
     /// Polls for the next item. Returns `None` once the node is closed.
@@ -141,11 +144,11 @@ impl<C: Container> Actions<C> {
     }
 
     /// Skips to the current state.
-    fn reset(&mut self) -> (Held<C>, Index) {
+    fn reset(&mut self) -> (StateWithContainer<C>, Index) {
         self.fetched.clear();
         let Present { container, state, index, resets } = self.local.present();
         (self.last, self.resets) = (index, Some(resets));
-        (Held { container, state }, index)
+        (StateWithContainer { container, state }, index)
     }
 }
 
@@ -156,7 +159,7 @@ impl<C: Container> Actions<C> {
 pub struct Subscription<C: Container> {
     actions: Actions<C>,
     /// The state at the last delivered index, once it is known.
-    held: Option<Held<C>>,
+    held: Option<StateWithContainer<C>>,
 }
 
 impl<C: Container> Subscription<C> {
@@ -195,13 +198,15 @@ impl<C: Container> Subscription<C> {
     /// Reduces `action` into a change. Returns `None` if the resulting state cannot be rebuilt.
     fn change(&mut self, previous: Index, action: Committed<C>) -> Option<Change<C>> {
         let local = &self.actions.local;
-        let Held { container, mut state } = match self.held.take() {
+        let StateWithContainer { container, mut state } = match self.held.take() {
             Some(held) => held,
-            None => local.state_at(previous).map(|Past { container, state, .. }| Held { container, state })?,
+            None => {
+                local.state_at(previous).map(|Past { container, state, .. }| StateWithContainer { container, state })?
+            }
         };
         // A nondeterministic reducer can fail here after it succeeded in the store. The store's state is authoritative.
         action.reduce(&container, Arc::make_mut(&mut state)).ok()?;
-        self.held = Some(Held { container, state: state.clone() });
+        self.held = Some(StateWithContainer { container, state: state.clone() });
         Some(Change {
             state,
             previous,

@@ -103,10 +103,10 @@ type Answer = oneshot::Receiver<Result<Bytes, RequestError>>;
 #[derive(Default)]
 struct Table {
     closed: bool,
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, OpenRequest>,
 }
 
-struct Waiting {
+struct OpenRequest {
     /// The node that was asked: only it may answer.
     to: Name,
     answer: oneshot::Sender<Result<Bytes, RequestError>>,
@@ -126,7 +126,7 @@ impl Requests {
             return Err(RequestError::Overloaded { limit: self.limit });
         }
         let (answer, receiver) = oneshot::channel();
-        table.waiting.insert(id, Waiting { to, answer });
+        table.waiting.insert(id, OpenRequest { to, answer });
         Ok(receiver)
     }
 

@@ -9,7 +9,7 @@ use rquickjs::qjs::{
     self, JSAtom, JSClassDef, JSClassExoticMethods, JSContext, JSPropertyDescriptor, JSPropertyEnum, JSRuntime, JSValue,
 };
 
-use super::engine::{Engine, Held, Thrown};
+use super::engine::{Engine, OwnedValue, Thrown};
 use super::parts::{Classes, View};
 
 static METHODS: JSClassExoticMethods = JSClassExoticMethods {
@@ -27,10 +27,10 @@ impl Classes {
     /// Registers the classes with a runtime. Their instances have the prototypes of plain objects and arrays.
     pub(super) fn register(
         engine: Engine<'_>,
-        object_prototype: &Held,
-        list_prototype: &Held,
+        object_prototype: &OwnedValue,
+        list_prototype: &OwnedValue,
     ) -> Result<Classes, Thrown> {
-        let make = |prototype: &Held| {
+        let make = |prototype: &OwnedValue| {
             let (context, runtime) = engine.pointers();
             let definition = JSClassDef {
                 class_name: c"Object".as_ptr(),
@@ -55,7 +55,7 @@ impl Classes {
     }
 
     /// Wraps a view in a JavaScript object.
-    pub(super) fn show(self, engine: Engine<'_>, view: View) -> Result<Held, Thrown> {
+    pub(super) fn show(self, engine: Engine<'_>, view: View) -> Result<OwnedValue, Thrown> {
         let class = if view.is_list() { self.list } else { self.object };
         let (context, _) = engine.pointers();
         // SAFETY: the class is registered with this runtime. The object owns the box until `finalize`. No code that
@@ -71,7 +71,7 @@ impl Classes {
     }
 
     /// Returns the view behind `value`, if `value` is an instance of these classes.
-    pub(super) fn view(self, value: &Held) -> Option<&View> {
+    pub(super) fn view(self, value: &OwnedValue) -> Option<&View> {
         let mut class = 0;
         // SAFETY: the view lives as long as the value, and is only changed through shared references.
         unsafe {

@@ -36,7 +36,7 @@ pub(super) struct Engine<'a> {
 }
 
 /// An owned reference to an engine value.
-pub(super) struct Held {
+pub(super) struct OwnedValue {
     raw: JSValue,
     runtime: NonNull<JSRuntime>,
 }
@@ -101,7 +101,7 @@ impl<'a> Engine<'a> {
     ///
     /// # Safety
     /// `value` must be alive and belong to this engine.
-    pub(super) unsafe fn hold(self, value: JSValue) -> Held {
+    pub(super) unsafe fn hold(self, value: JSValue) -> OwnedValue {
         // SAFETY: guaranteed by the caller.
         unsafe { self.own(qjs::JS_DupValue(self.raw(), value)) }
     }
@@ -110,31 +110,31 @@ impl<'a> Engine<'a> {
     ///
     /// # Safety
     /// The caller must own the reference.
-    pub(super) unsafe fn own(self, raw: JSValue) -> Held {
-        Held { raw, runtime: self.runtime }
+    pub(super) unsafe fn own(self, raw: JSValue) -> OwnedValue {
+        OwnedValue { raw, runtime: self.runtime }
     }
 
     /// Takes ownership of a value that may be the exception marker.
     ///
     /// # Safety
     /// Same as [`own`](Self::own).
-    unsafe fn result(self, raw: JSValue) -> Result<Held, Thrown> {
+    unsafe fn result(self, raw: JSValue) -> Result<OwnedValue, Thrown> {
         // SAFETY: only the tag is read. The exception marker is not reference-counted.
         if unsafe { qjs::JS_IsException(raw) } { Err(Thrown) } else { Ok(unsafe { self.own(raw) }) }
     }
 
-    pub(super) fn hold_value(self, value: &Value<'_>) -> Held {
+    pub(super) fn hold_value(self, value: &Value<'_>) -> OwnedValue {
         // SAFETY: rquickjs keeps it alive.
         unsafe { self.hold(value.as_raw()) }
     }
 
-    pub(super) fn take_value(self, value: Value<'_>) -> Held {
+    pub(super) fn take_value(self, value: Value<'_>) -> OwnedValue {
         let held = self.hold_value(&value);
         drop(value);
         held
     }
 
-    pub(super) fn value<'js>(self, ctx: &Ctx<'js>, held: Held) -> Value<'js> {
+    pub(super) fn value<'js>(self, ctx: &Ctx<'js>, held: OwnedValue) -> Value<'js> {
         // SAFETY: ownership of the reference moves to the `Value`.
         unsafe { Value::from_raw(ctx.clone(), held.into_raw()) }
     }
@@ -149,7 +149,7 @@ impl<'a> Engine<'a> {
         Atom { raw, runtime: self.runtime }
     }
 
-    pub(super) fn atom_of(self, value: &Held) -> Result<Atom, Thrown> {
+    pub(super) fn atom_of(self, value: &OwnedValue) -> Result<Atom, Thrown> {
         // SAFETY: the value is alive; we own the returned atom.
         let raw = unsafe { qjs::JS_ValueToAtom(self.raw(), value.raw) };
         if raw == qjs::JS_ATOM_NULL { Err(Thrown) } else { Ok(Atom { raw, runtime: self.runtime }) }
@@ -166,13 +166,13 @@ impl<'a> Engine<'a> {
         self.atom_of(&self.text(name)?)
     }
 
-    pub(super) fn text(self, text: &[u8]) -> Result<Held, Thrown> {
+    pub(super) fn text(self, text: &[u8]) -> Result<OwnedValue, Thrown> {
         // SAFETY: the engine copies the bytes; we own the result.
         unsafe { self.result(qjs::JS_NewStringLen(self.raw(), text.as_ptr().cast(), text.len() as _)) }
     }
 
     /// Converts a tree that is neither an object nor a list.
-    pub(super) fn scalar(self, tree: &Tree) -> Result<Held, Thrown> {
+    pub(super) fn scalar(self, tree: &Tree) -> Result<OwnedValue, Thrown> {
         let raw = match tree {
             Tree::Null => qjs::JS_NULL,
             Tree::Bool(true) => qjs::JS_TRUE,
@@ -188,7 +188,7 @@ impl<'a> Engine<'a> {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "no list is that long")]
-    pub(super) fn number(self, count: usize) -> Held {
+    pub(super) fn number(self, count: usize) -> OwnedValue {
         // SAFETY: numbers are not reference-counted.
         unsafe {
             self.own(
@@ -197,7 +197,7 @@ impl<'a> Engine<'a> {
         }
     }
 
-    pub(super) fn undefined(self) -> Held {
+    pub(super) fn undefined(self) -> OwnedValue {
         // SAFETY: `undefined` is not reference-counted.
         unsafe { self.own(qjs::JS_UNDEFINED) }
     }
@@ -234,7 +234,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Calls `see` with a string's UTF-8 bytes. A lone surrogate appears as three bytes that are not valid UTF-8.
-    pub(super) fn with_text<R>(self, text: &Held, see: impl FnOnce(&[u8]) -> R) -> Result<R, Thrown> {
+    pub(super) fn with_text<R>(self, text: &OwnedValue, see: impl FnOnce(&[u8]) -> R) -> Result<R, Thrown> {
         let mut length = 0;
         // SAFETY: the value is alive.
         let at = unsafe { qjs::JS_ToCStringLen2(self.raw(), &raw mut length, text.raw, false) };
@@ -248,7 +248,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Returns whether `value` is a native array or a proxy of one.
-    pub(super) fn is_array(self, value: &Held) -> bool {
+    pub(super) fn is_array(self, value: &OwnedValue) -> bool {
         let mut value = value.clone();
         // SAFETY: the value is alive; we own the returned proxy target.
         unsafe {
@@ -259,51 +259,57 @@ impl<'a> Engine<'a> {
         }
     }
 
-    pub(super) fn is_function(self, value: &Held) -> bool {
+    pub(super) fn is_function(self, value: &OwnedValue) -> bool {
         // SAFETY: the value is alive.
         unsafe { qjs::JS_IsFunction(self.raw(), value.raw) }
     }
 
-    pub(super) fn is_extensible(self, object: &Held) -> bool {
+    pub(super) fn is_extensible(self, object: &OwnedValue) -> bool {
         // SAFETY: the value is alive. Only a proxy can throw, and a view is not a proxy.
         unsafe { qjs::JS_IsExtensible(self.raw(), object.raw) == 1 }
     }
 
-    pub(super) fn prototype(self, object: &Held) -> Result<Held, Thrown> {
+    pub(super) fn prototype(self, object: &OwnedValue) -> Result<OwnedValue, Thrown> {
         // SAFETY: the value is alive; we own the result.
         unsafe { self.result(qjs::JS_GetPrototype(self.raw(), object.raw)) }
     }
 
     /// Returns the prototype of a class's instances.
-    pub(super) fn class_prototype(self, class: qjs::JSClassID) -> Held {
+    pub(super) fn class_prototype(self, class: qjs::JSClassID) -> OwnedValue {
         // SAFETY: the class is registered with the runtime; we own the result.
         unsafe { self.own(qjs::JS_GetClassProto(self.raw(), class)) }
     }
 
-    pub(super) fn property(self, object: &Held, name: &Atom) -> Result<Held, Thrown> {
+    pub(super) fn property(self, object: &OwnedValue, name: &Atom) -> Result<OwnedValue, Thrown> {
         // SAFETY: both are alive; we own the result.
         unsafe { self.result(qjs::JS_GetProperty(self.raw(), object.raw, name.raw)) }
     }
 
-    pub(super) fn item(self, list: &Held, nth: u32) -> Result<Held, Thrown> {
+    pub(super) fn item(self, list: &OwnedValue, nth: u32) -> Result<OwnedValue, Thrown> {
         // SAFETY: the value is alive; we own the result.
         unsafe { self.result(qjs::JS_GetPropertyUint32(self.raw(), list.raw, nth)) }
     }
 
-    pub(super) fn new_object(self) -> Result<Held, Thrown> {
+    pub(super) fn new_object(self) -> Result<OwnedValue, Thrown> {
         // SAFETY: we own the result.
         unsafe { self.result(qjs::JS_NewObject(self.raw())) }
     }
 
-    pub(super) fn new_list(self, items: Vec<Held>) -> Result<Held, Thrown> {
-        let items: Vec<_> = items.into_iter().map(Held::into_raw).collect();
+    pub(super) fn new_list(self, items: Vec<OwnedValue>) -> Result<OwnedValue, Thrown> {
+        let items: Vec<_> = items.into_iter().map(OwnedValue::into_raw).collect();
         let count = c_int::try_from(items.len()).map_err(|_| self.throw_out_of_memory())?;
         // SAFETY: `items` has `count` values. The engine takes ownership of each, even on failure.
         unsafe { self.result(qjs::JS_NewArrayFrom(self.raw(), count, items.as_ptr())) }
     }
 
     /// Defines a property on an object that is not a view. Returns `false` if the object refuses it.
-    pub(super) fn define(self, object: &Held, name: &Atom, value: &Held, flags: u32) -> Result<bool, Thrown> {
+    pub(super) fn define(
+        self,
+        object: &OwnedValue,
+        name: &Atom,
+        value: &OwnedValue,
+        flags: u32,
+    ) -> Result<bool, Thrown> {
         // SAFETY: all are alive; the engine takes ownership of the new reference to the value.
         let done = unsafe {
             let value = qjs::JS_DupValue(self.raw(), value.raw);
@@ -313,13 +319,13 @@ impl<'a> Engine<'a> {
     }
 
     /// Makes an object non-extensible.
-    pub(super) fn close(self, object: &Held) {
+    pub(super) fn close(self, object: &OwnedValue) {
         // SAFETY: the value is alive. Only a proxy can refuse.
         unsafe { qjs::JS_PreventExtensions(self.raw(), object.raw) };
     }
 
     /// Returns whether a property is an enumerable data property, as a literal creates it.
-    pub(super) fn is_plain(self, object: &Held, name: &Atom) -> Result<bool, Thrown> {
+    pub(super) fn is_plain(self, object: &OwnedValue, name: &Atom) -> Result<bool, Thrown> {
         let undefined = qjs::JS_UNDEFINED;
         let mut found = qjs::JSPropertyDescriptor { flags: 0, value: undefined, getter: undefined, setter: undefined };
         // SAFETY: both are alive. We own the values written to `found`, and release them here.
@@ -331,7 +337,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Returns the names of an object's own properties, including symbols.
-    pub(super) fn names(self, object: &Held) -> Result<Vec<Atom>, Thrown> {
+    pub(super) fn names(self, object: &OwnedValue) -> Result<Vec<Atom>, Thrown> {
         let (mut table, mut count) = (std::ptr::null_mut(), 0);
         let flags = (qjs::JS_GPN_STRING_MASK | qjs::JS_GPN_SYMBOL_MASK) as c_int;
         // SAFETY: the value is alive.
@@ -373,7 +379,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Looks up a function of the prelude.
-    pub(super) fn lent(self, name: &str) -> Result<Held, Thrown> {
+    pub(super) fn lent(self, name: &str) -> Result<OwnedValue, Thrown> {
         // SAFETY: the context is alive, and this thread has exclusive access to the engine.
         let ctx = unsafe { Ctx::from_raw(self.context) };
         let found = ctx.userdata::<Object<'_>>().map(|world| world.get::<_, Value<'_>>(name));
@@ -381,7 +387,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Calls a function of the prelude with one argument.
-    pub(super) fn ask(self, name: &str, value: &Held) -> Result<Held, Thrown> {
+    pub(super) fn ask(self, name: &str, value: &OwnedValue) -> Result<OwnedValue, Thrown> {
         let function = self.lent(name)?;
         // SAFETY: both are alive; the engine only reads the one argument; we own the result.
         unsafe {
@@ -403,7 +409,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Freezes an object that is not a view.
-    pub(super) fn freeze(self, object: &Held) -> Result<(), Thrown> {
+    pub(super) fn freeze(self, object: &OwnedValue) -> Result<(), Thrown> {
         // SAFETY: the value is alive.
         if unsafe { qjs::JS_FreezeObject(self.raw(), object.raw) } < 0 { Err(Thrown) } else { Ok(()) }
     }
@@ -432,7 +438,7 @@ fn whole(number: f64) -> Option<i32> {
     (f64::from(whole).to_bits() == number.to_bits()).then_some(whole)
 }
 
-impl Held {
+impl OwnedValue {
     pub(super) fn kind(&self) -> Kind {
         let raw = self.raw;
         // SAFETY: a value's tag says which part of it may be read.
@@ -451,9 +457,9 @@ impl Held {
     }
 
     /// Returns whether both are the same object.
-    pub(super) fn is(&self, other: &Held) -> bool {
+    pub(super) fn is(&self, other: &OwnedValue) -> bool {
         // SAFETY: pointers are read only from objects, and only compared.
-        let at = |held: &Held| unsafe { qjs::JS_VALUE_GET_PTR(held.raw) };
+        let at = |held: &OwnedValue| unsafe { qjs::JS_VALUE_GET_PTR(held.raw) };
         self.kind() == Kind::Object && other.kind() == Kind::Object && at(self) == at(other)
     }
 
@@ -467,14 +473,14 @@ impl Held {
     }
 }
 
-impl Clone for Held {
+impl Clone for OwnedValue {
     fn clone(&self) -> Self {
         // SAFETY: it is alive.
-        Held { raw: unsafe { qjs::JS_DupValueRT(self.runtime.as_ptr(), self.raw) }, runtime: self.runtime }
+        OwnedValue { raw: unsafe { qjs::JS_DupValueRT(self.runtime.as_ptr(), self.raw) }, runtime: self.runtime }
     }
 }
 
-impl Drop for Held {
+impl Drop for OwnedValue {
     fn drop(&mut self) {
         // SAFETY: we own the reference, and the runtime is alive (see the module documentation).
         unsafe { qjs::JS_FreeValueRT(self.runtime.as_ptr(), self.raw) }

@@ -1,7 +1,7 @@
 //! Tracks where the parts of a copy come from, so that an item of `[...list, x]` is identical to the item of
 //! `list`.
 
-use super::engine::Held;
+use super::engine::OwnedValue;
 use super::lent::Lent;
 
 /// At most one origin for an object, or one per range of items for a list.
@@ -19,7 +19,7 @@ struct Piece {
 /// The source of a part of a copy.
 #[derive(Clone)]
 pub(super) struct Origin {
-    pub(super) view: Held,
+    pub(super) view: OwnedValue,
     /// The access mode for the parts of that view.
     pub(super) lent: Lent,
     /// The item's index in that view.
@@ -59,7 +59,7 @@ pub(super) fn before(edits: &[Edit], nth: usize) -> Option<usize> {
 }
 
 impl Origins {
-    pub(super) fn new(view: Held, lent: Lent, version: usize) -> Origins {
+    pub(super) fn new(view: OwnedValue, lent: Lent, version: usize) -> Origins {
         Origins(vec![Piece { start: 0, origin: Some(Origin { view, lent, nth: 0, version }) }])
     }
 
@@ -76,7 +76,7 @@ impl Origins {
         pieces.filter_map(|(piece, end)| Some((piece.start, end, piece.origin.clone()?))).collect()
     }
 
-    pub(super) fn each_held(&self, mut see: impl FnMut(&Held)) {
+    pub(super) fn each_held(&self, mut see: impl FnMut(&OwnedValue)) {
         self.0.iter().filter_map(|piece| piece.origin.as_ref()).for_each(|origin| see(&origin.view));
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use rquickjs::qjs::{JSAtom, JSClassID};
 
 use super::advice::Advice;
-use super::engine::{Atom, Held};
+use super::engine::{Atom, OwnedValue};
 use super::immer::Immer;
 use super::lent::Lent;
 use super::origins::{Edit, Origins};
@@ -117,7 +117,7 @@ pub(super) struct Inner {
 pub(super) struct Since {
     pub(crate) edits: Vec<Edit>,
     /// Views of nested objects that were removed or replaced, keyed by the edit count and name they last had.
-    pub(crate) gone: BTreeMap<(usize, JSAtom), (Atom, Held)>,
+    pub(crate) gone: BTreeMap<(usize, JSAtom), (Atom, OwnedValue)>,
 }
 
 /// The ids that a runtime assigned to the two view classes.

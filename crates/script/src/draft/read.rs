@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use rquickjs::qjs::{self, JSAtom};
 use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 
-use super::engine::{Atom, Engine, Held, Thrown};
+use super::engine::{Atom, Engine, OwnedValue, Thrown};
 use crate::json::{DEPTH_MAX, Made, Maker, Scalar, Walk};
 use crate::tree::Tree;
 
@@ -58,7 +58,7 @@ impl Known {
 impl Names {
     /// Parses a JSON array of arguments. On `None`, the engine's parser may still succeed, as with duplicate keys
     /// or very deep nesting. An engine error is left as the pending exception.
-    pub(super) fn arguments(&self, engine: Engine<'_>, text: &str) -> Option<Vec<Held>> {
+    pub(super) fn arguments(&self, engine: Engine<'_>, text: &str) -> Option<Vec<OwnedValue>> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let maker = &mut Values { engine, known: &mut known, flags: WRITABLE };
         let arguments = Arguments(Walk { maker, levels: DEPTH_MAX + 1 });
@@ -66,7 +66,7 @@ impl Names {
     }
 
     /// Parses an action and freezes it.
-    pub(super) fn action(&self, engine: Engine<'_>, text: &str) -> Option<Held> {
+    pub(super) fn action(&self, engine: Engine<'_>, text: &str) -> Option<OwnedValue> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let maker = &mut Values { engine, known: &mut known, flags: FROZEN };
         let walk = Walk { maker, levels: DEPTH_MAX + 1 };
@@ -80,7 +80,7 @@ impl Names {
 
 /// Keeps alive the shapes that an object passes through as its properties are added. Otherwise the engine frees a
 /// shape with its last object, and rebuilds it for the next one.
-fn remember_shapes(engine: Engine<'_>, object: &Held) -> Result<(), Thrown> {
+fn remember_shapes(engine: Engine<'_>, object: &OwnedValue) -> Result<(), Thrown> {
     if engine.is_array(object) || object.kind() != super::engine::Kind::Object {
         return Ok(());
     }
@@ -108,11 +108,11 @@ struct Values<'a, 'e> {
 }
 
 impl Maker for Values<'_, '_> {
-    type Value = Held;
-    type Object = Held;
+    type Value = OwnedValue;
+    type Object = OwnedValue;
     type Name = Atom;
 
-    fn scalar(&mut self, scalar: Scalar<'_>) -> Made<Held> {
+    fn scalar(&mut self, scalar: Scalar<'_>) -> Made<OwnedValue> {
         Ok(match scalar {
             Scalar::Null => self.engine.scalar(&Tree::Null),
             Scalar::Bool(flag) => self.engine.scalar(&Tree::Bool(flag)),
@@ -121,7 +121,7 @@ impl Maker for Values<'_, '_> {
         }?)
     }
 
-    fn list(&mut self, items: Vec<Held>) -> Made<Held> {
+    fn list(&mut self, items: Vec<OwnedValue>) -> Made<OwnedValue> {
         let list = self.engine.new_list(items)?;
         if self.flags == FROZEN {
             self.engine.freeze(&list)?;
@@ -129,21 +129,21 @@ impl Maker for Values<'_, '_> {
         Ok(list)
     }
 
-    fn begin(&mut self) -> Made<Held> {
+    fn begin(&mut self) -> Made<OwnedValue> {
         Ok(self.engine.new_object()?)
     }
 
-    fn name(&mut self, _: &mut Held, name: &str) -> Made<Atom> {
+    fn name(&mut self, _: &mut OwnedValue, name: &str) -> Made<Atom> {
         Ok(self.known.atom(self.engine, name.as_bytes())?)
     }
 
-    fn add(&mut self, object: &mut Held, name: Atom, value: Held) -> Made<()> {
+    fn add(&mut self, object: &mut OwnedValue, name: Atom, value: OwnedValue) -> Made<()> {
         // A duplicate key cannot be redefined. Leave it to the engine's parser.
         let is_new = self.engine.define(object, &name, &value, self.flags)?;
         if is_new { Ok(()) } else { Err("a name comes twice") }
     }
 
-    fn finish(&mut self, object: Held) -> Made<Held> {
+    fn finish(&mut self, object: OwnedValue) -> Made<OwnedValue> {
         if self.flags == FROZEN {
             self.engine.close(&object);
         }
@@ -162,13 +162,13 @@ impl From<Thrown> for &'static str {
 struct Arguments<'a, 'e>(Walk<'a, Values<'a, 'e>>);
 
 impl<'de> Visitor<'de> for Arguments<'_, '_> {
-    type Value = Vec<Held>;
+    type Value = Vec<OwnedValue>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("arguments")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<Vec<Held>, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<Vec<OwnedValue>, A::Error> {
         self.0.items(items)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::advice::LARGE;
-use super::engine::{Atom, Engine, Held, Key, Kind, Thrown};
+use super::engine::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
 use super::lent::Lent;
 use super::lookup::with_name;
 use super::parts::{Drafts, Inner, View};
@@ -71,7 +71,7 @@ impl<'a> Settling<'a> {
 
     /// Computes the next state from the reducer's return value `said`, or from the draft if it returned nothing. If
     /// the value is refused, the error contains `said`.
-    pub(super) fn finish(&mut self, draft: &Held, said: Held) -> Result<Tree, (Refused, Held)> {
+    pub(super) fn finish(&mut self, draft: &OwnedValue, said: OwnedValue) -> Result<Tree, (Refused, OwnedValue)> {
         let root = self.drafts.view(draft);
         self.path = self.drafts.advice.is_watched().then(|| Path::new(root));
         let said_nothing = said.kind() == Kind::Undefined;
@@ -97,7 +97,7 @@ impl<'a> Settling<'a> {
     }
 
     /// Returns the tree of `value` and the changes that remain to be applied to it.
-    fn left(&mut self, value: &Held, is_draft: bool) -> Result<(Tree, Changes), Refused> {
+    fn left(&mut self, value: &OwnedValue, is_draft: bool) -> Result<(Tree, Changes), Refused> {
         let left = match self.drafts.view(value) {
             Some(view) => {
                 let Changed { tree, changes, .. } = self.changes(view, 0)?;
@@ -113,7 +113,7 @@ impl<'a> Settling<'a> {
     }
 
     /// Converts `value`, which is nested `depth` levels deep, to a tree.
-    pub(super) fn value(&mut self, value: &Held, depth: usize) -> Result<Tree, Refused> {
+    pub(super) fn value(&mut self, value: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
         self.steps(1)?;
         match value.kind() {
             Kind::Null => Ok(Tree::Null),
@@ -130,7 +130,7 @@ impl<'a> Settling<'a> {
         }
     }
 
-    fn text(&mut self, text: &Held) -> Result<Tree, Refused> {
+    fn text(&mut self, text: &OwnedValue) -> Result<Tree, Refused> {
         let (tree, length) = self.engine.with_text(text, |text| {
             // A lone surrogate is not valid UTF-8.
             (std::str::from_utf8(text).map(|_| Tree::text(text)), text.len())
@@ -160,7 +160,7 @@ impl<'a> Settling<'a> {
         Ok(tree)
     }
 
-    fn list(&mut self, list: &Held, depth: usize) -> Result<Tree, Refused> {
+    fn list(&mut self, list: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
         let length = self.length(list)?;
         let mut items = Vec::with_capacity(length);
         for nth in (0..).take(length) {
@@ -172,7 +172,7 @@ impl<'a> Settling<'a> {
         Ok(list)
     }
 
-    fn object(&mut self, object: &Held, depth: usize) -> Result<Tree, Refused> {
+    fn object(&mut self, object: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
         let names = self.names(object)?;
         let mut properties = Builder::with_capacity(names.len());
         for name in names {
@@ -210,7 +210,7 @@ impl<'a> Settling<'a> {
     }
 
     /// Returns the length of a plain array. Refuses arrays with holes or extra properties.
-    pub(super) fn length(&self, list: &Held) -> Result<usize, Refused> {
+    pub(super) fn length(&self, list: &OwnedValue) -> Result<usize, Refused> {
         let names = self.engine.names(list)?;
         let length = names.len().saturating_sub(1);
         let is_plain = self.engine.prototype(list)?.is(&self.engine.class_prototype(self.drafts.classes.list))
@@ -220,7 +220,7 @@ impl<'a> Settling<'a> {
     }
 
     /// Returns the keys of a plain object, and refuses other objects. Does not check the values.
-    pub(super) fn names(&self, object: &Held) -> Result<Vec<Atom>, Refused> {
+    pub(super) fn names(&self, object: &OwnedValue) -> Result<Vec<Atom>, Refused> {
         let prototype = self.engine.prototype(object)?;
         let names = self.engine.names(object)?;
         let of_literals = self.engine.class_prototype(self.drafts.classes.object);
@@ -241,7 +241,7 @@ impl<'a> Settling<'a> {
         })?
     }
 
-    fn is_plain<'n>(&self, object: &Held, mut names: impl Iterator<Item = &'n Atom>) -> Result<bool, Thrown> {
+    fn is_plain<'n>(&self, object: &OwnedValue, mut names: impl Iterator<Item = &'n Atom>) -> Result<bool, Thrown> {
         names.try_fold(true, |is_plain, name| Ok(is_plain && self.engine.is_plain(object, name)?))
     }
 

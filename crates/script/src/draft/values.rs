@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use rquickjs::qjs::JSAtom;
 
-use super::engine::{Atom, Engine, Held};
+use super::engine::{Atom, Engine, OwnedValue};
 
 /// A value stored alongside the tree.
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) name: Atom,
-    pub(super) value: Held,
+    pub(super) value: OwnedValue,
     /// Whether the script wrote the value. Otherwise it is the view of the tree's value under this name.
     pub(super) is_written: bool,
 }
@@ -50,7 +50,7 @@ impl Values {
         self.entries.iter().map(|(key, entry)| self.named(*key, entry.clone()))
     }
 
-    pub(super) fn each_held(&self, see: impl FnMut(&Held)) {
+    pub(super) fn each_held(&self, see: impl FnMut(&OwnedValue)) {
         self.entries.values().map(|entry| &entry.value).for_each(see);
     }
 

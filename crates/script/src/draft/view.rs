@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use rquickjs::qjs;
 
 use super::advice::LARGE;
-use super::engine::{Atom, Engine, Held, Key, Kind, Thrown};
+use super::engine::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
 use super::lent::Lent;
 use super::lookup::{find, with_name};
 use super::origins::{Edit, Origins};
@@ -81,7 +81,7 @@ impl View {
     }
 
     /// Calls `see` with each engine value that the view holds a reference to.
-    pub(super) fn each_held(&self, mut see: impl FnMut(&Held)) {
+    pub(super) fn each_held(&self, mut see: impl FnMut(&OwnedValue)) {
         let inner = self.inner.borrow();
         inner.values.each_held(&mut see);
         inner.origins.each_held(&mut see);
@@ -120,7 +120,12 @@ impl View {
     }
 
     /// Returns the value and flags of a property.
-    pub(super) fn get(&self, engine: Engine<'_>, object: &Held, name: &Atom) -> Result<Option<(Held, u32)>, Thrown> {
+    pub(super) fn get(
+        &self,
+        engine: Engine<'_>,
+        object: &OwnedValue,
+        name: &Atom,
+    ) -> Result<Option<(OwnedValue, u32)>, Thrown> {
         self.holds(engine)?;
         self.was_read(engine);
         if let Some(value) = self.drafts.special(engine, object, name, self.is_list())? {
@@ -148,7 +153,7 @@ impl View {
     }
 
     /// Creates and caches the view of a nested object or list, so that its identity is stable.
-    fn part(&self, engine: Engine<'_>, name: &Atom, tree: Tree) -> Result<Held, Thrown> {
+    fn part(&self, engine: Engine<'_>, name: &Atom, tree: Tree) -> Result<OwnedValue, Thrown> {
         let nth = if self.is_list() { name.index().unwrap_or_default() } else { 0 };
         let origin = self.inner.borrow().origins.find(nth);
         let theirs = match origin.as_ref().and_then(|origin| Some((origin, self.drafts.view(&origin.view)?))) {
@@ -174,7 +179,7 @@ impl View {
     }
 
     /// Stores a value alongside the tree.
-    fn keep(&self, engine: Engine<'_>, name: &Atom, value: Held, is_written: bool) -> Result<(), Thrown> {
+    fn keep(&self, engine: Engine<'_>, name: &Atom, value: OwnedValue, is_written: bool) -> Result<(), Thrown> {
         let is_granted = {
             let inner = &mut *self.inner.borrow_mut();
             inner.values.has(name) || inner.account.take(ENTRY_BYTES)
@@ -211,9 +216,9 @@ impl View {
     pub(super) fn set(
         &self,
         engine: Engine<'_>,
-        object: &Held,
+        object: &OwnedValue,
         name: &Atom,
-        value: &Held,
+        value: &OwnedValue,
         flags: u32,
     ) -> Result<bool, Thrown> {
         self.holds(engine)?;
@@ -278,7 +283,7 @@ impl View {
     fn set_length(
         &self,
         engine: Engine<'_>,
-        value: &Held,
+        value: &OwnedValue,
         refuse: impl Fn(&str) -> Result<bool, Thrown>,
     ) -> Result<bool, Thrown> {
         let length = self.inner.borrow().tree.len();
@@ -313,7 +318,13 @@ impl View {
     }
 
     /// Implements `list.splice(at, removed, ...items)`, without returning the removed items.
-    pub(super) fn replace(&self, engine: Engine<'_>, at: usize, removed: usize, items: &[Held]) -> Result<(), Thrown> {
+    pub(super) fn replace(
+        &self,
+        engine: Engine<'_>,
+        at: usize,
+        removed: usize,
+        items: &[OwnedValue],
+    ) -> Result<(), Thrown> {
         self.holds(engine)?;
         if !self.is_writable() {
             return Err(engine.throw(&self.read_only(engine, &engine.length())?));
@@ -326,7 +337,7 @@ impl View {
         Ok(())
     }
 
-    fn splice(&self, engine: Engine<'_>, at: usize, removed: usize, items: &[Held]) {
+    fn splice(&self, engine: Engine<'_>, at: usize, removed: usize, items: &[OwnedValue]) {
         let mut inner = self.inner.borrow_mut();
         let Inner { tree, before, values, origins, since, found, .. } = &mut *inner;
         *found = None;
@@ -373,9 +384,9 @@ impl View {
     pub(super) fn define(
         &self,
         engine: Engine<'_>,
-        object: &Held,
+        object: &OwnedValue,
         name: &Atom,
-        value: &Held,
+        value: &OwnedValue,
         flags: u32,
     ) -> Result<bool, Thrown> {
         let has = |flag| flags & flag != 0;

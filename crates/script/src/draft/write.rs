@@ -1,13 +1,13 @@
 //! Serializes script values directly to JSON, without building a tree. Used for actions, which are small and
 //! frequent.
 
-use super::engine::{Held, Kind};
+use super::engine::{Kind, OwnedValue};
 use super::settle::{DEPTH_MAX, Refused, Settling};
 use crate::tree::{push_number, push_quoted};
 
 impl Settling<'_> {
     /// Appends the JSON of `value`, which is nested `depth` levels deep.
-    pub(super) fn write(&mut self, value: &Held, depth: usize, text: &mut Vec<u8>) -> Result<(), Refused> {
+    pub(super) fn write(&mut self, value: &OwnedValue, depth: usize, text: &mut Vec<u8>) -> Result<(), Refused> {
         self.steps(1)?;
         match value.kind() {
             Kind::Null => text.extend_from_slice(b"null"),

@@ -17,7 +17,7 @@ const DEPTH_MAX: usize = 300;
 
 /// The syntactic position of an expression, which determines whether a call may replace it or its start.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum SyntaxPosition {
     Free,
     /// The constructor after `new`, which would take the call's arguments as its own.
     Class,
@@ -61,7 +61,7 @@ impl Finder<'_> {
     /// Walks the tree iteratively, because programs may nest deeply. Returns `false` if the program is unsafe to
     /// rewrite.
     fn walk(&mut self, cursor: &mut TreeCursor<'_>) -> bool {
-        let mut around = vec![("", Place::Free)];
+        let mut around = vec![("", SyntaxPosition::Free)];
         loop {
             let node = cursor.node();
             let place = place(cursor.field_name(), *around.last().expect("one for each level"));
@@ -70,8 +70,8 @@ impl Finder<'_> {
                 // engine lacks JSX.
                 "html_comment" | "with_statement" | "jsx_element" | "jsx_self_closing_element" => return false,
                 _ if around.len() > DEPTH_MAX => {}
-                "object" if place == Place::Free => self.attempt(|it| it.object(node)),
-                "array" if place == Place::Free => self.attempt(|it| it.array(node)),
+                "object" if place == SyntaxPosition::Free => self.attempt(|it| it.object(node)),
+                "array" if place == SyntaxPosition::Free => self.attempt(|it| it.array(node)),
                 "call_expression" => self.attempt(|it| it.assign(node)),
                 "lexical_declaration" | "variable_declaration" if cursor.field_name() != Some("initializer") => {
                     let mut parts = node.walk();
@@ -430,18 +430,18 @@ fn parts(literal: Node<'_>) -> Option<Vec<Node<'_>>> {
 }
 
 /// Returns the `Place` of a node, given its field name and its parent's kind and `Place`.
-fn place(part: Option<&str>, (kind, place): (&str, Place)) -> Place {
+fn place(part: Option<&str>, (kind, place): (&str, SyntaxPosition)) -> SyntaxPosition {
     match (kind, part) {
-        ("new_expression", Some("constructor")) => Place::Class,
+        ("new_expression", Some("constructor")) => SyntaxPosition::Class,
         ("member_expression" | "subscript_expression", Some("object")) | ("call_expression", Some("function"))
-            if place == Place::Class =>
+            if place == SyntaxPosition::Class =>
         {
             place
         }
         ("assignment_expression" | "augmented_assignment_expression" | "for_in_statement", Some("left"))
-        | ("update_expression", Some("argument")) => Place::Target,
-        ("parenthesized_expression", _) if place == Place::Target => place,
-        _ => Place::Free,
+        | ("update_expression", Some("argument")) => SyntaxPosition::Target,
+        ("parenthesized_expression", _) if place == SyntaxPosition::Target => place,
+        _ => SyntaxPosition::Free,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Shallow copies of views. A copy shares the identity of its nested objects with its source until they are
 //! replaced.
 
-use crate::draft::engine::{Atom, Engine, Held, Thrown};
+use crate::draft::engine::{Atom, Engine, OwnedValue, Thrown};
 use crate::draft::lent::Lent;
 use crate::draft::origins::{Edit, Origin, Origins, before, places};
 use crate::draft::parts::{ENTRY_BYTES, Since, View};
@@ -20,7 +20,7 @@ impl Since {
         self.edits.push(edit);
     }
 
-    pub(super) fn each_held(&self, see: impl FnMut(&Held)) {
+    pub(super) fn each_held(&self, see: impl FnMut(&OwnedValue)) {
         self.gone.values().map(|(_, gone)| gone).for_each(see);
     }
 }
@@ -30,7 +30,7 @@ impl View {
     pub(in crate::draft) fn copy(
         &self,
         engine: Engine<'_>,
-        object: &Held,
+        object: &OwnedValue,
         part: Option<(usize, usize)>,
     ) -> Result<View, Thrown> {
         self.holds(engine)?;
@@ -63,7 +63,7 @@ impl View {
     }
 
     /// Appends all items of another list to this copy.
-    pub(in crate::draft) fn append(&self, engine: Engine<'_>, object: &Held, other: &View) -> Result<(), Thrown> {
+    pub(in crate::draft) fn append(&self, engine: Engine<'_>, object: &OwnedValue, other: &View) -> Result<(), Thrown> {
         // Shared items take no memory here, but each one does when the state is serialized or traversed.
         let length = self.inner.borrow().tree.len() + other.inner.borrow().tree.len();
         if !self.drafts.memory.grants(length.saturating_mul(size_of::<Tree>())) {
@@ -87,8 +87,8 @@ impl View {
         name: &Atom,
         from: &Origin,
         tree: &Tree,
-    ) -> Result<Option<Held>, Thrown> {
-        let is_it = |held: &Held| {
+    ) -> Result<Option<OwnedValue>, Thrown> {
+        let is_it = |held: &OwnedValue| {
             let is_it = self.drafts.view(held)?.inner.borrow().original().is_same(tree);
             is_it.then(|| held.clone())
         };
@@ -160,7 +160,7 @@ impl View {
 
     /// Returns the existing views of nested objects, including removed ones, each with its name and the edit count
     /// at which it had that name.
-    fn parts(&self) -> Vec<(Atom, usize, Held)> {
+    fn parts(&self) -> Vec<(Atom, usize, OwnedValue)> {
         let inner = self.inner.borrow();
         let Some(since) = &inner.since else { return Vec::new() };
         let there = inner.values.iter().filter(|entry| !entry.is_written);
