@@ -1,4 +1,4 @@
-//! Checks that files only import downward: no crate has an import cycle, and the folders of `conflux` form a stack.
+//! Checks that files only import downward: no crate has an import cycle, and the folders of each large crate form a stack.
 //!
 //! Imports are read from the source: `use` declarations, and paths that start with `crate`, `self`, `super` or a child
 //! module. A re-exported name counts as an import from the file that defines it. Tests are exempt.
@@ -15,26 +15,17 @@ use crate::steps::Failure;
 /// The folders that contain crates.
 const FOLDERS: [&str; 4] = ["apps", "bench", "crates", "xtask"];
 
-/// The crate whose folders form a stack.
-const STACKED: &str = "crates/conflux/src";
-
-/// The layers, from top to bottom. Each may only import from those listed after it.
-const STACK: [&str; 15] = [
-    "lib.rs",
-    "api",
-    "node",
-    "archive",
-    "replica",
-    "raft",
-    "calls",
-    "identity.rs",
-    "message.rs",
-    "stop.rs",
-    "member.rs",
-    "wire",
-    "channel",
-    "disk",
-    "base",
+/// The folders and top-level files of each large crate, from top to bottom. Each may import only from those after it.
+const STACKS: [(&str, &str); 6] = [
+    ("crates/cli/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
+    (
+        "crates/conflux/src",
+        "lib.rs api node archive replica raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
+    ),
+    ("crates/core/src", "lib.rs after.rs leader state log api value reflect base"),
+    ("crates/http/src", "lib.rs startup.rs router.rs embed.rs handlers auth context server config client protocol"),
+    ("crates/script/src", "lib.rs container.rs state.rs check runtime source draft world tree base"),
+    ("crates/sim/src", "lib.rs simulation.rs shrink.rs run.rs actors cluster check record trace subject plan base"),
 ];
 
 /// The imported names, by importing and imported file.
@@ -49,8 +40,10 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             let (imports, name) =
                 (modules.imports(), source.strip_prefix(root).unwrap_or(&source).display().to_string());
             found.extend(circles(&imports).into_iter().map(|arrows| format!("a circle in {name}:\n{arrows}")));
-            if name == STACKED {
-                found.extend(upward(&imports).into_iter().map(|arrow| format!("an upward import in {name}:\n{arrow}")));
+            if let Some((_, stack)) = STACKS.iter().find(|(source, _)| *source == name) {
+                found.extend(
+                    upward(&imports, stack).into_iter().map(|arrow| format!("an upward import in {name}:\n{arrow}")),
+                );
             }
         }
     }
@@ -372,8 +365,8 @@ fn circles(imports: &Imports) -> Vec<String> {
 }
 
 /// Describes the imports from a higher layer of the stack.
-fn upward(imports: &Imports) -> Vec<String> {
-    let place = |file: &str| STACK.iter().position(|entry| *entry == file.split('/').next().unwrap_or_default());
+fn upward(imports: &Imports, stack: &str) -> Vec<String> {
+    let place = |file: &str| stack.split(' ').position(|entry| entry == file.split('/').next().unwrap_or_default());
     let is_upward = |from: &str, to: &str| match (place(from), place(to)) {
         (Some(from), Some(to)) => to < from,
         // A new file or folder must be added to `STACK`.
@@ -439,7 +432,7 @@ mod tests {
     fn an_import_from_above_names_both_files() {
         let files =
             [("", "mod base; mod node;"), ("base", ""), ("base::watch", "use crate::node::core::Core;"), ("node", "")];
-        let found = upward(&imports(&[&files[..], &[("node::core", "pub struct Core;")]].concat()));
+        let found = upward(&imports(&[&files[..], &[("node::core", "pub struct Core;")]].concat()), "node base");
         assert_eq!(found, ["  base/watch.rs imports from node/core.rs: Core"]);
     }
 }

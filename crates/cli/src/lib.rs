@@ -30,63 +30,15 @@
 //! and `counter bench --call 'add 1'` measures performance. `counter node` runs one node of a cluster, and commands
 //! such as `counter perform add 1` and `counter state` send requests to it.
 
-mod answer;
-mod arguments;
-#[cfg(feature = "bench")]
-mod bench;
-mod bundle;
-mod carried_script;
-mod changed;
-mod channel;
-mod check;
-mod cluster;
-mod command;
-mod dev;
-mod dev_http;
-mod edits;
-mod exit;
-mod factory;
-mod ground;
-mod http_server;
-mod init;
+mod app;
+mod args;
+mod commands;
+mod container;
+mod incident;
 mod input;
-mod interrupt;
-mod invariant;
-mod line;
-mod log;
-mod names;
-mod new_file;
-mod node;
-mod output;
-mod pace;
-mod panics;
-mod paths;
-mod printer;
-mod progress;
-mod prompt;
-mod recover;
-mod regression;
-#[cfg(feature = "relay")]
-mod relay;
-mod remote;
-mod replay;
-mod report;
-mod session;
-mod shell;
-mod signals;
-#[cfg(feature = "sim")]
-mod sim;
-mod table;
-mod terminal;
-mod text;
-mod timing;
-mod tls;
-mod upgrade;
-mod usage;
-mod values;
-
-#[cfg(test)]
-mod words;
+mod local_cluster;
+mod process;
+mod ui;
 
 use std::ffi::OsStr;
 use std::future::Future;
@@ -98,24 +50,27 @@ use clap::error::ErrorKind;
 use conflux_core::Container;
 use conflux_core::snapshot::carries_code;
 
-use crate::arguments::{OwnCommand, OwnProgram, Program, ProgramCommand, ReplayOptions, TlsCommand};
+use crate::app::{OwnCommand, OwnProgram, Program, ProgramCommand, TlsCommand};
 #[cfg(feature = "bench")]
-use crate::bench::{Counter, options::BenchOptions};
-use crate::edits::Edits;
-use crate::exit::Refusal;
-use crate::factory::{Factory, ScriptFactory, SharedFactory};
-use crate::invariant::Guarding;
-use crate::node::Settings;
-use crate::output::tell;
-use crate::replay::Found;
-use crate::shell::quoted_path;
+use crate::commands::bench::Counter;
+#[cfg(feature = "bench")]
+use crate::commands::bench::args::BenchOptions;
+use crate::commands::dev::hot_reload::Edits;
+use crate::commands::node::Settings;
+use crate::container::factory::{Factory, ScriptFactory, SharedFactory};
+use crate::container::invariant::Guarding;
+use crate::incident::args::ReplayOptions;
+use crate::incident::replay::Found;
+use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
+use crate::ui::quote::quoted_path;
 
-pub use crate::exit::Exit;
+pub use crate::ui::exit::Exit;
 
 /// Fuzzing hook: parses the text of a `node` configuration file and returns the settings or the error as text.
 #[doc(hidden)]
 pub fn read_config(text: &str) -> Result<String, String> {
-    node::of_text(text)
+    commands::node::of_text(text)
 }
 
 /// Runs the `conflux` program, for containers written in JavaScript.
@@ -126,27 +81,27 @@ pub fn program() -> ExitCode {
         ProgramCommand::Dev { app, no_check, watch, options } => {
             let factory = ScriptFactory::load(&app, !no_check)?;
             let edits = watch.then(|| Edits::watch(&app, !no_check, &factory));
-            block_on(None, dev::run(factory, options, edits))
+            block_on(None, commands::dev::run(factory, options, edits))
         }
         ProgramCommand::Node { app, arguments } => {
             let settings = Settings::of(app, *arguments)?;
             let app = settings.app.as_deref().ok_or_else(|| {
                 Refusal::new("no container given: use conflux node APP.js, or set app = \"APP.js\" in conflux.toml")
             })?;
-            block_on(None, node::run(ScriptFactory::load(app, false)?.for_nodes()?, settings))
+            block_on(None, commands::node::run(ScriptFactory::load(app, false)?.for_nodes()?, settings))
         }
-        ProgramCommand::Upgrade(options) => upgrade::run(&name, &options),
+        ProgramCommand::Upgrade(options) => commands::remote::upgrade::run(&name, &options),
         ProgramCommand::Recover { app, arguments } => {
-            recover::recover(&ScriptFactory::load(&app, false)?.for_nodes()?, &arguments)
+            commands::recover::recover(&ScriptFactory::load(&app, false)?.for_nodes()?, &arguments)
         }
         ProgramCommand::Restore { options, app } => {
             if options.changed && app.is_none() {
                 return Err(Refusal::new("--changed needs the new script: conflux restore FILE APP.js --changed"));
             }
-            recover::restore(&ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
+            commands::recover::restore(&ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
         }
         ProgramCommand::Replay { options, app } => {
-            let incident = replay::read(&options.file)?;
+            let incident = incident::replay::read(&options.file)?;
             let carries_code =
                 incident.incident.snapshot.as_ref().is_some_and(|snapshot| carries_code(&snapshot.store));
             let factory = ScriptFactory::named(app.as_deref())?;
@@ -158,19 +113,19 @@ pub fn program() -> ExitCode {
             replayed(factory, incident, options, &check)
         }
         // `check` replaces the container's own development check, and can report line numbers.
-        ProgramCommand::Check { app, options } => check::run(&ScriptFactory::advising(&app)?, &options.files),
-        ProgramCommand::Remote(command) => remote::run(&name, command),
-        ProgramCommand::Init { directory, react } => init::run(&directory, react),
+        ProgramCommand::Check { app, options } => commands::check::run(&ScriptFactory::advising(&app)?, &options.files),
+        ProgramCommand::Remote(command) => commands::remote::run(&name, command),
+        ProgramCommand::Init { directory, react } => commands::init::run(&directory, react),
         ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {
-            tls::init(&directory, &names, days)
+            commands::tls::init(&directory, &names, days)
         }
         #[cfg(feature = "relay")]
         ProgramCommand::Relay { listen, token_file, insecure } => {
-            block_on(None, relay::run(&listen, token_file.as_deref(), insecure))
+            block_on(None, commands::relay::run(&listen, token_file.as_deref(), insecure))
         }
         #[cfg(feature = "sim")]
         ProgramCommand::Sim { app, options } => {
-            sim::run_script(&app, options, &format!("{name} sim {}", quoted_path(&app)))
+            commands::sim::run_script(&app, options, &format!("{name} sim {}", quoted_path(&app)))
         }
         #[cfg(feature = "bench")]
         ProgramCommand::Bench { app: Some(app), call: Some(call), options } => {
@@ -190,18 +145,18 @@ pub fn main<C: Container>(container: C) -> ExitCode {
     let name = own_name(std::env::args_os().next().as_deref());
     let factory = SharedFactory::new(container, name.clone());
     run(&name, |program: OwnProgram| match program.command {
-        OwnCommand::Dev { options } => block_on(None, dev::run(Guarding::new(factory), options, None)),
-        OwnCommand::Node { arguments } => block_on(None, node::run(factory, Settings::of(None, *arguments)?)),
-        OwnCommand::Recover { arguments } => recover::recover(&factory, &arguments),
-        OwnCommand::Restore { options } => recover::restore(&factory, &options),
+        OwnCommand::Dev { options } => block_on(None, commands::dev::run(Guarding::new(factory), options, None)),
+        OwnCommand::Node { arguments } => block_on(None, commands::node::run(factory, Settings::of(None, *arguments)?)),
+        OwnCommand::Recover { arguments } => commands::recover::recover(&factory, &arguments),
+        OwnCommand::Restore { options } => commands::recover::restore(&factory, &options),
         OwnCommand::Replay { options } => {
-            replayed(factory, replay::read(&options.file)?, options, &format!("{name} check"))
+            replayed(factory, incident::replay::read(&options.file)?, options, &format!("{name} check"))
         }
-        OwnCommand::Check { options } => check::run(&factory, &options.files),
-        OwnCommand::Upgrade(how) => upgrade::run_own(&name, &how),
-        OwnCommand::Remote(command) => remote::run(&name, command),
+        OwnCommand::Check { options } => commands::check::run(&factory, &options.files),
+        OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
+        OwnCommand::Remote(command) => commands::remote::run(&name, command),
         #[cfg(feature = "sim")]
-        OwnCommand::Sim { options } => sim::run(factory, options, None, |_| false, &format!("{name} sim")),
+        OwnCommand::Sim { options } => commands::sim::run(factory, options, None, |_| false, &format!("{name} sim")),
         #[cfg(feature = "bench")]
         OwnCommand::Bench { call, options } => measure(factory, &call, options),
     })
@@ -209,10 +164,10 @@ pub fn main<C: Container>(container: C) -> ExitCode {
 
 /// Parses the command line, runs the command and prints any error.
 fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> ExitCode {
-    signals::prepare();
-    log::to_stderr();
-    panics::place();
-    let done = match paths::parsed_from(std::env::args_os()) {
+    process::signals::prepare();
+    ui::log::to_stderr();
+    process::panic_hook::place();
+    let done = match args::paths::parsed_from(std::env::args_os()) {
         Ok(program) => work(program),
         // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => {
@@ -225,7 +180,7 @@ fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> 
         Err(error) => {
             let given: Vec<String> =
                 std::env::args_os().skip(1).map(|given| given.to_string_lossy().into_owned()).collect();
-            Err(Refusal::new(usage::told::<P>(&error, name, &given)))
+            Err(Refusal::new(args::usage::told::<P>(&error, name, &given)))
         }
     };
     let exit = done.unwrap_or_else(|refusal| {
@@ -240,14 +195,14 @@ fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> 
 /// Replays an incident or writes a test from it. `check` is the command that runs a test, without the file name.
 fn replayed<F: Factory>(factory: F, incident: Found, options: ReplayOptions, check: &str) -> Result<Exit, Refusal> {
     match &options.test {
-        Some(directory) => regression::write(&factory, &incident, &options, directory, check),
-        None => block_on(None, replay::run(factory, incident, options)),
+        Some(directory) => incident::regression::write(&factory, &incident, &options, directory, check),
+        None => block_on(None, incident::replay::run(factory, incident, options)),
     }
 }
 
 #[cfg(feature = "bench")]
 fn measure<F: Factory>(factory: F, call: &str, options: BenchOptions) -> Result<Exit, Refusal> {
-    block_on(options.threads, bench::run(factory, call, options))
+    block_on(options.threads, commands::bench::run(factory, call, options))
 }
 
 /// Runs `work` on a new runtime with `threads` threads, by default one per core.

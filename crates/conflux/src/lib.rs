@@ -117,7 +117,7 @@ pub use archive::{incident, observe};
 #[doc(hidden)]
 pub use base::pem;
 pub use base::{address, options, process, secret, text_file};
-pub use node::{metrics, status};
+pub use node::health::{metrics, status};
 
 pub use conflux_core::*;
 
@@ -145,10 +145,10 @@ pub use disk::{Disk, FileDisk, MemoryDisk};
 pub use incident::Incident;
 pub use json::{JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal};
 pub use metrics::Metrics;
-pub use node::copies::{CompactError, Compacted, TakeError};
-pub use node::members::{MemberError, MemberStatus};
-pub use node::reads::ReadError;
-pub use node::upgrades::UpgradeError;
+pub use node::export::{CompactError, Compacted, TakeError};
+pub use node::membership::reconfigure::{MemberError, MemberStatus};
+pub use node::read::ReadError;
+pub use node::upgrade::UpgradeError;
 pub use raft::seed_thread;
 pub use replica::subscription::{Change, Event, Guard, Subscription};
 pub use status::{Role, Status, StatusWatch};

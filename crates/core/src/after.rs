@@ -7,17 +7,17 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
-use crate::call::CallError;
-use crate::container::{Container, sampled};
-use crate::context::{Context, Random};
-use crate::digest::Digest;
-use crate::edition;
-use crate::failure::Failure;
-use crate::panics;
-use crate::payload::Payload;
-use crate::payload_error::PayloadError;
-use crate::shape::Shape;
-use crate::wake::Wake;
+use crate::api::container::{Container, sampled};
+use crate::api::wake::Wake;
+use crate::base::context::{Context, Random};
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::panics;
+use crate::base::payload_error::PayloadError;
+use crate::log::edition;
+use crate::reflect::call::CallError;
+use crate::reflect::shape::Shape;
+use crate::value::payload::Payload;
 
 /// The number of random values per type used to check that the new version can decode them.
 const SAMPLES: u64 = 256;

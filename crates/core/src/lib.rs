@@ -37,83 +37,76 @@
 //! ```
 
 pub mod after;
-pub mod batch;
-// Public only for the other conflux crates.
+mod api;
+mod base;
+mod leader;
+mod log;
+mod reflect;
+mod state;
+mod value;
+
+pub use api::container;
+pub use api::reject;
+pub use api::shared;
+pub use api::wake;
 #[doc(hidden)]
-pub mod bugs;
-pub mod call;
-mod chosen;
-pub mod codec;
-pub mod container;
-pub mod context;
-pub mod difference;
-pub mod digest;
-pub mod digits;
-pub mod edition;
-mod failure;
-pub mod fork;
+pub use base::bugs;
+pub use base::codec;
+pub use base::context;
+pub use base::digest;
+pub use base::digits;
+pub use base::ids;
+pub use base::long;
+pub use base::panics;
+pub use base::text;
+pub use leader::fork;
+pub use log::batch;
+pub use log::edition;
+pub use log::level;
+pub use log::roster;
+pub use log::shared_action;
+pub use reflect::call;
+pub use reflect::shape;
+pub use state::history;
+pub use state::outcome;
+pub use state::session;
+pub use state::snapshot;
+pub use state::store;
+pub use value::difference;
+#[doc(hidden)]
+pub use value::json_patch;
+pub use value::payload;
+// Public only for the other conflux crates.
 
 /// Compatibility module for the former name of `SharedAction`.
 pub mod held {
     /// Deprecated alias of `SharedAction`.
     #[deprecated(note = "it is called `SharedAction`")]
-    pub type Held<A> = crate::shared_action::SharedAction<A>;
+    pub type Held<A> = crate::log::shared_action::SharedAction<A>;
 }
 
-mod hashing;
-pub mod history;
-pub mod ids;
-#[doc(hidden)]
-pub mod json_patch;
-pub mod level;
-mod levels;
-pub mod long;
-mod look_ahead;
-mod message_pack;
-mod nesting;
-mod nil;
-pub mod outcome;
-pub mod panics;
-pub mod payload;
-mod payload_error;
-mod random;
-pub mod reject;
-pub mod roster;
-mod sample;
-pub mod session;
-pub mod shape;
-pub mod shared;
-pub mod shared_action;
-pub mod snapshot;
-mod stack;
-pub mod store;
-pub mod text;
-mod upgrade;
-pub mod wake;
-mod walker;
-
 pub use after::After;
-pub use batch::{Batch, BatchError, ChosenId, Header, Record, Verdict};
-pub use call::CallError;
-pub use container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
-pub use context::{Context, Origin, Random, Stamps};
-pub use digest::Digest;
-pub use edition::{Edition, Upgrade};
-pub use fork::{FirstTries, Fork, Request, Retention};
+pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
+pub use api::reject::{Never, Reject};
+pub use api::wake::Wake;
+pub use base::context::{Context, Origin, Random, Stamps};
+pub use base::digest::Digest;
+pub use base::ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};
+pub use base::random::RandomKey;
 #[allow(deprecated)]
 pub use held::Held;
-pub use history::{History, Owed};
-pub use ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};
-pub use level::{Addendum, FORMAT_LEVEL};
-pub use look_ahead::next_wake;
-pub use outcome::Outcome;
-pub use payload::{Payload, PayloadError};
-pub use random::RandomKey;
-pub use reject::{Never, Reject};
-pub use roster::{Roster, RosterChange, RosterError};
-pub use session::{Corrupt, Found, Session, Sessions};
-pub use shape::Shape;
-pub use shared_action::SharedAction;
-pub use snapshot::{Origins, RestoreError};
-pub use store::{Applied, Changes, Code, Committed, Halt, Store};
-pub use wake::Wake;
+pub use leader::fork::{FirstTries, Fork, Request, Retention};
+pub use leader::next_wake::next_wake;
+pub use log::batch::{Batch, BatchError, ChosenId, Header, Record, Verdict};
+pub use log::edition::{Edition, Upgrade};
+pub use log::level::{Addendum, FORMAT_LEVEL};
+pub use log::roster::{Roster, RosterChange, RosterError};
+pub use log::shared_action::SharedAction;
+pub use reflect::call::CallError;
+pub use reflect::shape::Shape;
+pub use state::history::{History, Owed};
+pub use state::outcome::Outcome;
+pub use state::session::{Corrupt, Found, Session, Sessions};
+pub use state::snapshot::{Origins, RestoreError};
+pub use state::store::{Applied, Changes, Code, Committed, Halt, Store};
+pub use value::payload::{Payload, PayloadError};

@@ -74,58 +74,31 @@
 //! pool and shared among concurrent readers. Each subscriber holds a connection, and the node runs the reducer once
 //! more for each subscriber.
 
-mod answer;
-mod blocking;
-mod body;
+mod auth;
 pub mod client;
-mod cluster;
-mod counters;
-mod editions;
-mod event_id;
-mod feed;
-mod follow;
-mod followed;
-mod front;
-mod guard;
-mod head;
+mod config;
+mod context;
+mod embed;
+mod handlers;
+mod protocol;
+mod router;
+mod server;
+mod startup;
+
 #[doc(hidden)]
-pub mod json;
-mod metrics;
-mod opening;
-mod options;
-mod own;
-mod pages;
-mod perform;
-mod places;
-mod read;
-mod refusals;
-mod report;
+pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
+pub use protocol::json;
 #[doc(hidden)]
-pub mod resources;
-mod routes;
-mod serve;
-mod shown;
-mod stall;
-mod subscribe;
-mod tokens;
+pub use server::resources;
 
-pub use event_id::{EventId, EventIdError};
-pub use guard::guard;
-pub use metrics::metrics_text;
-pub use opening::Opening;
-pub use options::{Access, Cors, Limits, MoreMetrics, Options};
-pub use own::{performed, status_of};
-pub use pages::{with_pages, with_pages_except};
-pub use report::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
-pub use routes::router;
-pub use serve::{ServeError, serve};
-pub use tokens::{Role, TokenError, Tokens};
-
-/// The OpenAPI 3.1 description of the routes of [`router`].
-pub const OPENAPI: &str = include_str!("../openapi.json");
-
-/// The client for browsers and Node: an ES module without dependencies.
-pub const CLIENT_JS: &str = include_str!("../client.js");
-
-/// A Redux store that follows a cluster: an ES module that needs only the client beside it.
-pub const STORE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/store.js"));
+pub use auth::guard::guard;
+pub use config::options::{Access, Cors, Limits, MoreMetrics, Options};
+pub use config::tokens::{Role, TokenError, Tokens};
+pub use embed::{performed, status_of};
+pub use handlers::metrics::metrics_text;
+pub use handlers::static_files::{with_pages, with_pages_except};
+pub use protocol::event_id::{EventId, EventIdError};
+pub use protocol::status::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
+pub use router::router;
+pub use server::{ServeError, serve};
+pub use startup::Opening;

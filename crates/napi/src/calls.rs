@@ -11,8 +11,8 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::container::JsContainer;
+use crate::notifier::Teller;
 use crate::outcome;
-use crate::teller::Teller;
 
 /// The maximum number of answers in one job.
 const ANSWERS_MAX: usize = 1024;

@@ -12,8 +12,8 @@ use conflux::{
 use conflux_script::{Action, Method};
 use serde_json::Value;
 
+use crate::job_queue::Ended;
 use crate::program::{Edition, Program};
-use crate::queue::Ended;
 use crate::state::JsState;
 
 /// One edition of a container whose functions are closures of the application.

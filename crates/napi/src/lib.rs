@@ -21,12 +21,12 @@
 
 mod calls;
 mod container;
-mod description;
+mod exports;
+mod job_queue;
+mod notifier;
+mod options;
 mod outcome;
 mod program;
-mod questions;
-mod queue;
-mod realm;
 mod recovery;
+mod requests;
 mod state;
-mod teller;

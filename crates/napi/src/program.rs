@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conflux::{Digest, Failure};
 use serde::Deserialize;
 
-use crate::queue::Queue;
+use crate::job_queue::Queue;
 
 /// The container's part of a node's options.
 #[derive(Deserialize)]

@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::container::JsContainer;
-use crate::description::file_disk;
+use crate::job_queue::Queue;
+use crate::options::file_disk;
 use crate::program::{Program, ProgramOptions};
-use crate::queue::Queue;
 
 /// The options of `conflux.restore` and `conflux.recover`, after validation by `recovery.js`.
 #[derive(Deserialize)]

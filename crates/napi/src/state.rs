@@ -7,7 +7,7 @@ use conflux::json_patch::PATCH_BYTES_MAX;
 use conflux::{CallError, Digest, Payload, PayloadError};
 use serde_json::Value;
 
-use crate::queue::Queue;
+use crate::job_queue::Queue;
 
 /// A handle that keeps a state alive in JavaScript. States are immutable, so clones share the same one.
 #[derive(Clone)]

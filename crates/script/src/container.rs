@@ -11,16 +11,16 @@ use conflux_core::{
 };
 use serde_json::Value;
 
-use crate::call::{Action, Method};
+use crate::base::call::{Action, Method};
+use crate::base::error::ScriptError;
+use crate::base::finding::Report;
+use crate::base::options::Options;
 use crate::check::Check;
-use crate::engine::{Broken, Engine, Pace};
-use crate::error::ScriptError;
-use crate::host::{Purpose, Streams};
-use crate::options::Options;
-use crate::report::Report;
-use crate::rules::RULES;
-use crate::script::placed;
-use crate::sources::{Sources, supported};
+use crate::runtime::exports::placed;
+use crate::runtime::host::{Purpose, Streams};
+use crate::runtime::shared_heap::{Broken, Engine, Pace};
+use crate::source::semantics_version::RULES;
+use crate::source::{Sources, supported};
 use crate::state::ScriptState;
 use crate::tree::{self, Tree};
 

@@ -41,42 +41,21 @@
 //! The available recursion depth and memory differ between machines, so a call that reaches either limit fails even
 //! if it catches the error. Pending jobs never run, so nothing happens after a method or reducer has returned.
 
-mod accessors;
-mod allowance;
-mod argument;
-mod batch;
-mod call;
+mod base;
 mod check;
 mod container;
 mod draft;
-mod engine;
-mod error;
-mod explain;
-mod heap;
-mod host;
-mod json;
-mod line_table;
-mod load;
-mod math;
-mod memory;
-mod options;
-mod place;
-mod powers;
-mod report;
-mod rules;
-mod script;
-mod sources;
-mod spread;
+mod runtime;
+mod source;
 mod state;
 mod tree;
-mod watch;
 mod world;
 
-pub use call::{Action, Method};
+pub use base::call::{Action, Method};
+pub use base::error::ScriptError;
+pub use base::finding::{Finding, Report};
+pub use base::options::Options;
 pub use conflux_core::difference::{Difference, paths_that_differ};
 pub use container::ScriptContainer;
-pub use error::ScriptError;
-pub use options::Options;
-pub use report::{Finding, Report};
-pub use script::went_over_a_limit;
+pub use runtime::exports::went_over_a_limit;
 pub use state::ScriptState;

@@ -66,54 +66,35 @@
 //! [`FileDisk`](conflux::FileDisk) on [`SimulatedFiles`](conflux::disk::SimulatedFiles), and its channel is a
 //! [`MemoryChannel`](conflux::MemoryChannel). No compiler flag is needed.
 
-mod breaker;
-mod callers;
+mod actors;
+mod base;
 mod check;
-mod disk;
-mod disk_watch;
-mod drawing;
-mod fault;
-mod history;
-mod lane;
-mod listeners;
-mod logs;
-mod names;
-mod observed;
-mod opening;
-mod program;
+mod cluster;
+#[cfg(test)]
+mod external_checkers;
+mod plan;
 mod record;
 mod run;
-mod schedule;
-#[cfg(test)]
-mod second_opinion;
 mod shrink;
 mod simulation;
-mod slot;
 mod subject;
-mod tally;
 #[cfg(test)]
 mod tests;
 mod trace;
-mod upgrades;
-mod view;
-mod weather;
-mod words;
-mod world;
-mod wrong;
 
 use std::sync::Arc;
 
 use conflux::Container;
 
-pub use fault::{Fault, FaultKind};
-pub use history::Failures;
-pub use names::NODES_MAX;
+pub use base::names::NODES_MAX;
+pub use base::violation::{Promise, Wrong};
+pub use cluster::history::Failures;
+pub use plan::fault::{Fault, FaultKind};
+pub use plan::schedule::{Ask, Deed, Kept, Numbers, Schedule, Settings, Timed, Wanted};
 pub use run::{Looked, Run};
-pub use schedule::{Ask, Deed, Kept, Numbers, Schedule, Settings, Timed, Wanted};
 pub use simulation::{AGAIN, Broken, Failed, Passed, Progress, Simulation};
-pub use tally::Tally;
+pub use trace::counters::Tally;
 pub use trace::log;
-pub use wrong::{Promise, Wrong};
 
 use subject::Subject;
 

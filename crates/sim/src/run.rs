@@ -10,27 +10,27 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::breaker;
-use crate::callers;
+use crate::actors::callers;
+use crate::actors::nemesis;
+use crate::actors::operator;
+use crate::actors::subscribers;
+use crate::base::display;
+use crate::base::names::{name, number};
+use crate::base::random::chance;
+use crate::base::violation::{Promise, Wrong};
 use crate::check::{
     BACK_WITHIN, Stand, WITHIN, all_answered, denied_and_done, has_its_part, heard_all, is_on_time, is_one, kept_pace,
     no_panic, out_of_order, stuck,
 };
-use crate::drawing::chance;
-use crate::history::Failures;
-use crate::lane::Lane;
-use crate::listeners;
-use crate::names::{name, number};
-use crate::record::Claim;
-use crate::schedule::{Schedule, TAGS_AT_THE_END};
+use crate::cluster::World;
+use crate::cluster::history::Failures;
+use crate::cluster::network::distance;
+use crate::plan::schedule::{Schedule, TAGS_AT_THE_END};
+use crate::record::observations::Claim;
 use crate::subject::Subject;
-use crate::tally::Tally;
 use crate::trace::Trace;
-use crate::upgrades;
-use crate::weather::distance;
-use crate::words;
-use crate::world::World;
-use crate::wrong::{Promise, Wrong};
+use crate::trace::counters::Tally;
+use crate::trace::lane::Lane;
 
 /// The time that the slowest subscriber needs to receive an action once the faults have ended.
 const HEARD_WITHIN: Duration = Duration::from_secs(6);
@@ -217,13 +217,13 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
             sleep(after).await;
             founding.open(node).await;
         });
-        tokio::spawn(listeners::listen(world.clone(), node, false, chance(&mut random, 30)));
+        tokio::spawn(subscribers::listen(world.clone(), node, false, chance(&mut random, 30)));
     }
-    tokio::spawn(listeners::listen(world.clone(), 0, true, chance(&mut random, 50)));
+    tokio::spawn(subscribers::listen(world.clone(), 0, true, chance(&mut random, 50)));
     let callers = tokio::spawn(callers::call_all(world.clone()));
-    tokio::spawn(breaker::break_all(world.clone()));
-    tokio::spawn(upgrades::raise_level(world.clone()));
-    let operator = tokio::spawn(upgrades::operate(world.clone()));
+    tokio::spawn(nemesis::break_all(world.clone()));
+    tokio::spawn(operator::raise_level(world.clone()));
+    let operator = tokio::spawn(operator::operate(world.clone()));
     tokio::select! {
         biased;
         () = world.alarm.notified() => return Ok(()),
@@ -270,7 +270,7 @@ async fn recover<C: Container>(
     let _ = callers.await;
     world.known().weather.clear();
     for node in world.open_nodes() {
-        if timeout(WITHIN, breaker::reseat(world, node)).await.is_err() {
+        if timeout(WITHIN, nemesis::reseat(world, node)).await.is_err() {
             let what = format!("{} does not become a voter again", name(node));
             return Err(stuck(&what, WITHIN, &how_they_are(world)));
         }
@@ -379,7 +379,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
         }
         is_one(name(at), shown, committed).map_err(|mut wrong| {
             let known = world.known();
-            let differs = words::difference(&state.state, &known.history.store().state().state);
+            let differs = display::difference(&state.state, &known.history.store().state().state);
             if let Some(differs) = differs {
                 wrong.what = format!("{}\n  its state | what is committed: {differs}", wrong.what);
             }
@@ -415,7 +415,7 @@ async fn serves<C: Container>(
     world: &Arc<World<C>>,
     at: usize,
     nth: u64,
-    node: &conflux::Node<crate::observed::Observed<C>>,
+    node: &conflux::Node<crate::subject::observed::Observed<C>>,
 ) -> bool {
     // The call must not depend on the preceding schedule, or each shrinking step would end with a different call.
     let number = 10_000 * at as u64 + nth;

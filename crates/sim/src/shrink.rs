@@ -1,6 +1,6 @@
 //! Shrinks a failing schedule to fewer nodes, faults and requests (delta debugging: Zeller and Hildebrandt, 2002).
 
-use crate::schedule::{Kept, Numbers, Schedule};
+use crate::plan::schedule::{Kept, Numbers, Schedule};
 
 /// The maximum number of runs while shrinking.
 const TRIES_MAX: usize = 300;

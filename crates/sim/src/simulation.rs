@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use conflux::{Container, Failure, Random};
 
-use crate::fault::FaultKind;
-use crate::history::Failures;
-use crate::names::NODES_MAX;
+use crate::base::display::counted;
+use crate::base::names::NODES_MAX;
+use crate::base::violation::Wrong;
+use crate::cluster::history::Failures;
+use crate::plan::fault::FaultKind;
+use crate::plan::schedule::{Kept, Schedule, TAGS_AT_THE_END, Wanted};
 use crate::run::{Looked, Run, run};
-use crate::schedule::{Kept, Schedule, TAGS_AT_THE_END, Wanted};
 use crate::shrink::shrink;
 use crate::subject::Subject;
-use crate::tally::Tally;
-use crate::words::counted;
-use crate::wrong::Wrong;
+use crate::trace::counters::Tally;
 
 /// The environment variable that selects one seed or part of its schedule: `17`, or `17;nodes=3;faults=0-3,7;asks=12`.
 pub const AGAIN: &str = "CONFLUX_SIM";

@@ -5,7 +5,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 
 /**
- * @typedef {object} NativeRealm what `crates/napi/src/realm.rs` has
+ * @typedef {object} NativeRealm what `crates/napi/src/exports.rs` has
  * @property {() => string | null} take
  * @property {() => string | null} wait
  * @property {(ticket: number, answer: string) => void} answer

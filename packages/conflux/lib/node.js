@@ -225,7 +225,7 @@ class ConfluxNode {
   #lastStream = 0
 
   /**
-   * @param {object | string} question as `questions.rs` reads it
+   * @param {object | string} question as `requests.rs` reads it
    * @param {(answer: any) => any} [read]
    */
   async #ask(question, read = (answer) => answer) {

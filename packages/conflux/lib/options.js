@@ -170,7 +170,7 @@ function describedChannel(channel) {
 }
 
 /**
- * What `description.rs` reads.
+ * What `options.rs` reads.
  *
  * @param {any} options
  * @param {object} program

@@ -16,7 +16,7 @@ use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
 use crate::node::core::Options;
 use crate::node::instance::Instance;
-use crate::node::meeting::Founders;
+use crate::node::membership::peers::Founders;
 use crate::raft::{Compaction, DiskImage, Unfit};
 use crate::stop::Stop;
 

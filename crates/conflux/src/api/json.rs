@@ -14,12 +14,12 @@ use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
 use crate::calls::cluster_time::ClusterTime;
-use crate::node::copies::{CompactError, Compacted, TakeError};
-use crate::node::members::{MemberError, MemberStatus};
-use crate::node::metrics::Metrics;
-use crate::node::reads::ReadError;
-use crate::node::status::Status;
-use crate::node::upgrades::UpgradeError;
+use crate::node::export::{CompactError, Compacted, TakeError};
+use crate::node::health::metrics::Metrics;
+use crate::node::health::status::Status;
+use crate::node::membership::reconfigure::{MemberError, MemberStatus};
+use crate::node::read::ReadError;
+use crate::node::upgrade::UpgradeError;
 
 /// Options for a perform through the JSON interface.
 #[derive(Clone, Debug, Default)]

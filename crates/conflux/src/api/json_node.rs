@@ -23,12 +23,12 @@ use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Done, Forgotten, Heard, PerformError, Performed, Prediction};
-use crate::node::copies::{CompactError, Compacted, TakeError};
-use crate::node::members::{MemberError, MemberStatus};
-use crate::node::metrics::Metrics;
-use crate::node::reads::ReadError;
-use crate::node::status::Status;
-use crate::node::upgrades::UpgradeError;
+use crate::node::export::{CompactError, Compacted, TakeError};
+use crate::node::health::metrics::Metrics;
+use crate::node::health::status::Status;
+use crate::node::membership::reconfigure::{MemberError, MemberStatus};
+use crate::node::read::ReadError;
+use crate::node::upgrade::UpgradeError;
 use crate::replica::subscription::Next;
 
 /// Converts a value to JSON, or to a placeholder if JSON cannot represent it.

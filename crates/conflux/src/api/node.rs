@@ -15,13 +15,13 @@ use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Performed, answer};
-use crate::node::copies::{CompactError, Compacted, TakeError};
 use crate::node::core::Core;
+use crate::node::export::{CompactError, Compacted, TakeError};
+use crate::node::health::metrics::Metrics;
+use crate::node::health::status::{Status, StatusWatch};
 use crate::node::instance::Instance;
-use crate::node::members::{MemberError, MemberStatus};
-use crate::node::metrics::Metrics;
-use crate::node::reads::ReadError;
-use crate::node::status::{Status, StatusWatch};
+use crate::node::membership::reconfigure::{MemberError, MemberStatus};
+use crate::node::read::ReadError;
 use crate::replica::local::Local;
 use crate::replica::subscription::{Actions, Event, Guard, Subscription};
 

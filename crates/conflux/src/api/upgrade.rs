@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use crate::api::node::Node;
 use crate::base::process;
 use crate::message::Source;
-use crate::node::reads::ReadError;
-use crate::node::upgrades::UpgradeError;
-use crate::node::upgrading::UpgradeWanted;
+use crate::node::read::ReadError;
+use crate::node::upgrade::UpgradeError;
+use crate::node::upgrade::request::UpgradeWanted;
 use crate::replica::fit;
 
 /// The edition to upgrade to, and the options for [`Node::upgrade`].

@@ -40,9 +40,9 @@ pub use self::simulated::{Keep, Losses, SimulatedFiles};
 /// Metrics of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskMetrics {
-    /// Duration of each log sync, in microseconds. Buckets: [`TIME_BOUNDS_US`](crate::node::metrics::TIME_BOUNDS_US).
+    /// Duration of each log sync, in microseconds. Buckets: [`TIME_BOUNDS_US`](crate::node::health::metrics::TIME_BOUNDS_US).
     pub sync_us: Distribution,
-    /// Number of changes in each write. Buckets: [`COUNT_BOUNDS`](crate::node::metrics::COUNT_BOUNDS).
+    /// Number of changes in each write. Buckets: [`COUNT_BOUNDS`](crate::node::health::metrics::COUNT_BOUNDS).
     pub group_changes: Distribution,
     /// Number of changes waiting to be written.
     pub changes_waiting: usize,

@@ -3,7 +3,7 @@
 use conflux::Index;
 use serde_json::{Map, Value};
 
-use crate::json;
+use crate::protocol::json;
 
 /// An error from a client request.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

@@ -10,7 +10,7 @@ use ureq::BodyReader;
 use ureq::http::StatusCode;
 
 use super::{ANSWER_BYTES_MAX, Answer, Backoff, Client, ClientError, ERROR_BYTES_MAX, Miss, miss, refusal};
-use crate::json;
+use crate::protocol::json;
 
 /// The read timeout of a subscription. By default, nodes send a keep-alive comment every 15 s.
 const SILENCE: Duration = Duration::from_secs(60);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::{Address, Backoff, Client, ClientError, Miss, Turn, answer_of, may_go_on, read_good};
-use crate::client::told_time::{FirstTry, Watch};
+use crate::client::cluster_clock::{FirstTry, Watch};
 
 #[derive(Deserialize)]
 struct Time {

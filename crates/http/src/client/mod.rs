@@ -18,14 +18,14 @@
 //! others. Every call carries a request id, so it takes effect only once, however often and wherever it is sent.
 
 mod address;
+mod call_state;
+mod cluster_clock;
 mod error;
 mod events;
-mod fate;
 mod first_try;
 mod perform;
 #[cfg(test)]
 mod tests;
-mod told_time;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -43,9 +43,9 @@ use ureq::http::{Response, StatusCode};
 use ureq::{Agent, Body, RequestBuilder};
 
 use self::address::{Address, escaped};
+use self::cluster_clock::ToldTime;
 use self::error::is_outcome;
-use self::told_time::ToldTime;
-use crate::report::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
+use crate::protocol::status::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
 
 pub use self::error::{ClientError, Refusal};
 pub use self::events::Events;
@@ -650,7 +650,7 @@ fn read_good<T: DeserializeOwned>(address: &Address, answer: &Answer) -> Result<
 }
 
 fn parse<T: DeserializeOwned>(address: &Address, body: &[u8]) -> Result<T, ClientError> {
-    crate::json::read(body).map_err(|error| ClientError::BadAnswer {
+    crate::protocol::json::read(body).map_err(|error| ClientError::BadAnswer {
         address: address.to_string(),
         problem: format!("unexpected response: {error}"),
     })

@@ -13,13 +13,13 @@ use ureq::http::StatusCode;
 
 use super::address::Address;
 use super::error::is_outcome;
-use super::fate::Fate;
 use super::first_try::untold;
-use super::told_time::FirstTry;
 use super::{
     Answer, Backoff, Client, ClientError, MARGIN, Miss, PerformOptions, Performed, Refusal, SHARE_MIN, Turn, answer_of,
     may_go_on, parse, read_good, share,
 };
+use crate::client::call_state::Fate;
+use crate::client::cluster_clock::FirstTry;
 
 /// The default timeout of a call. It matches the node's default.
 const PERFORM_TIME: Duration = Duration::from_secs(10);

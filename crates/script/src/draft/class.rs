@@ -9,8 +9,8 @@ use rquickjs::qjs::{
     self, JSAtom, JSClassDef, JSClassExoticMethods, JSContext, JSPropertyDescriptor, JSPropertyEnum, JSRuntime, JSValue,
 };
 
-use super::engine::{Engine, OwnedValue, Thrown};
-use super::parts::{Classes, View};
+use crate::draft::ffi::{Engine, OwnedValue, Thrown};
+use crate::draft::types::{Classes, View};
 
 static METHODS: JSClassExoticMethods = JSClassExoticMethods {
     get_own_property: Some(get_own_property),

@@ -1,6 +1,6 @@
 //! Looks up engine property names in trees.
 
-use super::engine::{Atom, Engine, Key, Thrown};
+use crate::draft::ffi::{Atom, Engine, Key, Thrown};
 use crate::tree::{Name, Tree};
 
 /// Returns the property or item of `tree` that `name` refers to.

@@ -1,7 +1,7 @@
 //! Property reads and writes on views.
 //!
 //! A view stores written values, and the views of nested objects and lists, as engine values alongside its tree.
-//! They are merged into the tree when the action ends (`settle.rs`), so a reducer that throws changes nothing. Only
+//! They are merged into the tree when the action ends (`finalize.rs`), so a reducer that throws changes nothing. Only
 //! adding or removing a key changes the view's own copy of the tree at once, because key order matters.
 //!
 //! Do not call into the engine while a view is mutably borrowed: the engine may collect garbage, which reads all
@@ -15,13 +15,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rquickjs::qjs;
 
-use super::advice::LARGE;
-use super::engine::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
-use super::lent::Lent;
 use super::lookup::{find, with_name};
-use super::origins::{Edit, Origins};
-use super::parts::{Account, Drafts, ENTRY_BYTES, Inner, VIEW_BYTES, View};
-use super::values::{Entry, Values, index};
+use crate::draft::access::Lent;
+use crate::draft::aliases::{Edit, Origins};
+use crate::draft::copy_lint::LARGE;
+use crate::draft::ffi::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
+use crate::draft::overlay::{Entry, Values, index};
+use crate::draft::types::{Account, Drafts, ENTRY_BYTES, Inner, VIEW_BYTES, View};
 use crate::tree::Tree;
 
 /// Property flags reported to the engine.
@@ -417,7 +417,7 @@ impl View {
             Key::Name(name) => String::from_utf8_lossy(name).into_owned(),
             Key::Symbol => "a symbol".into(),
         })?;
-        // `explain.rs` appends the advice for all such errors.
+        // `error_hints.rs` appends the advice for all such errors.
         Ok(format!("'{shown}' is read-only"))
     }
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::{Builder, Tree};
-use crate::json::{self, Made, Maker, Scalar};
+use crate::base::json::{self, Made, Maker, Scalar};
 
 /// Number of bytes that are buffered before a write.
 const PIECE: usize = 64 << 10;

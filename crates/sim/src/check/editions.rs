@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::program::EditionNumber;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::subject::program::EditionNumber;
 
 /// The operator's actions and their results.
 #[derive(Default)]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use conflux::observe::MemberId;
 
 use super::step::Step;
-use crate::logs::Noted;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::Noted;
 
 #[derive(Default)]
 pub(super) struct ElectionSafety {

@@ -3,8 +3,8 @@
 
 use conflux::{BatchId, CallNumber, Container, Decision, Index, Payload, SessionId, Verdict};
 
-use crate::observed::{Observed, Tagged, Trail};
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::subject::observed::{Observed, Tagged, Trail};
 
 /// One call of a batch, with its recorded verdict.
 pub(crate) struct Judged<'a, C: Container> {

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{Claim, Fate, Try};
-use crate::wrong::{Checked, Promise, Wrong, hold};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::record::observations::{Claim, Fate, Try};
 
 #[derive(Default)]
 pub(crate) struct ExactlyOnce {

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::record::{Claim, Fate};
-use crate::wrong::{Checked, Promise, Wrong, hold};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::record::observations::{Claim, Fate};
 
 /// The committed outcomes of calls with their indexes, by tag.
 pub(crate) type Fates = BTreeMap<u64, BTreeSet<(Fate, u64)>>;

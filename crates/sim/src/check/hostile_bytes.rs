@@ -4,7 +4,7 @@
 use conflux::Digest;
 use conflux::disk::EntryId;
 
-use crate::wrong::{Checked, Promise, Wrong, hold};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
 
 /// Checks that nothing panicked. `panics` holds the panic messages.
 pub(crate) fn no_panic(panics: &[String]) -> Checked {

@@ -2,8 +2,8 @@
 //! (Raft, figure 3). Checked when a member records that it is the leader.
 
 use super::step::Step;
-use crate::logs::Noted;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::Noted;
 
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Vote(vote) = step.noted else { return Ok(()) };

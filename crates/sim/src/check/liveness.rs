@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux::Role;
 
-use crate::wrong::{Checked, Promise, Wrong, hold};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
 
 /// The simulated time allowed for a node to regain its vote, and again for it to serve calls.
 pub(crate) const WITHIN: Duration = Duration::from_secs(20);

@@ -7,8 +7,8 @@ use conflux::Digest;
 use conflux::disk::EntryId;
 
 use super::step::Step;
-use crate::logs::Noted;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::Noted;
 
 #[derive(Default)]
 pub(super) struct LogMatching {

@@ -1,6 +1,8 @@
 //! The checkers, one per file. Checkers of Raft's properties inspect each disk change before it is made. Checkers of
 //! the promises compare what callers, readers and subscribers observe with the committed history.
 
+mod automatic_retry;
+mod disk_integrity;
 mod editions;
 mod election_safety;
 mod exact_validation;
@@ -10,7 +12,6 @@ mod hostile_bytes;
 mod leader_completeness;
 mod liveness;
 mod log_matching;
-mod nothing_by_hand;
 mod one_history;
 mod one_vote;
 mod order_of_indexes;
@@ -23,15 +24,15 @@ mod state_machine_safety;
 pub(crate) mod step;
 mod subscriptions;
 mod timers;
-mod whole_disks;
 
+pub(crate) use automatic_retry::{Given, all_answered, late, read_late, waited_out};
+pub(crate) use disk_integrity::reopened;
 pub(crate) use editions::Editions;
 pub(crate) use exact_validation::{Judged, comes_to_the_same, judged_on};
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
 pub(crate) use honest_answers::{Fates, answered, forgotten, stays_over, undecided};
 pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_asked};
 pub(crate) use liveness::{BACK_WITHIN, WITHIN, has_its_part, stopped, stuck};
-pub(crate) use nothing_by_hand::{Given, all_answered, late, read_late, waited_out};
 pub(crate) use one_history::{Stand, is_one, of_another_version, one_by_one};
 pub(crate) use order_of_indexes::kept;
 pub(crate) use provisional::provisional;
@@ -40,12 +41,11 @@ pub(crate) use real_time::in_real_time;
 pub(crate) use safe_membership::{SafeMembership, not_let_in};
 pub(crate) use subscriptions::{heard, heard_all};
 pub(crate) use timers::{is_on_time, kept_pace};
-pub(crate) use whole_disks::reopened;
 
 use conflux::observe::{MemberId, Vote};
 
+use crate::base::violation::Checked;
 use crate::check::step::Step;
-use crate::wrong::Checked;
 
 /// The checkers of Raft's properties, with their state.
 #[derive(Default)]

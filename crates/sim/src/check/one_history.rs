@@ -3,8 +3,8 @@
 
 use conflux::Digest;
 
-use crate::observed::Trail;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::subject::observed::Trail;
 
 /// A node's position: its index, its trail, and the digest of its state if known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

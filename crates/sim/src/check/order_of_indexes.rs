@@ -5,8 +5,8 @@ use conflux::disk::EntryId;
 use conflux::observe::MemberId;
 
 use super::step::Step;
-use crate::logs::{Log, Noted, Taken};
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::{Log, Noted, Taken};
 
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let (member, log) = (&step.member.0, step.log);

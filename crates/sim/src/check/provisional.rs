@@ -1,8 +1,8 @@
 //! Promise 8: the provisional state is the committed state plus every uncommitted action in that node's log, those of
 //! earlier leaders included.
 
-use crate::observed::Trail;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::subject::observed::Trail;
 
 /// Checks that the provisional state that a node shows is the one computed from its log.
 pub(crate) fn provisional(name: &str, shown: (u64, Trail), expected: (u64, Trail)) -> Checked {

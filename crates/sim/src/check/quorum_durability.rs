@@ -3,8 +3,8 @@
 //! from its own term, which commit earlier entries indirectly (Raft, 5.4.2).
 
 use super::step::Step;
-use crate::logs::{Line, Noted};
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::{Line, Noted};
 
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };

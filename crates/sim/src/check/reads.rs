@@ -2,8 +2,8 @@
 //! linearizable read is at least as new as anything reported before it began. Promise 1: the state at an index is the
 //! same on all nodes.
 
-use crate::observed::Trail;
-use crate::wrong::{Checked, Promise, Wrong, hold};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::subject::observed::Trail;
 
 /// Checks that the state a node shows is the committed state at that index.
 pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> Checked {

@@ -2,8 +2,8 @@
 //! started (Herlihy and Wing, "Linearizability", 1990). Effects are ordered by index, so tracking the highest reported
 //! index is enough.
 
-use crate::record::{Claim, Fate};
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::observations::{Claim, Fate};
 
 /// Checks the answer to an attempt that started at `began`. `told` is the highest index reported before the call's
 /// first attempt.

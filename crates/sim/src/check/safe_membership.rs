@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use conflux::observe::MemberId;
 
-use crate::logs::DiskNumber;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::DiskNumber;
 
 #[derive(Default)]
 pub(crate) struct SafeMembership {

@@ -2,8 +2,8 @@
 //! commit index before it applies entries. Up to that index, its log must match all others.
 
 use super::step::Step;
-use crate::logs::Noted;
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::disk_logs::Noted;
 
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };

@@ -2,7 +2,7 @@
 
 use conflux::observe::MemberId;
 
-use crate::logs::{Log, Logs, Noted};
+use crate::record::disk_logs::{Log, Logs, Noted};
 
 /// A change that is about to be made to a disk.
 pub(crate) struct Step<'a> {

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use crate::observed::Trail;
-use crate::record::{Heard, Listener};
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
+use crate::record::observations::{Heard, Listener};
+use crate::subject::observed::Trail;
 
 /// Checks one event. `actions` holds the tags of all committed actions, and `trails` all states including the initial
 /// one.

@@ -12,11 +12,11 @@ use conflux::{
 
 use super::exact_validation::Again;
 use super::*;
+use crate::base::violation::Promise;
 use crate::check::step::Step;
-use crate::logs::{Line, Log, Logs, Noted, Shelf, Taken, Voters};
-use crate::observed::{Observed, Tagged, Trail};
-use crate::record::{Claim, Fate, Heard, Listener, Try};
-use crate::wrong::Promise;
+use crate::record::disk_logs::{Line, Log, Logs, Noted, Shelf, Taken, Voters};
+use crate::record::observations::{Claim, Fate, Heard, Listener, Try};
+use crate::subject::observed::{Observed, Tagged, Trail};
 
 /// Asserts that `checked` is a violation of `promise`.
 #[track_caller]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::wrong::{Checked, hold};
+use crate::base::violation::{Checked, hold};
 
 /// The allowance for the delays of messages and disks.
 const SLACK: Duration = Duration::from_secs(1);

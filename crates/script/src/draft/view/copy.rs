@@ -1,11 +1,11 @@
 //! Shallow copies of views. A copy shares the identity of its nested objects with its source until they are
 //! replaced.
 
-use crate::draft::engine::{Atom, Engine, OwnedValue, Thrown};
-use crate::draft::lent::Lent;
-use crate::draft::origins::{Edit, Origin, Origins, before, places};
-use crate::draft::parts::{ENTRY_BYTES, Since, View};
-use crate::draft::values::{Entry, index};
+use crate::draft::access::Lent;
+use crate::draft::aliases::{Edit, Origin, Origins, before, places};
+use crate::draft::ffi::{Atom, Engine, OwnedValue, Thrown};
+use crate::draft::overlay::{Entry, index};
+use crate::draft::types::{ENTRY_BYTES, Since, View};
 use crate::tree::Tree;
 
 impl Since {

@@ -1,0 +1,7 @@
+//! Options and value parsers that several commands share.
+
+pub(crate) mod disk;
+pub(crate) mod paths;
+pub(crate) mod timing;
+pub(crate) mod usage;
+pub(crate) mod values;

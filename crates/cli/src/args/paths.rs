@@ -1,0 +1,119 @@
+//! The path parser shared by all command-line arguments and the configuration file.
+
+use std::path::{Component, Path, PathBuf};
+
+use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
+use clap::{Command, Parser};
+use conflux::secret;
+
+/// Options that name a secret file, or a file stored next to one.
+const OF_SECRETS: [&str; 6] = ["cluster-key-file", "room-token-file", "token-file", "tls-cert", "tls-key", "tls-ca"];
+
+/// Shell and Windows spellings of the home directory. They are not expanded in single quotes, in a file or in
+/// `--data=~/a`.
+const HOME: [&str; 6] = ["~", "$HOME", "${HOME}", "%USERPROFILE%", "$env:USERPROFILE", "%HOMEPATH%"];
+
+/// Resolves the path of an option relative to `base`. `option` is the option's hyphenated name.
+pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBuf, String> {
+    let plain = base.join(path);
+    if OF_SECRETS.contains(&option) && !plain.exists() && secret::is_in_place_of_name(path) {
+        return Err(secret::NOT_A_NAME.to_owned());
+    }
+    let mut parts = path.components();
+    let Some(Component::Normal(first)) = parts.next() else { return Ok(plain) };
+    let first = first.to_string_lossy();
+    // Versions without this expansion created a directory with the literal name, which may contain data.
+    if base.join(&*first).exists() {
+        return Ok(plain);
+    }
+    if HOME.contains(&&*first) {
+        return match std::env::home_dir() {
+            Some(home) => Ok(home.join(parts.as_path())),
+            None => Err(format!("{first} is the home directory, and HOME is not set: write the full path")),
+        };
+    }
+    let is_user = first.starts_with('~') && parts.next().is_some();
+    if is_user || is_variable(&first) {
+        return Err(format!("{first} is not expanded here: write the full path"));
+    }
+    Ok(plain)
+}
+
+/// Whether a path component is an unexpanded shell variable.
+fn is_variable(part: &str) -> bool {
+    let braces = part.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    let percent = part.strip_prefix('%').and_then(|rest| rest.strip_suffix('%'));
+    let name = braces.or(percent).or_else(|| part.strip_prefix("$env:")).or_else(|| part.strip_prefix('$'));
+    name.is_some_and(|name| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'))
+}
+
+pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
+    path_of("")
+}
+
+fn path_of(option: &str) -> impl TypedValueParser<Value = PathBuf> + use<> {
+    let option = option.to_owned();
+    PathBufValueParser::new().try_map(move |path| path_from(Path::new(""), &path, &option))
+}
+
+/// Applies this parser to every path argument of every subcommand.
+pub(crate) fn with_paths(command: Command) -> Command {
+    let of_path = ValueParser::from(PathBufValueParser::new()).type_id();
+    let command = command.mut_args(|argument| {
+        if argument.get_value_parser().type_id() != of_path {
+            return argument;
+        }
+        let reader = path_of(argument.get_long().unwrap_or_default());
+        argument.value_parser(reader)
+    });
+    command.mut_subcommands(with_paths)
+}
+
+/// Parses a command line whose first item is the program's name.
+pub(crate) fn parsed_from<P: Parser>(
+    line: impl IntoIterator<Item = impl Into<std::ffi::OsString> + Clone>,
+) -> Result<P, clap::Error> {
+    let mut command = with_paths(P::command());
+    let mut matches = command.try_get_matches_from_mut(line)?;
+    P::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::app::{Program, ProgramCommand, TlsCommand};
+
+    #[test]
+    fn a_word_for_the_home_directory_is_read_as_that() {
+        let home = std::env::home_dir().expect("whoever tests has one");
+        let read = |path: &str| path_from(Path::new("etc"), Path::new(path), "data");
+        for path in ["~/a/b", "$HOME/a/b", "${HOME}/a/b", "%USERPROFILE%/a/b"] {
+            assert_eq!(read(path), Ok(home.join("a/b")), "{path}");
+        }
+        assert_eq!(read("a/~"), Ok("etc/a/~".into()));
+        assert_eq!(read("/a"), Ok("/a".into()));
+        assert_eq!(read("~monday.backup"), Ok("etc/~monday.backup".into()));
+        for path in ["$DATA/a", "%DATA%", "~bob/a", "${X}/a"] {
+            assert!(read(path).expect_err("it is no path").ends_with("here: write the full path"), "{path}");
+        }
+    }
+
+    #[test]
+    fn all_commands_read_paths_alike() {
+        let home = std::env::home_dir().expect("whoever tests has one");
+        let read = |line: &[&str]| parsed_from::<Program>(line).expect("it is a command").command;
+        let ProgramCommand::Init { directory, .. } = read(&["conflux", "init", "$HOME/x"]) else {
+            panic!("it is init")
+        };
+        assert_eq!(directory, home.join("x"));
+        let ProgramCommand::Tls { command: TlsCommand::Init { directory, .. } } =
+            read(&["conflux", "tls", "init", "~/x", "--names", "a"])
+        else {
+            panic!("it is tls init")
+        };
+        assert_eq!(directory, home.join("x"));
+        let ProgramCommand::Dev { app, .. } = read(&["conflux", "dev", "~/x"]) else { panic!("it is dev") };
+        assert_eq!(app, home.join("x"));
+        assert!(parsed_from::<Program>(["conflux", "backup", "$NOWHERE/x"]).is_err());
+    }
+}

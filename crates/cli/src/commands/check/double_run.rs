@@ -1,0 +1,382 @@
+//! Runs each call twice: once in sequence, and again in a new container on a restored state.
+
+use std::fmt;
+
+use conflux_core::container::holds;
+use conflux_core::{
+    BatchContext, Call, CallError, CallNumber, Container, Decision, Digest, Failure, Incarnation, Index, Origin,
+    Payload, PayloadError, Reduction, SessionId, Stamps, next_wake,
+};
+use conflux_script::paths_that_differ;
+use serde_json::Value;
+
+use crate::container::factory::Factory;
+use crate::ui::exit::Refusal;
+use crate::ui::text::shortened;
+
+/// The number of initial calls that are each repeated in a new heap. State leaked by one call shows in the next.
+const ALONE: u64 = 128;
+
+/// The number of later calls that are repeated together, because a new heap is expensive.
+const STEPS_MAX: usize = 64;
+
+/// The number of throwaway calls that a new container runs before the checked ones. Without them, its hidden state
+/// would match that of a first container that was also new.
+const PRIMING: usize = 8;
+
+const PATHS_MAX: usize = 3;
+
+const SHOWN_CHARS: usize = 200;
+
+type State<F> = <<F as Factory>::Container as Container>::State;
+type Method<F> = <<F as Factory>::Container as Container>::Method;
+type Action<F> = <<F as Factory>::Container as Container>::Action;
+
+/// A container without a cluster, and the calls that have not been repeated yet.
+pub(crate) struct Trial<'a, F: Factory> {
+    factory: &'a F,
+    container: F::Container,
+    origin: Origin,
+    stamps: Stamps,
+    index: Index,
+    calls: u64,
+    state: State<F>,
+    /// The serialized state before the first of `steps`.
+    saved: Vec<u8>,
+    steps: Vec<Step<F>>,
+    differences: Vec<Difference>,
+    /// The invariant's last error, kept so that it is reported only once.
+    broken: Option<String>,
+    /// The same for `wake`.
+    wake_failure: Option<Failure>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Answered {
+    Action,
+    Nothing,
+    Rejected,
+    Failed(Failure),
+}
+
+/// A call and the result of its first run.
+struct Step<F: Factory> {
+    line: u64,
+    text: String,
+    method: Method<F>,
+    batch: BatchContext,
+    action: Option<Action<F>>,
+    state: State<F>,
+    digest: Digest,
+}
+
+/// A call that gave a different result when repeated, or that broke the invariant or `wake`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Difference {
+    /// The line number, or 0 for the initial state.
+    line: u64,
+    text: String,
+    container: String,
+    what: Parted,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Parted {
+    /// The method returned a different action.
+    Decision { first: String, again: String },
+    /// The reducer produced a different state.
+    State { action: String, paths: Vec<String> },
+    /// A call without an action changed the state.
+    Changed { paths: Vec<String> },
+    /// The second run failed.
+    Failed(Failure),
+    /// The resulting state violates the invariant, with this message.
+    Broken(String),
+    /// `wake` fails on the resulting state.
+    Wake(Failure),
+}
+
+impl Difference {
+    pub(crate) fn is_broken(&self) -> bool {
+        matches!(self.what, Parted::Broken(_))
+    }
+
+    pub(crate) fn is_of_wake(&self) -> bool {
+        matches!(self.what, Parted::Wake(_))
+    }
+}
+
+impl<'a, F: Factory> Trial<'a, F> {
+    pub(crate) fn new(factory: &'a F, container: F::Container) -> Result<Self, Refusal> {
+        let session = SessionId { node: "check".into(), incarnation: Incarnation(1), number: 1 };
+        let state = container.initial();
+        let mut saved = Vec::new();
+        container.save(&state, &mut saved).map_err(|error| unusable("the initial state", &error))?;
+        let mut trial = Trial {
+            factory,
+            container,
+            origin: Origin { session, number: CallNumber::FIRST },
+            stamps: Stamps::default(),
+            index: Index(0),
+            calls: 0,
+            state,
+            saved,
+            steps: Vec::new(),
+            differences: Vec::new(),
+            broken: None,
+            wake_failure: None,
+        };
+        trial.examine_state(0, "the initial state");
+        Ok(trial)
+    }
+
+    /// Runs the invariant and `wake` on the state. Reports each failure once.
+    fn examine_state(&mut self, line: u64, text: &str) {
+        let said = holds(&self.container, &self.state).err();
+        if let Some(said) = said.clone().filter(|_| self.broken != said) {
+            self.differ(line, text, Parted::Broken(said));
+        }
+        self.broken = said;
+        let failure = next_wake(&self.container, &self.state, self.stamps.elapsed).err();
+        if let Some(failure) = failure.clone().filter(|_| self.wake_failure != failure) {
+            self.differ(line, text, Parted::Wake(failure));
+        }
+        self.wake_failure = failure;
+    }
+
+    /// Runs a call. The outer error aborts the check; the inner one means that the call is invalid.
+    pub(crate) fn call(
+        &mut self,
+        line: u64,
+        text: String,
+        name: &str,
+        arguments: Vec<Value>,
+    ) -> Result<Result<Answered, CallError>, Refusal> {
+        let method = match self.container.method(name, arguments) {
+            Ok(method) => method,
+            Err(error) => return Ok(Err(error)),
+        };
+        self.calls += 1;
+        self.origin.number = CallNumber(self.calls);
+        // A fake clock keeps the check reproducible.
+        self.stamps.time_ms += 1;
+        self.stamps.elapsed += std::time::Duration::from_millis(1);
+        let batch = BatchContext { base: self.index, stamps: self.stamps, seed: self.calls };
+        let before = self.state.clone();
+        let call = Call { method: method.clone(), origin: self.origin.clone() };
+        let mut decided = self.container.decide_batch(&mut self.state, &batch, vec![call]);
+        let damaged = decided.damaged;
+        let decision = decided.decisions.pop().expect("a batch with a call decides at least one");
+        if damaged {
+            self.state = before.clone();
+        }
+        let (answered, action) = match decision {
+            Decision::Action(action) => (Answered::Action, Some(action)),
+            Decision::Nothing => (Answered::Nothing, None),
+            Decision::Rejected(_) => (Answered::Rejected, None),
+            // The caller reports the failure. There is nothing to compare.
+            Decision::Failed(failure) => return Ok(Ok(Answered::Failed(failure))),
+        };
+        let digest = digest(&self.state)?;
+        if action.is_some() {
+            self.index = self.index.next();
+            self.examine_state(line, &text);
+        } else if digest != self::digest(&before)? {
+            let paths = paths(&before, &self.state)?;
+            self.differ(line, &text, Parted::Changed { paths });
+        }
+        self.steps.push(Step { line, text, method, batch, action, state: self.state.clone(), digest });
+        if self.calls <= ALONE || self.steps.len() >= STEPS_MAX {
+            self.again()?;
+        }
+        Ok(Ok(answered))
+    }
+
+    /// Repeats the remaining calls.
+    pub(crate) fn finish(&mut self) -> Result<(), Refusal> {
+        self.again()
+    }
+
+    /// Returns the differences found since the last call.
+    pub(crate) fn take_differences(&mut self) -> Vec<Difference> {
+        std::mem::take(&mut self.differences)
+    }
+
+    fn again(&mut self) -> Result<(), Refusal> {
+        let fresh = self.factory.make()?;
+        let mut state = fresh.restore(&mut &*self.saved).map_err(|error| unusable("the saved state", &error))?;
+        let steps = std::mem::take(&mut self.steps);
+        for step in steps.iter().rev().take(PRIMING) {
+            let call = Call { method: step.method.clone(), origin: self.origin.clone() };
+            drop(fresh.decide_batch(&mut state.clone(), &step.batch, vec![call]));
+        }
+        for step in steps {
+            if let Some(parted) = self.step_again(&fresh, &mut state, &step)? {
+                self.differ(step.line, &step.text, parted);
+                // Later steps would only repeat this difference.
+                break;
+            }
+        }
+        self.saved.clear();
+        self.container.save(&self.state, &mut self.saved).map_err(|error| unusable("the state", &error))?;
+        Ok(())
+    }
+
+    fn step_again(
+        &self,
+        fresh: &F::Container,
+        state: &mut State<F>,
+        step: &Step<F>,
+    ) -> Result<Option<Parted>, Refusal> {
+        let Step { method, batch, action, .. } = step;
+        let mut decided_on = state.clone();
+        let call = Call { method: method.clone(), origin: self.origin.clone() };
+        let decision = fresh.decide_batch(&mut decided_on, batch, vec![call]).decisions.pop();
+        let again = match decision.expect("a batch with a call decides at least one") {
+            Decision::Action(action) => Some(action),
+            Decision::Nothing | Decision::Rejected(_) => None,
+            Decision::Failed(failure) => return Ok(Some(Parted::Failed(failure))),
+        };
+        let (first, again) = (shown(action.as_ref())?, shown(again.as_ref())?);
+        if first != again {
+            return Ok(Some(Parted::Decision { first, again }));
+        }
+        let Some(action) = action else { return Ok(None) };
+        // Followers reduce the decoded action, not the value that the method returned.
+        let mut bytes = Vec::new();
+        action.encode(&mut bytes).map_err(|error| unusable("the action", &error))?;
+        let action = <Action<F>>::decode(&bytes).map_err(|error| unusable("the action", &error))?;
+        let Origin { session, number } = &self.origin;
+        let reduction = Reduction { action: &action, index: batch.base.next(), nth: 0, session, number: *number };
+        if let Err(failure) = fresh.reduce_batch(state, batch, &[reduction]) {
+            return Ok(Some(Parted::Failed(failure)));
+        }
+        if digest(state)? == step.digest {
+            return Ok(None);
+        }
+        Ok(Some(Parted::State { action: first, paths: paths(&step.state, state)? }))
+    }
+
+    fn differ(&mut self, line: u64, text: &str, what: Parted) {
+        let container = self.factory.name();
+        self.differences.push(Difference { line, text: shortened(text, SHOWN_CHARS), container, what });
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Difference { line, text, container, what } = self;
+        match line {
+            0 => write!(f, "{text}: {container}: ")?,
+            line => write!(f, "line {line}: {text}: {container}: ")?,
+        }
+        match what {
+            Parted::Broken(said) => write!(f, "the invariant does not hold: {said}"),
+            Parted::Wake(failure) => write!(f, "{failure}"),
+            Parted::Decision { first, again } => write!(
+                f,
+                "the method produced {first}, but {again} when run again: it depends on something other than its \
+                 state and arguments (a variable that it changes?)"
+            ),
+            Parted::State { action, paths } => write!(
+                f,
+                "the reducer produced a different state for {action} when run again, at {}: it depends on something \
+                 other than its state and action (a variable that it changes? mutation? unordered iteration?)",
+                paths.join(", ")
+            ),
+            Parted::Changed { paths } => {
+                write!(f, "the method produced no action, but changed the state, at {}", paths.join(", "))
+            }
+            Parted::Failed(failure) => {
+                write!(f, "the call succeeded the first time, but failed when run again: {failure}")
+            }
+        }
+    }
+}
+
+fn digest<T: Payload>(state: &T) -> Result<Digest, Refusal> {
+    state.digest().map_err(|error| unusable("the state", &error))
+}
+
+/// Returns the paths at which two states differ, with both values, or a placeholder if JSON shows no difference.
+fn paths<T: Payload>(first: &T, again: &T) -> Result<Vec<String>, Refusal> {
+    let json = |state: &T| state.to_json().map_err(|error| unusable("the state", &error));
+    let differences = paths_that_differ(&json(first)?, &json(again)?);
+    let mut paths: Vec<String> =
+        differences.iter().take(PATHS_MAX).map(|difference| format!("state{difference}")).collect();
+    match differences.len().saturating_sub(PATHS_MAX) {
+        _ if paths.is_empty() => paths.push("a place that JSON does not show".into()),
+        0 => {}
+        more => paths.push(format!("and {more} more places")),
+    }
+    Ok(paths)
+}
+
+fn shown<T: Payload>(action: Option<&T>) -> Result<String, Refusal> {
+    match action {
+        None => Ok("nothing".into()),
+        Some(action) => {
+            let value = action.to_json().map_err(|error| unusable("the action", &error))?;
+            Ok(shortened(&value.to_string(), SHOWN_CHARS))
+        }
+    }
+}
+
+fn unusable(what: &str, error: &PayloadError) -> Refusal {
+    Refusal::new(format!("{what} cannot be serialized or deserialized: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::factory::SharedFactory;
+    use crate::container::test_container::Words;
+
+    /// Runs the calls, each a method and an optional word, and returns the differences.
+    fn differences(calls: &[(&str, Option<&str>)]) -> Vec<Difference> {
+        let factory = SharedFactory::new(Words::default(), "words".into());
+        let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
+        for (line, (name, word)) in (1..).zip(calls) {
+            let arguments = word.iter().map(|&word| word.into()).collect();
+            let _ = trial.call(line, (*name).into(), name, arguments).expect("its values are written");
+        }
+        trial.finish().expect("its values are written");
+        trial.take_differences()
+    }
+
+    #[test]
+    fn an_honest_container_has_no_difference() {
+        let calls = [("append", Some("x")), ("clear", None), ("clear", None), ("crash", None), ("nonsense", None)];
+        assert_eq!(differences(&calls.repeat(200)), []);
+    }
+
+    #[test]
+    fn hidden_state_is_found_with_the_line_and_the_path() {
+        let found = differences(&[("append", Some("x")), ("hidden", None), ("append", Some("x"))]);
+        let [difference] = found.as_slice() else { panic!("one difference is found, not {found:?}") };
+        let told = "line 2: hidden: words: the reducer produced a different state for {\"type\":\"HIDDEN\"} when run again, at state[1]";
+        assert!(difference.to_string().starts_with(told), "{difference}");
+    }
+
+    #[test]
+    fn an_invariant_that_breaks_is_found() {
+        let found = differences(&[("append", Some("x")), ("append", Some("bad")), ("append", Some("x"))]);
+        let [broken] = found.as_slice() else { panic!("it is told once, not {found:?}") };
+        assert!(broken.is_broken());
+        assert_eq!(broken.to_string(), "line 2: append: words: the invariant does not hold: there is a bad word");
+    }
+
+    #[test]
+    fn answers_are_told_apart() {
+        let factory = SharedFactory::new(Words::default(), "words".into());
+        let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
+        let mut call = |name: &str, arguments: Vec<Value>| {
+            trial.call(1, name.into(), name, arguments).expect("its values are written")
+        };
+        assert_eq!(call("clear", vec![]), Ok(Answered::Nothing));
+        assert_eq!(call("hidden", vec![]), Ok(Answered::Action));
+        assert_eq!(call("append", vec!["x".repeat(81).into()]), Ok(Answered::Rejected));
+        assert!(matches!(call("crash", vec![]), Ok(Answered::Failed(_))));
+        assert!(matches!(call("hiden", vec![]), Err(CallError::UnknownMethod { .. })));
+    }
+}

@@ -1,0 +1,201 @@
+//! `conflux check`: finds, on one machine, nondeterminism that would make nodes diverge.
+
+mod double_run;
+
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+
+use conflux::regression::Regression;
+use conflux_core::{CallError, Container};
+
+use crate::container::factory::Factory;
+use crate::incident::regression;
+use crate::input::parser::{Body, Line, LineError};
+use crate::input::reader::Lines;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::{say, tell};
+
+use self::double_run::{Answered, Trial};
+
+/// The maximum number of differences printed. Later ones mostly follow from the first.
+const DIFFERENCES_MAX: usize = 10;
+
+/// Loads a container, lists its methods, and repeats every call from `files` on a restored state.
+pub(crate) fn run<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
+    // If the reader closes the output, the check is incomplete and must not report success.
+    look(factory, files).map_err(Refusal::unread)
+}
+
+fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
+    let container = factory.make()?;
+    let methods = container.methods();
+    let listed = if methods.is_empty() { "none".to_owned() } else { methods.join(", ") };
+    // Report unreadable files before any other output.
+    let sources = files.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()?;
+    say!("{}: methods: {listed}", factory.name())?;
+    let mut is_good = true;
+    if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
+        let mut counts = Counts::default();
+        counts.tell(&mut Trial::new(factory, container)?)?;
+        is_good &= counts.broken + counts.failed_wakes == 0;
+    }
+    for (path, source) in files.iter().zip(sources) {
+        is_good &= match source {
+            Source::Lines(lines) => perform(factory, path, lines, &methods)?,
+            Source::Test(test) => regression::run(factory, path, &test)?,
+        };
+    }
+    if files.is_empty() {
+        tell!(
+            "nothing was called: pass a file with one METHOD [JSON ARGUMENT]... per line, or a test written by \
+             `replay --test`"
+        );
+    }
+    Ok(if is_good { Exit::Good } else { Exit::BadLines })
+}
+
+fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, methods: &[String]) -> Result<bool, Refusal> {
+    let mut counts = Counts::default();
+    let mut trial = Trial::new(factory, factory.make()?)?;
+    counts.tell(&mut trial)?;
+    for input in Lines::new(lines) {
+        let line = input.text.and_then(|text| Line::parse(&text));
+        let request = match line {
+            Ok(Some(Line { body: Body::Request(request), .. })) => request,
+            Ok(None) => continue,
+            // Commands apply only to clusters.
+            Ok(Some(Line { body: Body::Command(_), .. })) => {
+                counts.commands += 1;
+                continue;
+            }
+            Err(LineError::Unreadable { reason }) => {
+                return Err(Refusal::new(format!("{}: cannot read the rest of the file: {reason}", path.display())));
+            }
+            Err(error) => {
+                match error
+                    .method()
+                    .filter(|method| !methods.is_empty() && !methods.iter().any(|known| known == method))
+                {
+                    Some(method) => {
+                        counts.bad(input.number, &CallError::unknown_method(method, methods.to_vec()))?;
+                    }
+                    None => counts.bad(input.number, &error)?,
+                }
+                continue;
+            }
+        };
+        let text = request.to_string();
+        match trial.call(input.number, text, &request.method, request.arguments)? {
+            Ok(Answered::Action) => counts.actions += 1,
+            Ok(Answered::Nothing) => counts.nothing += 1,
+            Ok(Answered::Rejected) => counts.rejections += 1,
+            Ok(Answered::Failed(failure)) => {
+                say!("line {}: {}: failed: {failure}", input.number, request.method)?;
+                counts.failed += 1;
+            }
+            Err(error) => counts.bad(input.number, &error)?,
+        }
+        counts.tell(&mut trial)?;
+    }
+    trial.finish()?;
+    counts.tell(&mut trial)?;
+    for advice in factory.advice() {
+        say!("advice: {advice}")?;
+    }
+    say!("{counts}")?;
+    Ok(counts.bad + counts.failed + counts.differences + counts.broken + counts.failed_wakes == 0)
+}
+
+#[derive(Default)]
+struct Counts {
+    actions: usize,
+    nothing: usize,
+    rejections: usize,
+    failed: usize,
+    bad: usize,
+    /// Lines skipped because they are commands.
+    commands: usize,
+    differences: usize,
+    /// How often the invariant started to fail, or failed with a new message.
+    broken: usize,
+    failed_wakes: usize,
+}
+
+enum Source {
+    Lines(Box<dyn BufRead>),
+    Test(Box<Regression>),
+}
+
+fn open(path: &Path) -> Result<Source, Refusal> {
+    if path.as_os_str() == "-" {
+        return Ok(Source::Lines(Box::new(std::io::stdin().lock())));
+    }
+    let of_file = |error| Refusal::of_file(path, &error);
+    let file = std::fs::File::open(path).map_err(of_file)?;
+    if file.metadata().map_err(of_file)?.is_dir() {
+        return Err(Refusal::of_file(path, &std::io::ErrorKind::IsADirectory.into()));
+    }
+    let mut lines = BufReader::new(file);
+    // Every line of a test starts with `{`, and no method name does. The extension identifies an emptied test.
+    let begin = lines.fill_buf().map_err(of_file)?;
+    // With or without a byte-order mark.
+    let tests: [&[u8]; 4] = [b"{", b"\xef\xbb\xbf{", b"\xff\xfe{", b"\xfe\xff\0{"];
+    let is_test = tests.iter().any(|test| begin.starts_with(test));
+    if is_test || path.to_string_lossy().ends_with(".replay.jsonl") {
+        return Ok(Source::Test(Box::new(Regression::read(path).map_err(Refusal::new)?)));
+    }
+    Ok(Source::Lines(Box::new(lines)))
+}
+
+impl Counts {
+    fn bad(&mut self, line: u64, error: &dyn std::fmt::Display) -> Result<(), Refusal> {
+        self.bad += 1;
+        say!("line {line}: {error}")
+    }
+
+    fn tell<F: Factory>(&mut self, trial: &mut Trial<'_, F>) -> Result<(), Refusal> {
+        for difference in trial.take_differences() {
+            let count = if difference.is_broken() {
+                &mut self.broken
+            } else if difference.is_of_wake() {
+                &mut self.failed_wakes
+            } else {
+                &mut self.differences
+            };
+            *count += 1;
+            if *count <= DIFFERENCES_MAX {
+                say!("{difference}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Display for Counts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Counts { actions, nothing, rejections, failed, bad, commands, differences, broken, failed_wakes } = self;
+        write!(
+            f,
+            "{actions} actions, {nothing} with nothing to do, {rejections} rejections, {failed} failed, {bad} bad lines"
+        )?;
+        match commands {
+            0 => {}
+            1 => f.write_str(", 1 command skipped")?,
+            commands => write!(f, ", {commands} commands skipped")?,
+        }
+        f.write_str("; ")?;
+        match differences {
+            0 => f.write_str("no difference when repeated on a restored state")?,
+            1 => f.write_str("1 difference")?,
+            differences => write!(f, "{differences} differences")?,
+        }
+        if *failed_wakes > 0 {
+            f.write_str("; `wake` failed")?;
+        }
+        match broken {
+            0 => Ok(()),
+            1 => f.write_str("; the invariant was broken once"),
+            broken => write!(f, "; the invariant was broken {broken} times"),
+        }
+    }
+}

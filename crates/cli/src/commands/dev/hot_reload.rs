@@ -1,0 +1,199 @@
+//! Hot reload: detects edits to a script, loads it, and restarts the nodes with their current state.
+//!
+//! The files are polled, because the operating system reports no changes in shared folders and editors save in many
+//! different ways.
+
+use std::future::pending;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
+
+use conflux_core::{Digest, Index};
+use conflux_script::{Difference, paths_that_differ};
+use tokio::sync::mpsc;
+
+use crate::commands::dev::prompt::News;
+use crate::commands::dev::repl::Session;
+use crate::container::factory::{Factory, ScriptFactory};
+use crate::local_cluster::Cluster;
+use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
+
+/// The polling interval.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// How long files must stay unchanged before they are loaded, because a write may be in progress.
+const QUIET: Duration = Duration::from_millis(100);
+
+/// The minimum delay before retrying a script that failed to load. The fix may be in a file that is not watched yet.
+const PAUSE_REFUSED: Duration = Duration::from_secs(1);
+
+/// The same delay as a multiple of the time that the failed load took, to limit CPU use.
+const PAUSE_OF_TRIAL: u32 = 10;
+
+/// The maximum number of state differences shown.
+const SHOWN_MAX: usize = 5;
+
+type Edit = Result<ScriptFactory, Refusal>;
+
+pub(crate) struct Edits {
+    incoming: mpsc::Receiver<Edit>,
+    running: Digest,
+    /// Set if there is an interactive prompt.
+    news: Option<News>,
+    /// An edit that is deferred until all nodes are up and connected.
+    waiting: Option<ScriptFactory>,
+}
+
+impl Edits {
+    /// Starts watching an already loaded script for edits.
+    pub(crate) fn watch(path: &Path, check: bool, loaded: &ScriptFactory) -> Edits {
+        let (sender, incoming) = mpsc::channel(1);
+        let running = loaded.code();
+        let watcher = Watcher { path: path.to_owned(), check, files: loaded.files(), seen: None, code: running };
+        std::thread::spawn(move || watcher.run(&sender));
+        Edits { incoming, running, news: None, waiting: None }
+    }
+
+    /// Reports edits through the prompt, if there is one.
+    pub(crate) fn told_by(self, news: Option<News>) -> Edits {
+        Edits { news, ..self }
+    }
+
+    /// Waits for the next edit to handle. Never completes if `edits` is `None`.
+    pub(crate) async fn next(edits: &mut Option<Edits>, cluster: &Cluster) -> Edit {
+        let Some(edits) = edits else { return pending().await };
+        if cluster.is_whole()
+            && let Some(factory) = edits.waiting.take()
+        {
+            return Ok(factory);
+        }
+        match edits.incoming.recv().await {
+            Some(edit) => edit,
+            None => pending().await,
+        }
+    }
+
+    /// Switches the nodes to the edited code if possible, and reports the result.
+    pub(crate) async fn take_up(&mut self, edit: Edit, session: &mut Session) {
+        let text = match self.taken_up(edit, session).await {
+            Ok(text) => text,
+            Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
+        };
+        match &self.news {
+            Some(news) => news.tell(&text, session.cluster.methods()),
+            None => tell!("{text}"),
+        }
+    }
+
+    async fn taken_up(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {
+        self.waiting = None;
+        let factory = edit?;
+        let (name, code) = (factory.name(), factory.code());
+        if code == self.running {
+            return Ok(format!("{name} matches the running code again"));
+        }
+        // The cluster restarts from the most up-to-date disk, which may belong to a node that is down.
+        if !session.cluster.is_whole() {
+            self.waiting = Some(factory);
+            return Ok(format!(
+                "{name} was edited. It will be loaded once all nodes are up and connected: see `:restart` and `:heal`"
+            ));
+        }
+        session.pause().await;
+        let methods = session.cluster.methods();
+        let (index, state) = session.cluster.latest().map(|node| node.state()).unwrap_or_default();
+        let taken = session.cluster.change(Box::new(factory)).await?;
+        self.running = code;
+        session.cluster.founded().await;
+        session.cluster.tell_findings();
+        let now = session.cluster.latest().map(|node| node.state().1).unwrap_or_default();
+        let (index, notes) = taken.map_or((index, Vec::new()), |taken| (taken.index, taken.notes));
+        Ok(told(&name, index, (&methods, &session.cluster.methods()), &paths_that_differ(&state, &now), &notes))
+    }
+}
+
+/// Describes what an edit changed.
+fn told(
+    name: &str,
+    index: Index,
+    (before, now): (&[String], &[String]),
+    differences: &[Difference],
+    notes: &[String],
+) -> String {
+    let mut text = format!("{name} was edited and reloaded; continuing with the state at index {index}");
+    for (what, of, others) in [("new methods", now, before), ("removed methods", before, now)] {
+        let names: Vec<&str> = of.iter().filter(|name| !others.contains(name)).map(String::as_str).collect();
+        if !names.is_empty() {
+            text += &format!("\n  {what}: {}", names.join(", "));
+        }
+    }
+    for difference in differences.iter().take(SHOWN_MAX) {
+        text += &format!("\n  state{difference}");
+    }
+    if differences.len() > SHOWN_MAX {
+        text += &format!("\n  and {} more differences in the state", differences.len() - SHOWN_MAX);
+    }
+    for note in notes {
+        text += &format!("\n  {note}");
+    }
+    text
+}
+
+/// A file's modification time and length.
+type Stamp = Option<(SystemTime, u64)>;
+
+struct Watcher {
+    path: PathBuf,
+    check: bool,
+    files: Vec<PathBuf>,
+    /// The stamps of the files when they were loaded, if known.
+    seen: Option<Vec<Stamp>>,
+    code: Digest,
+}
+
+impl Watcher {
+    fn run(mut self, edits: &mpsc::Sender<Edit>) {
+        let mut refused = None;
+        let mut again = Instant::now();
+        while !edits.is_closed() {
+            std::thread::sleep(PAUSE);
+            let found = stamps(&self.files);
+            if self.seen.as_ref() == Some(&found) && (refused.is_none() || Instant::now() < again) {
+                continue;
+            }
+            std::thread::sleep(QUIET);
+            if stamps(&self.files) != found {
+                continue;
+            }
+            let began = Instant::now();
+            let edit = ScriptFactory::load(&self.path, self.check);
+            let is_news = match &edit {
+                Ok(factory) => {
+                    let files = factory.files();
+                    // A newly imported file has no stamp, so it may have changed since it was read.
+                    self.seen = (files == self.files).then_some(found);
+                    self.files = files;
+                    let earlier = std::mem::replace(&mut self.code, factory.code());
+                    refused.take().is_some() || earlier != self.code
+                }
+                Err(refusal) => {
+                    self.seen = Some(found);
+                    again = Instant::now() + PAUSE_REFUSED.max(began.elapsed() * PAUSE_OF_TRIAL);
+                    let earlier = refused.replace(refusal.to_string());
+                    earlier != refused
+                }
+            };
+            if is_news && edits.blocking_send(edit).is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
+    let stamp = |file: &PathBuf| {
+        let found = std::fs::metadata(file).ok()?;
+        Some((found.modified().ok()?, found.len()))
+    };
+    files.iter().map(stamp).collect()
+}

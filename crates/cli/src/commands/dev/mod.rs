@@ -1,0 +1,204 @@
+//! `conflux dev`: runs a cluster in one process and feeds it input lines.
+
+pub(crate) mod backpressure;
+pub(crate) mod hot_reload;
+pub(crate) mod meta_output;
+pub(crate) mod printer;
+pub(crate) mod prompt;
+pub(crate) mod repl;
+pub(crate) mod reply;
+pub(crate) mod status_table;
+
+use std::io::IsTerminal;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use tokio::sync::mpsc;
+
+use crate::args::timing::Timing;
+use crate::args::values::{nodes, seed};
+use crate::commands::dev::hot_reload::Edits;
+use crate::commands::dev::printer::Printer;
+use crate::commands::dev::prompt::Vocabulary;
+use crate::commands::dev::repl::Session;
+use crate::commands::dev::status_table::Table;
+use crate::container::factory::Factory;
+use crate::input::reader::{self, InputLine};
+use crate::local_cluster::Cluster;
+use crate::local_cluster::data_migration::{self, Allowed};
+use crate::local_cluster::http::{DevHttp, DevHttpOptions};
+use crate::local_cluster::resources::{Ground, NodeOptions};
+use crate::process::interrupt::Interrupt;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::{say, tell};
+use crate::ui::progress::Progress;
+
+/// Options of `dev`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct DevOptions {
+    /// How many nodes: a, b, c and so on
+    #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
+    pub(crate) nodes: usize,
+    /// The seed for election timeouts, incarnations and the random values of methods. Nodes still use real threads and
+    /// clocks, so with several nodes the leader, and which call gets which random value, may differ between runs
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = seed)]
+    pub(crate) seed: Option<u64>,
+    /// Keep the nodes' data here, one directory per node, and resume from existing data [in memory]
+    // The seed also determines incarnations, which must never repeat for nodes with a persistent disk.
+    #[arg(long, value_name = "DIR", conflicts_with = "seed")]
+    pub(crate) data: Option<PathBuf>,
+    /// Continue with the existing data although the container has changed. The old data are set aside
+    #[arg(long, requires = "data")]
+    pub(crate) changed: bool,
+    /// With --changed: continue even if old actions no longer have an effect in the new code
+    #[arg(long, requires = "changed")]
+    pub(crate) ignore_actions: bool,
+    #[command(flatten)]
+    pub(crate) http: DevHttpOptions,
+    #[command(flatten)]
+    pub(crate) timing: Timing,
+}
+
+/// The default deadline of a call. Matches the library's default.
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// After an interrupt, how long to wait for pending answers, and then again for lagging nodes.
+const INTERRUPTED_WAIT: Duration = Duration::from_millis(800);
+
+/// How long nodes may take to close after an interrupt.
+const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
+
+/// Runs a cluster until the input ends.
+pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
+    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, timing } = options;
+    let name = factory.name();
+    let interrupt = Interrupt::listen();
+    if let Some(data) = data.as_deref().filter(|data| data.exists()) {
+        let allowed = match (changed, ignore_actions) {
+            (false, _) => Allowed::SameCode,
+            (true, false) => Allowed::OtherCode,
+            (true, true) => Allowed::LostActions,
+        };
+        if let Some(taken) = data_migration::settle(&factory, data, size, allowed)? {
+            taken.tell(&name);
+        }
+        data_migration::enough(data, size)?;
+    }
+    let http = DevHttp::bind(http, size).await?;
+    let deadline = timing.deadline.unwrap_or(DEADLINE);
+    let ground = Ground::new(size, NodeOptions { timing, seed, data });
+    let opening = async {
+        let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
+        cluster.serve(http).await?;
+        cluster.founded().await;
+        Ok(cluster)
+    };
+    let Some(cluster) = interrupt.bound(Duration::ZERO, opening).await else {
+        tell_interrupted(&interrupt, 0, 0);
+        return Ok(interrupt.exit().unwrap_or(Exit::Interrupted));
+    };
+    let cluster = cluster?;
+    cluster.tell_findings();
+    for (name, address) in cluster.http().addresses() {
+        tell!("node {name} serves http://{address}");
+    }
+    let prompted = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let printer = Printer::new(tokio::io::stdout(), deadline, prompted);
+    let session = Session::new(cluster, printer, prompted.then(|| interrupt.patience()));
+    let (lines, progress, news) = if prompted {
+        let vocabulary = Vocabulary { methods: session.cluster.methods(), nodes: session.cluster.names() };
+        say!("{}", vocabulary.banner(&name))?;
+        let (lines, news) = prompt::read(vocabulary, session.default_node());
+        (lines, None, Some(news))
+    } else {
+        (reader::read_stdin(), Some(Progress::new(reader::stdin_bytes(), "lines", true)), None)
+    };
+    let edits = edits.map(|edits| edits.told_by(news));
+    Ok(serve(session, lines, progress, edits, &interrupt).await)
+}
+
+/// Processes all lines, waits for their answers, and compares the nodes.
+async fn serve(
+    mut session: Session,
+    mut lines: mpsc::Receiver<InputLine>,
+    mut progress: Option<Progress>,
+    mut edits: Option<Edits>,
+    interrupt: &Interrupt,
+) -> Exit {
+    let mut written = session.printer.written();
+    let mut interrupted = interrupt.clone();
+    // Pages still need the nodes when piped input has ended.
+    let outlives_input = progress.is_some() && !session.cluster.http().addresses().is_empty();
+    loop {
+        let line = tokio::select! {
+            biased;
+            () = interrupted.happened() => None,
+            _ = written.wait_for(|written| written.is_broken) => None,
+            edit = Edits::next(&mut edits, &session.cluster) => {
+                if let Some(edits) = &mut edits {
+                    interrupt.bound(Duration::ZERO, edits.take_up(edit, &mut session)).await;
+                }
+                continue;
+            }
+            line = async {
+                let line = lines.recv().await;
+                if line.is_none() && outlives_input { std::future::pending().await } else { line }
+            } => line,
+        };
+        let Some(line) = line else { break };
+        let bytes = line.bytes;
+        match interrupt.bound(Duration::ZERO, session.take(line)).await {
+            Some(ControlFlow::Continue(())) => {}
+            Some(ControlFlow::Break(())) | None => break,
+        }
+        if let Some(progress) = &mut progress {
+            progress.advance(1, bytes);
+        }
+    }
+    let Session { cluster, printer, .. } = session;
+    let asked = printer.asked();
+    let finished = interrupt.bound(INTERRUPTED_WAIT, printer.finish()).await;
+    if let Some(progress) = progress {
+        progress.finish();
+    }
+    let tally = finished.unwrap_or_else(|| *written.borrow());
+    if interrupt.exit().is_some() {
+        tell_interrupted(interrupt, tally.answers, asked.saturating_sub(tally.answers));
+    }
+    interrupt.bound(INTERRUPTED_WAIT, cluster.settle()).await;
+    cluster.tell_findings();
+    // Rebuilding an older state from its actions may be too slow after an interrupt.
+    let compared = interrupt.exit().is_none() || cluster.is_level();
+    let table = if compared { Table::of(&cluster) } else { Table::uncompared(&cluster) };
+    tell!("{table}");
+    interrupt.bound(INTERRUPTED_CLOSE, cluster.close()).await;
+    match interrupt.exit() {
+        _ if table.is_split() => Exit::Diverged,
+        Some(exit) => exit,
+        None if tally.bad > 0 || table.has_stopped() || cluster.has_findings() => Exit::BadLines,
+        // A reader that stops early (`| head`) is not an error, so nothing is printed. But calls took effect whose
+        // answers were never read, so it is not a success either. Exit as if killed by SIGPIPE, like `cat | head`. A
+        // read-only program such as ripgrep can exit with 0, because it has no effects to report.
+        None if tally.unread > 0 => Exit::Unread,
+        None => Exit::Good,
+    }
+}
+
+fn tell_interrupted(interrupt: &Interrupt, answered: u64, unanswered: u64) {
+    let how = match interrupt.exit() {
+        Some(Exit::Terminated) => "terminated",
+        Some(Exit::HungUp) => "hung up",
+        _ => "interrupted",
+    };
+    let lines =
+        if answered == 1 { "1 line was answered".to_owned() } else { format!("{answered} lines were answered") };
+    match unanswered {
+        0 => tell!("{how}: {lines}"),
+        more => tell!("{how}: {lines}, {more} more were in flight and may have taken effect"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

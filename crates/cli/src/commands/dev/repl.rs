@@ -1,0 +1,240 @@
+//! The core of `dev`: runs input lines against a cluster.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux::json::{JsonNode, JsonOutcome, JsonPerform};
+use conflux::status::Role;
+use conflux_core::{CallError, Index, NodeName};
+use conflux_script::paths_that_differ;
+use futures_core::future::BoxFuture;
+use tokio::time::timeout;
+
+use crate::commands::dev::meta_output::Report;
+use crate::commands::dev::printer::Printer;
+use crate::commands::dev::reply::Answer;
+use crate::commands::dev::status_table::{LET_IN, Table};
+use crate::input::meta_command::Command;
+use crate::input::parser::{Body, Line, LineError, Request};
+use crate::input::reader::InputLine;
+use crate::local_cluster::Cluster;
+use crate::process::interrupt::Patience;
+use crate::ui::exit::Refusal;
+use crate::ui::output::{say, tell};
+
+/// How long the prompt waits for an answer before it accepts another line.
+const WAIT_QUIET: Duration = Duration::from_secs(1);
+
+pub(crate) struct Session {
+    pub(crate) cluster: Cluster,
+    pub(crate) printer: Printer,
+    /// The node used by the last call. A node preserves the order of its own calls only.
+    last: Option<NodeName>,
+    /// Set at an interactive prompt. Commands then print text instead of JSON, and a line does not wait for earlier
+    /// answers that the prompt has stopped waiting for.
+    prompt: Option<Patience>,
+}
+
+impl Session {
+    pub(crate) fn new(cluster: Cluster, printer: Printer, prompt: Option<Patience>) -> Self {
+        Session { cluster, printer, last: None, prompt }
+    }
+
+    /// Runs one line. Calls are left in flight, and commands wait for them. Returns `Break` on `:quit`.
+    pub(crate) async fn take(&mut self, input: InputLine) -> ControlFlow<()> {
+        let line = input.text.and_then(|text| Line::parse(&text));
+        let mut flow = ControlFlow::Continue(());
+        let asks = matches!(&line, Ok(Some(Line { body: Body::Request(_), .. })));
+        let done = match line {
+            Ok(None) => Ok(()),
+            Ok(Some(Line { at, body: Body::Request(request) })) => self.perform(at.as_deref(), request).await,
+            Ok(Some(Line { at, body: Body::Command(command) })) => {
+                if command == Command::Quit {
+                    flow = ControlFlow::Break(());
+                }
+                self.command(at.as_deref(), command).await
+            }
+            Err(error) => Err(self.explained(error)),
+        };
+        let is_perform = asks && done.is_ok();
+        if let Err(error) = done {
+            // Lines at a prompt are not numbered.
+            let line = if self.prompt.is_some() { 0 } else { input.number };
+            self.show(Answer::Bad { line, error: error.to_string() }).await;
+        }
+        if let Some(answered) = input.answered {
+            self.wait_for_answer(is_perform).await;
+            self.cluster.tell_findings();
+            // An interrupt may have ended the prompt. After `:quit`, do not ask it for another line.
+            if flow.is_continue() {
+                let _ = answered.send(self.default_node());
+            }
+        }
+        flow
+    }
+
+    /// Waits until the line is answered or the prompt stops waiting.
+    async fn wait_for_answer(&self, is_perform: bool) {
+        match &self.prompt {
+            None => self.printer.drain().await,
+            Some(patience) if is_perform => {
+                let quiet = timeout(WAIT_QUIET, self.printer.drain());
+                let answered = async { drop(quiet.await) };
+                let patient = patience.wait(answered).await;
+                // Do not block the prompt on a call that waits for a quorum: restoring the quorum may need another
+                // line.
+                if self.owes() {
+                    let told = if patient { "no answer yet" } else { "stopped waiting for the answer" };
+                    tell!(
+                        "{told}: it will be shown when it arrives. You can enter other lines meanwhile, such as \
+                         `:status` or `:heal`"
+                    );
+                }
+            }
+            // The answer has already been shown.
+            Some(_) => {}
+        }
+    }
+
+    fn owes(&self) -> bool {
+        self.printer.asked() > self.printer.written().borrow().answers
+    }
+
+    /// Shows an answer in order. At a prompt, it goes ahead of answers that are no longer awaited.
+    async fn show(&self, answer: Answer) {
+        if self.prompt.is_none() {
+            return self.printer.answer(answer).await;
+        }
+        if !self.owes() {
+            self.printer.answer(answer).await;
+            return self.printer.drain().await;
+        }
+        let mut bytes = Vec::new();
+        answer.write(&mut bytes);
+        // The printer detects a closed output itself.
+        let _ = say!("{}", String::from_utf8_lossy(&bytes).trim_end());
+    }
+
+    /// Waits for the answers of earlier lines, except at a prompt.
+    async fn after_earlier(&self) {
+        if self.prompt.is_none() {
+            self.printer.drain().await;
+        }
+    }
+
+    /// Waits for pending answers before the nodes are closed. At a prompt, waits only briefly.
+    pub(crate) async fn pause(&mut self) {
+        self.last = None;
+        match self.prompt {
+            None => self.printer.drain().await,
+            Some(_) => drop(timeout(WAIT_QUIET, self.printer.drain()).await),
+        }
+    }
+
+    /// Converts a parse error, reporting an unknown method in preference to errors in its arguments.
+    fn explained(&self, error: LineError) -> Refusal {
+        let methods = self.cluster.methods();
+        match error.method() {
+            Some(method) if !methods.is_empty() && !methods.iter().any(|known| known == method) => {
+                Refusal::new(CallError::unknown_method(method, methods))
+            }
+            _ => Refusal::new(error),
+        }
+    }
+
+    pub(crate) fn default_node(&self) -> String {
+        self.cluster.choose(None).map_or_else(|_| "-".to_owned(), |node| node.id().to_owned())
+    }
+
+    async fn perform(&mut self, at: Option<&str>, request: Request) -> Result<(), Refusal> {
+        let node = self.cluster.choose(at)?.clone();
+        if self.last.as_deref().is_some_and(|last| last != node.id()) {
+            self.after_earlier().await;
+        }
+        self.last = Some(node.id().into());
+        let place = self.printer.enter().await;
+        let Request { method, arguments } = request;
+        let outcome = node.perform(&method, arguments, JsonPerform::default()).map_err(Refusal::new)?;
+        let is_wiped = self.cluster.seats().iter().any(|seat| &*seat.name == node.id() && seat.wiped);
+        let outcome = if is_wiped { Box::pin(told_by_us(node, outcome)) } else { outcome };
+        self.printer.perform(place, method, outcome).await;
+        Ok(())
+    }
+
+    async fn command(&mut self, at: Option<&str>, command: Command) -> Result<(), Refusal> {
+        self.after_earlier().await;
+        self.cluster.tell_findings();
+        if let Command::Outcome { request_id } = command {
+            let outcome = self.cluster.choose(at)?.outcome(&request_id).await;
+            self.show(Answer::Asked { request_id, outcome }).await;
+            return Ok(());
+        }
+        let report = self.report(at, command).await?;
+        let text = if self.prompt.is_some() { report.to_string() } else { report.to_json().to_string() };
+        self.show(Answer::Shown(text)).await;
+        Ok(())
+    }
+
+    async fn report(&mut self, at: Option<&str>, command: Command) -> Result<Report, Refusal> {
+        Ok(match command {
+            Command::State => {
+                let (index, state) = self.cluster.choose(at)?.state();
+                Report::State { index, state }
+            }
+            Command::Provisional => Report::Provisional { state: self.cluster.choose(at)?.provisional_state().1 },
+            Command::Status => Report::Status(Table::of(&self.cluster)),
+            Command::Kill { node } => {
+                let node = if node == "leader" { self.cluster.leader()? } else { node };
+                self.cluster.kill(&node).await?;
+                Report::Killed { node }
+            }
+            Command::Restart { node, wiped } => {
+                let was_up = self.cluster.restart(&node, wiped).await?;
+                Report::Restarted { node, wiped, was_up }
+            }
+            Command::Partition { groups } => Report::Partitioned { groups: self.cluster.partition(groups)? },
+            Command::Heal => {
+                self.cluster.heal();
+                Report::Healed
+            }
+            Command::Log { count } => Report::Log(self.cluster.choose(at)?.log(count)),
+            Command::At { index } => {
+                let state = state_at(&**self.cluster.choose(at)?, index)?;
+                Report::State { index, state }
+            }
+            Command::Diff { from, to } => {
+                let node = self.cluster.choose(at)?;
+                let differences = paths_that_differ(&state_at(&**node, from)?, &state_at(&**node, to)?);
+                Report::Difference { from, to, differences }
+            }
+            Command::Help => Report::Help,
+            Command::Quit => Report::Quit,
+            Command::Outcome { .. } => unreachable!("this command is answered like a perform"),
+        })
+    }
+}
+
+/// Corrects the outcome of a call at a wiped node, as the status table does. The node knows no cluster, so it would
+/// report that it is waiting to found one instead of to rejoin.
+async fn told_by_us(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
+    match outcome.await {
+        JsonOutcome::NeverProposed(reason)
+            if reason.starts_with("the deadline passed") && node.status().role == Role::Waiting =>
+        {
+            JsonOutcome::NeverProposed(format!("the deadline passed while node {} waited {LET_IN}", node.id()))
+        }
+        outcome => outcome,
+    }
+}
+
+fn state_at(node: &dyn JsonNode, index: Index) -> Result<serde_json::Value, Refusal> {
+    node.state_at(index).ok_or_else(|| {
+        let (id, latest) = (node.id(), node.status().index);
+        Refusal::new(if index > latest {
+            format!("index {index} has not been reached; node {id} is at {latest}")
+        } else {
+            format!("node {id} does not hold the state at index {index} any more; `:log` shows what it holds")
+        })
+    })
+}

@@ -1,0 +1,84 @@
+//! Opens the channel configured for a node.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use conflux::channel::redis::{RedisChannel, RedisOptions};
+use conflux::channel::shared::ClusterKey;
+use conflux::channel::tcp::{TcpChannel, TcpError, TcpOptions, TlsFiles};
+use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
+use conflux::secret;
+
+use super::ports::Ports;
+use crate::commands::node::config::{Medium, Settings};
+use crate::local_cluster::node_channel::NodeChannel;
+use crate::ui::exit::Refusal;
+
+/// Binds the TCP listener, or validates the address and key of a channel that is dialed when the node opens. Also
+/// returns a description of the channel.
+pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChannel, String), Refusal> {
+    let (channel, key_file) = match &settings.medium {
+        Medium::Tcp { listen, advertise, peers, tls } => {
+            let bind = async |listen: String| {
+                let mut options = TcpOptions::new(listen).insecure(settings.insecure);
+                for (name, address) in peers {
+                    options = options.peer(&**name, address);
+                }
+                if let Some(address) = advertise {
+                    options = options.advertise(address);
+                }
+                if let Some(tls) = tls {
+                    options = options.tls(TlsFiles::new(&tls.cert, &tls.key, &tls.ca));
+                }
+                TcpChannel::bind(options).await
+            };
+            let in_use = |error: &TcpError| match error {
+                TcpError::Listen { error, .. } => error.kind() == ErrorKind::AddrInUse,
+                _ => false,
+            };
+            let (channel, taken) = ports.bind(listen, bind, in_use).await.map_err(Refusal::new)?;
+            channel.check_node(&settings.id).map_err(Refusal::new)?;
+            let address = taken.unwrap_or_else(|| channel.local_address().to_string());
+            let with = if tls.is_some() { ", with certificates" } else { "" };
+            return Ok((NodeChannel::Tcp(channel), format!("listens at {address}{with}")));
+        }
+        Medium::Redis { url, key_file, ca, identity } => {
+            let mut options = RedisOptions::new(url).insecure(settings.insecure);
+            if let Some(key) = key(key_file)? {
+                options = options.key(key);
+            }
+            if let Some(file) = ca {
+                options = options.ca(file);
+            }
+            if let Some((cert, key)) = identity {
+                options = options.client_certificate(cert, key);
+            }
+            (NodeChannel::Redis(RedisChannel::new(options).map_err(Refusal::new)?), key_file)
+        }
+        Medium::Relay { url, key_file, token_file, ca } => {
+            let mut options = WebsocketOptions::new(url).insecure(settings.insecure);
+            if let Some(key) = key(key_file)? {
+                options = options.key(key);
+            }
+            if let Some(file) = token_file {
+                let token = secret::read_token(file)
+                    .map_err(|error| Refusal::of_file(file, &error).of_option("--room-token-file"))?;
+                options = options.token(token);
+            }
+            if let Some(file) = ca {
+                options = options.ca(file);
+            }
+            (NodeChannel::Relay(WebsocketChannel::new(options).map_err(Refusal::new)?), key_file)
+        }
+    };
+    let signed = if key_file.is_some() { ", signed with the cluster's key" } else { ", without a cluster key" };
+    let told = format!("connects through {}{signed}", channel.address());
+    Ok((channel, told))
+}
+
+fn key(file: &Option<PathBuf>) -> Result<Option<ClusterKey>, Refusal> {
+    let read = |file: &Path| {
+        ClusterKey::from_file(file).map_err(|error| Refusal::naming(file, &error).of_option("--cluster-key-file"))
+    };
+    file.as_deref().map(read).transpose()
+}

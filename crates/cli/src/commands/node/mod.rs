@@ -1,0 +1,368 @@
+//! `conflux node`: runs one node of a cluster in its own process.
+
+mod channel;
+mod config;
+mod ports;
+mod signals;
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux::channel::ChannelError;
+use conflux::disk::DiskError;
+use conflux::status::{NOTICES, Role, Status};
+use conflux::{JsonNode, Node, NodeBuilder, OpenError};
+use conflux_core::Container;
+use conflux_http::resources::Memory;
+use conflux_http::{Access, Limits, Options, Tokens};
+use tokio::net::TcpListener;
+use tokio::time::{interval, sleep, timeout};
+
+use self::config::{Founders, Medium};
+pub(crate) use self::config::{NodeArguments, Settings, of_text};
+use self::ports::Ports;
+use self::signals::{NodeSignal, Signals};
+use crate::args::disk::disk;
+use crate::args::values::meet;
+use crate::container::factory::Factory;
+use crate::local_cluster::http_server::{HttpServer, access, check_www};
+use crate::local_cluster::node_channel::NodeChannel;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::{LogMode, say, tell};
+
+/// How long a leader that is shutting down waits for the leadership transfer.
+const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
+
+/// How long shutdown waits for requests in progress.
+const ANSWER_WAIT: Duration = Duration::from_secs(3);
+
+/// The time limit for shutdown. Docker and others kill the process 10 s after signalling it.
+const END_MAX: Duration = Duration::from_secs(7);
+
+/// Shutdown steps that take longer than this are logged.
+const MOMENT: Duration = Duration::from_millis(500);
+
+/// The delay between attempts to reach the channel at startup.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Prints what would run. Takes the same steps as a start, but stops before other nodes could notice.
+async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refusal> {
+    // The ports bound here are released again immediately.
+    let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
+    let http = http(settings, Ports::MayBeTaken).await?;
+    // Opening a missing directory would create it.
+    let data = settings.data.clone().filter(|data| data.exists());
+    if let (Some(missing), None) = (&settings.data, &data) {
+        can_be_made(missing)
+            .map_err(|error| Refusal::new(format!("--data {} cannot be created: {error}", missing.display())))?;
+    }
+    let builder = describe(factory.make()?, &Settings { data, ..settings.clone() });
+    match channel.give(builder).check() {
+        Ok(()) => {}
+        Err(OpenError::Disk(error @ DiskError::InUse { .. })) => {
+            tell!("warning: the node's data was not checked: {error}");
+        }
+        Err(error) => return Err(not_opened(&factory, settings, error)),
+    }
+    let Settings { id, founders, .. } = settings;
+    if let Some(file) = &settings.file {
+        say!("configuration from {}", file.display())?;
+    }
+    say!("{id} runs {}", factory.name())?;
+    say!("founded by {founders}")?;
+    say!("{talks}")?;
+    for (name, address) in settings.medium.peers() {
+        say!("dials {name} at {address}")?;
+    }
+    match &settings.data {
+        Some(data) => say!("keeps its data in {}", data.display()),
+        None => say!("keeps no data: each start is a new node"),
+    }?;
+    match &http {
+        Some((_, address, options)) => say!("serves http://{address}, {}", access(&options.access)),
+        None => say!("serves no HTTP"),
+    }?;
+    channel.close().await;
+    Ok(Exit::Good)
+}
+
+/// Tests whether a directory can be created, and removes the directories that the test created.
+fn can_be_made(directory: &Path) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let missing: Vec<&Path> = directory.ancestors().take_while(is_missing).collect();
+    let made = std::fs::create_dir_all(directory);
+    for path in missing {
+        // This fails if another program has added files in the meantime.
+        let _ = std::fs::remove_dir(path);
+    }
+    made
+}
+
+/// Runs a node until it is signalled or stops by itself. With `--check`, only prints what would run.
+pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Exit, Refusal> {
+    if settings.check {
+        return check(factory, &settings).await;
+    }
+    let reloads = matches!(settings.medium, Medium::Tcp { tls: Some(_), .. });
+    let mut signals =
+        Signals::listen(reloads).map_err(|error| Refusal::new(format!("cannot install signal handlers: {error}")))?;
+    let (channel, talks) = channel::open(&settings, Ports::Needed).await?;
+    let http = http(&settings, Ports::Needed).await?;
+    // Set this before opening: notices logged during the open also appear in the first status.
+    crate::ui::log::status_is_told();
+    let _log = LogMode::begin();
+    // Serve HTTP before opening too, so that health and readiness probes get an answer.
+    let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref(), settings.private_files()));
+    let Some(node) = open(&factory, &settings, &channel, http.as_ref(), &mut signals).await? else {
+        end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http), &mut signals).await;
+        return Ok(Exit::Good);
+    };
+
+    let id = &settings.id;
+    if let Some(file) = &settings.file {
+        tell!("{id}: configuration from {}; flags take precedence", file.display());
+    }
+    tell!("{id}: started with {}, {talks}", factory.name());
+    if settings.data.is_none() {
+        tell!("{id}: keeps no data; each start is a new node (--data DIR keeps it)");
+    }
+    if let Some(http) = &http {
+        http.opening.opened(Arc::new(node.clone()) as Arc<dyn JsonNode>);
+        tell!("{id}: serves http://{}, {}", http.address, http.access);
+    }
+
+    let is_told = {
+        let mut watch = node.watch_status();
+        let (mut diary, mut seconds) = (Diary::default(), interval(Duration::from_secs(1)));
+        loop {
+            tokio::select! {
+                biased;
+                () = told_to_end(id, &channel, &mut signals) => break true,
+                _ = seconds.tick() => diary.look_at_memory(id),
+                status = watch.next() => match status {
+                    Some(status) => diary.tell(&status),
+                    // The node has stopped, and the reason has been printed.
+                    None => break false,
+                },
+            }
+        }
+    };
+    end(id, close(id, Some(&node), &channel, http), &mut signals).await;
+    // If the node stopped by itself, the exit status must tell its supervisor.
+    Ok(if is_told { Exit::Good } else { Exit::BadLines })
+}
+
+/// Shuts down as cleanly as time allows, or immediately on a second signal. Answered calls are on disk either way.
+async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals) {
+    let again = async { while signals.next().await != NodeSignal::End {} };
+    tokio::select! {
+        biased;
+        () = closing => tell!("{id}: exiting"),
+        () = again => tell!("{id}: exiting immediately"),
+        () = sleep(END_MAX) => tell!("{id}: exiting without waiting any longer"),
+    }
+}
+
+/// Opens the node once its channel is reachable. After a power failure, the channel's server may start later than the
+/// node. Returns `None` if a termination signal arrives first.
+async fn open<F: Factory>(
+    factory: &F,
+    settings: &Settings,
+    channel: &NodeChannel,
+    http: Option<&HttpServer>,
+    signals: &mut Signals,
+) -> Result<Option<Node<F::Container>>, Refusal> {
+    let id = &settings.id;
+    let mut told = None;
+    loop {
+        let builder = channel.give(describe(factory.make()?, settings));
+        // Reading the data or connecting may be slow, so stay responsive to signals.
+        let opened = tokio::select! {
+            biased;
+            () = told_to_end(id, channel, signals) => return Ok(None),
+            opened = builder.open() => opened,
+        };
+        let reason = match opened {
+            Ok(node) => return Ok(Some(node)),
+            Err(OpenError::Channel(ChannelError::Unreachable { reason })) => Some(reason),
+            Err(error) => return Err(not_opened(factory, settings, error)),
+        };
+        if reason != told {
+            let why = format!("not connected yet, retrying: {}", reason.as_deref().unwrap_or_default());
+            tell!("{id}: {why}");
+            if let Some(http) = http {
+                http.opening.waits_for(why);
+            }
+            told = reason;
+        }
+        tokio::select! {
+            biased;
+            () = told_to_end(id, channel, signals) => return Ok(None),
+            () = sleep(RECONNECT_PAUSE) => {}
+        }
+    }
+}
+
+fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) -> Refusal {
+    let told = match error {
+        OpenError::Stop(stop) if stop.is_other_code() => stop,
+        error => return Refusal::in_flags(error),
+    };
+    let (id, name) = (&settings.id, factory.name());
+    let Some(data) = settings.data.as_deref().map(Path::display) else { return Refusal::new(told) };
+    let (recover, instead) = match &settings.app {
+        Some(app) => {
+            let app = app.display();
+            let instead = format!("start the node with the previous script, and run `conflux upgrade {app}`; or ");
+            (format!("conflux recover {app}"), instead)
+        }
+        None => (format!("{name} recover"), String::new()),
+    };
+    Refusal::new(format!(
+        "{name} is not the code that wrote the data in {data}: {told}. If it was changed on purpose, {instead}stop \
+         all nodes and run `{recover} --id {id} --data {data} --changed --dry-run` to preview the result"
+    ))
+}
+
+/// Returns the node's builder, without the channel.
+fn describe<C: Container>(container: C, settings: &Settings) -> NodeBuilder<C> {
+    let mut builder = Node::builder(container, &settings.id);
+    builder = match &settings.founders {
+        Founders::Size(size) => builder.cluster_size(*size),
+        Founders::Named(names) => builder.founders(names.iter().cloned()),
+    };
+    if let Some(data) = &settings.data {
+        builder = builder.disk(disk(data, settings.moved, settings.machine.as_deref()));
+    }
+    settings.timing.give(builder)
+}
+
+async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, SocketAddr, Options)>, Refusal> {
+    let Some(wanted) = &settings.http else { return Ok(None) };
+    let tokens = |path: &Path| {
+        let loaded = Tokens::load(path).map(|tokens| Access::Tokens(Arc::new(tokens)));
+        loaded.map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))
+    };
+    let access = settings.token_file.as_deref().map_or(Ok(Access::Loopback), tokens)?;
+    let in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
+    // If the node's own channel uses this port, a conflict is an error even for `--check`.
+    let is_own = matches!(&settings.medium, Medium::Tcp { listen, .. } if meet(listen, wanted));
+    let ports = if is_own { Ports::Needed } else { ports };
+    let refused = |error: io::Error| match is_own && in_use(&error) {
+        true => Refusal::new(format!(
+            "--http is {wanted:?}, which this node already uses to listen for other nodes: give HTTP a port of its \
+             own"
+        )),
+        false => Refusal::new(format!("--http {wanted:?} cannot be served: {error}")),
+    };
+    let (listener, taken) = ports.bind(wanted, TcpListener::bind, in_use).await.map_err(refused)?;
+    let bound = listener.local_addr().map_err(refused)?;
+    let port = taken.and_then(|taken| taken.rsplit_once(':')?.1.parse().ok()).unwrap_or(bound.port());
+    let address = SocketAddr::new(bound.ip(), port);
+    if matches!(access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
+        return Err(Refusal::new(format!(
+            "--http {wanted} can be reached from other machines, but no --token-file restricts access: pass one, or \
+             listen on 127.0.0.1"
+        )));
+    }
+    let limits = Limits { grace: ANSWER_WAIT, ..Limits::default() };
+    check_www(settings.www.as_deref())?;
+    Ok(Some((listener, address, Options { access, cors: settings.cors.clone().into(), limits, ..Options::default() })))
+}
+
+/// Waits for a termination signal, reloading the certificates on each reload signal.
+async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
+    while signals.next().await == NodeSignal::Reload {
+        let NodeChannel::Tcp(channel) = channel else { continue };
+        match channel.reload_tls() {
+            Ok(()) => tell!("{id}: the certificates were reloaded; new connections use them"),
+            Err(error) => tell!("{id}: cannot reload the certificates, keeping the old ones: {error}"),
+        }
+    }
+}
+
+/// Transfers leadership, finishes requests in progress, and closes the node and the channel.
+async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeChannel, http: Option<HttpServer>) {
+    if let Some(node) = node.filter(|node| node.status().role == Role::Leader && node.status().voters.len() > 1) {
+        // Transfer first, so that other nodes serve while requests drain.
+        let handing_over = timeout(HAND_OVER_WAIT, node.transfer_leadership(None));
+        waits(id, "another node to become leader", async { drop(handing_over.await) }).await;
+    }
+    if let Some(http) = http {
+        waits(id, "requests in progress", http.end()).await;
+    }
+    if let Some(node) = node {
+        waits(id, "its disk", node.close()).await;
+    }
+    waits(id, "its connections", channel.close()).await;
+}
+
+/// Awaits a shutdown step, and logs it if it takes longer than `MOMENT`.
+async fn waits(id: &str, what: &str, part: impl Future<Output = ()>) {
+    let mut part = pin!(part);
+    if timeout(MOMENT, &mut part).await.is_err() {
+        tell!("{id}: shutting down, waiting for {what}");
+        part.await;
+    }
+}
+
+#[derive(Default)]
+struct Diary {
+    position: String,
+    voters: String,
+    notice: Option<String>,
+    stopped: bool,
+    /// The use of the memory limit at the last warning, in tenths.
+    memory_tenths: u64,
+}
+
+impl Diary {
+    /// Warns once for each tenth by which the process gets closer to its memory limit.
+    fn look_at_memory(&mut self, id: &str) {
+        let Some(memory @ Memory { limited: Some((used, limit)), .. }) = Memory::now() else { return };
+        let tenths = used * 10 / limit.max(1);
+        if let Some(warning) = memory.warning().filter(|_| tenths > self.memory_tenths) {
+            tell!("{id}: {warning}");
+        }
+        self.memory_tenths = tenths.max(self.memory_tenths.min(tenths + 1));
+    }
+
+    fn tell(&mut self, status: &Status) {
+        let id = &status.id;
+        if let Some(why) = &status.stopped {
+            if !std::mem::replace(&mut self.stopped, true) {
+                tell!("{id}: stopping: {why}");
+            }
+            return;
+        }
+        let position = match &status.leader {
+            Some(leader) if status.role != Role::Leader => format!("{}, {leader} leads", status.role),
+            _ => status.role.to_string(),
+        };
+        if position != self.position {
+            tell!("{id}: {position}, term {}", status.term);
+            self.position = position;
+        }
+        // While a node is being replaced, two voters have its name.
+        let mut names: Vec<&str> = status.voters.iter().map(|name| &**name).collect();
+        names.sort_unstable();
+        names.dedup();
+        let voters = names.join(", ");
+        if voters != self.voters {
+            tell!("{id}: the voters are {voters}");
+            self.voters = voters;
+        }
+        if status.notice != self.notice {
+            let said: Vec<&str> = self.notice.iter().flat_map(|notice| notice.split(NOTICES)).collect();
+            let now = status.notice.iter().flat_map(|notice| notice.split(NOTICES));
+            for news in now.filter(|part| !said.contains(part)) {
+                tell!("{id}: {news}");
+            }
+            self.notice.clone_from(&status.notice);
+        }
+    }
+}

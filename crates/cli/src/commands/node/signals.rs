@@ -1,0 +1,82 @@
+//! Signals for a standalone node: shut down, or reload the certificates.
+
+use std::io;
+
+use crate::process::{signals, terminal};
+use crate::ui::exit::Exit;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NodeSignal {
+    /// Shut down: SIGTERM, Ctrl-C, or a closed terminal.
+    End,
+    /// Reload the certificates: SIGHUP.
+    Reload,
+}
+
+/// Decides what SIGHUP means. A terminal sends it on closing, and an operator sends it after renewing certificates.
+#[derive(Clone, Copy)]
+struct HangUp {
+    /// Whether there are certificates to reload.
+    reloads: bool,
+    /// Whether SIGHUP was ignored at startup, as under `nohup`.
+    is_ignored: bool,
+    /// Whether the node was started from a terminal.
+    had_terminal: bool,
+}
+
+impl HangUp {
+    fn told(self, has_terminal: bool) -> Option<NodeSignal> {
+        let is_gone = self.had_terminal && !has_terminal;
+        match (self.is_ignored, is_gone || !self.reloads) {
+            (true, _) => self.reloads.then_some(NodeSignal::Reload),
+            (false, true) => Some(NodeSignal::End),
+            (false, false) => Some(NodeSignal::Reload),
+        }
+    }
+}
+
+pub(crate) struct Signals {
+    heard: signals::Signals,
+    hang_up: HangUp,
+}
+
+impl Signals {
+    /// `reloads` says whether there are certificates to reload.
+    pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
+        // Check this before installing any handler.
+        let (is_ignored, had_terminal) = (terminal::hang_up_is_ignored(), terminal::is_there());
+        Ok(Signals { heard: signals::Signals::listen(true)?, hang_up: HangUp { reloads, is_ignored, had_terminal } })
+    }
+
+    pub(crate) async fn next(&mut self) -> NodeSignal {
+        loop {
+            match self.heard.next().await {
+                Exit::HungUp => {
+                    if let Some(told) = self.hang_up.told(terminal::is_there()) {
+                        return told;
+                    }
+                }
+                _ => return NodeSignal::End,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hang_up_reloads_only_where_somebody_may_mean_that() {
+        let hang_up = |reloads, is_ignored, had_terminal| HangUp { reloads, is_ignored, had_terminal };
+        // A service with certificates, and one without.
+        assert_eq!(hang_up(true, false, false).told(false), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(false, false, false).told(false), Some(NodeSignal::End));
+        // In a terminal: `kill -HUP`, then closing the terminal.
+        assert_eq!(hang_up(true, false, true).told(true), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(true, false, true).told(false), Some(NodeSignal::End));
+        // Under `nohup`.
+        assert_eq!(hang_up(true, true, true).told(false), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(false, true, true).told(false), None);
+    }
+}

@@ -1,0 +1,224 @@
+//! `conflux recover` and `conflux restore`: start a new cluster from old data while all nodes are stopped.
+
+pub(crate) mod extract_script;
+
+use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use conflux::level::FORMAT_LEVEL;
+use conflux::{Backup, Halt, Recovered, Recovery};
+use conflux_core::Payload;
+
+use crate::args::disk::disk;
+use crate::commands::recover::extract_script::CarriedScript;
+use crate::container::factory::Factory;
+use crate::local_cluster::changed_code::{idle, lost, refuse_loss, refuse_older, taken_up};
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::say;
+use crate::ui::quote::quoted_path;
+
+/// A node and its data directory.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct NodeDirectory {
+    /// The node's id
+    #[arg(long, value_name = "ID")]
+    pub(crate) id: String,
+    /// Its data directory
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: PathBuf,
+    /// The name of the machine that the directory belongs to, as for `conflux node`
+    #[arg(long, value_name = "NAME")]
+    pub(crate) machine: Option<String>,
+}
+
+/// Options of `restore`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RestoreOptions {
+    /// The file that `backup` wrote
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) place: NodeDirectory,
+    /// Continue with the existing data although the container has changed
+    #[arg(long)]
+    pub(crate) changed: bool,
+}
+
+/// Options of `recover`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RecoverArguments {
+    #[command(flatten)]
+    pub(crate) place: NodeDirectory,
+    /// The data directory was moved or copied here on purpose, and the original is gone for good
+    #[arg(long)]
+    pub(crate) moved: bool,
+    /// Continue with the existing data although the container has changed: with the saved state, and the actions after it,
+    /// which the new code reduces
+    #[arg(long)]
+    pub(crate) changed: bool,
+    /// Only show what would happen, and what may be lost
+    #[arg(long, conflicts_with = "yes")]
+    pub(crate) dry_run: bool,
+    /// Do it without asking
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// With --yes: continue even if old actions no longer have an effect in the new code
+    #[arg(long, requires = "yes")]
+    pub(crate) ignore_actions: bool,
+}
+
+const BACKUP_BYTES_MAX: u64 = 64 << 30;
+
+/// Starts a one-node cluster from the contents of a data directory.
+pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> Result<Exit, Refusal> {
+    let RecoverArguments { place: NodeDirectory { id, data, machine }, moved, changed, dry_run, yes, ignore_actions } =
+        arguments;
+    // Opening a missing directory would create it.
+    if !data.is_dir() {
+        return Err(Refusal::new(format!("{} is not a directory: pass the data directory of {id:?}", data.display())));
+    }
+    let disk = disk(data, *moved, machine.as_deref());
+    let recovery = Recovery::new(factory.make()?, id).changed(*changed);
+    let preview = recovery.preview(&disk).map_err(Refusal::in_flags)?;
+    refuse_older(factory, preview.recovered())?;
+    if *yes && !ignore_actions {
+        refuse_loss(preview.ignored())?;
+    }
+    describe(id, preview.recovered())?;
+    if preview.recovered().changed.is_some() {
+        say!("  its state would be {}", shown(&**preview.state()))?;
+    }
+    if let Some(lost) = lost(preview.ignored()) {
+        say!("  {lost}")?;
+    }
+    if let Some(idle) = idle(preview.partly_ignored()) {
+        say!("  {idle}")?;
+    }
+    drop(preview);
+    if *dry_run {
+        return Ok(Exit::Good);
+    }
+    let is_meant = *yes || std::io::stdin().is_terminal() && ask(id)?;
+    if !is_meant {
+        return Err(Refusal::new("nothing was changed; pass --yes to proceed"));
+    }
+    let done = recovery.recover(&disk).map_err(Refusal::in_flags)?;
+    say!("done: {id:?} is cluster {:x}, generation {}", done.cluster, done.generation)?;
+    next(id, &done)?;
+    Ok(Exit::Good)
+}
+
+const SHOWN_CHARS: usize = 2000;
+
+fn shown(state: &impl Payload) -> String {
+    match state.to_json().map(|json| json.to_string()) {
+        Err(error) => format!("not representable as JSON: {error}"),
+        Ok(json) => match json.char_indices().nth(SHOWN_CHARS) {
+            None => json,
+            Some((end, _)) => format!("{}… ({} bytes in all)", &json[..end], json.len()),
+        },
+    }
+}
+
+fn describe(id: &str, planned: &Recovered) -> Result<(), Refusal> {
+    let Recovered { was, index, committed, term, voters, removed, changed, .. } = planned;
+    let others: Vec<&str> = voters.iter().map(|name| &**name).filter(|name| name != &id).collect();
+    say!(
+        "{id:?} holds cluster {was:x} up to index {index} of term {term}; it would continue alone, as a new \
+         generation"
+    )?;
+    if *removed {
+        say!("  it was removed from that cluster permanently: later commits are missing here")?;
+    } else if !voters.contains(id) {
+        say!("  as far as it knows, it was not a voter there: the voters may have more data")?;
+    }
+    if let Some(changed) = changed {
+        say!("  {}", taken_up(changed, *index))?;
+        say!("  the old data will be overwritten: copy the directory first if you may want to go back")?;
+    }
+    if committed < index {
+        say!("  indexes {} to {index} are not known to be committed: they will count as committed", committed.next())?;
+    }
+    say!(
+        "  actions that {} committed and this node had not received will be lost: do a dry run on each node, and use \
+         the one with the highest term, then the highest index",
+        if others.is_empty() { "other nodes".to_owned() } else { others.join(" and ") }
+    )?;
+    say!("  nodes with data of the old cluster will be refused; they can join with empty directories")
+}
+
+fn ask(id: &str) -> Result<bool, Refusal> {
+    let mut answer = String::new();
+    let mut output = std::io::stdout();
+    let asked = write!(output, "Type the node's id to continue: ")
+        .and_then(|()| output.flush())
+        .and_then(|()| std::io::stdin().read_line(&mut answer));
+    asked.map_err(|error| Refusal::new(format!("cannot read the answer: {error}")))?;
+    Ok(answer.trim() == id)
+}
+
+pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Result<Exit, Refusal> {
+    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed } = options;
+    let of_file = |error| Refusal::of_file(file, &error);
+    let length = std::fs::metadata(file).map_err(of_file)?.len();
+    if length > BACKUP_BYTES_MAX {
+        let told = format!("{} has {length} bytes, but the limit is {BACKUP_BYTES_MAX}", file.display());
+        return Err(Refusal::new(told));
+    }
+    let bytes = std::fs::read(file).map_err(of_file)?;
+    let backup = Backup::decode(&bytes).map_err(|error| Refusal::of_bytes(file, &bytes, &error))?;
+    factory.check_code(file, backup.carries_code())?;
+    let container = factory.make()?;
+    // Otherwise the backup's own script would run instead of the given one.
+    if backup.carries_code()
+        && !(*changed || factory.is_of_the_data())
+        && let Ok(made) = backup.origins()
+        && Halt::maker(&container, made.version, made.code).is_err()
+    {
+        let (name, file, code) = (factory.name(), file.display(), made.code);
+        return Err(Refusal::new(format!(
+            "{file} was made by code {code}, not by {name}. To restore it with its own script, leave {name} out of the command. \
+             To continue with {name} instead, add --changed"
+        )));
+    }
+    if *changed && let Ok(made) = backup.origins() {
+        factory.check_version(made.version)?;
+    }
+    let script = match factory.is_of_the_data() {
+        true => backup.store(Arc::new(factory.make()?)).map_err(Refusal::new)?.carried(),
+        false => None,
+    };
+    let script = script.map(|edition| CarriedScript::of_edition(&edition)).transpose()?;
+    let recovery = Recovery::new(container, id).changed(*changed);
+    let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;
+    say!(
+        "{id:?} holds the state of cluster {:x} at index {}, as cluster {:x}, generation {}",
+        restored.was,
+        restored.index,
+        restored.cluster,
+        restored.generation
+    )?;
+    if let Some(changed) = &restored.changed {
+        say!("  {}", taken_up(changed, restored.index))?;
+    }
+    if let Some(script) = script {
+        let app = quoted_path(&script.write(&data.join("script"))?);
+        say!("  the script of the backup is in {app}: start the nodes with that, if you have no copy")?;
+    }
+    next(id, &restored)?;
+    Ok(Exit::Good)
+}
+
+fn next(id: &str, recovered: &Recovered) -> Result<(), Refusal> {
+    say!("  start {id:?} again as before; it serves alone")?;
+    say!("  the cluster has format level {FORMAT_LEVEL}: all its nodes need a release that supports that level")?;
+    let others: Vec<&str> = recovered.voters.iter().map(|name| &**name).filter(|name| name != &id).collect();
+    match others.as_slice() {
+        [] => say!(
+            "  other nodes join with empty data directories; those without a seat vote after `conflux member add NAME`"
+        ),
+        others => say!("  then start {} with empty data directories: they join, and vote again", others.join(", ")),
+    }
+}

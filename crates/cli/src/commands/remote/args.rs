@@ -1,0 +1,231 @@
+//! Arguments of the commands that query running nodes.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::perform::Call;
+use crate::args::values::{index, path};
+use crate::commands::remote::target::At;
+
+const AT_HELP: &str = "\
+Node addresses come from --at, else from CONFLUX_AT (comma-separated), else http://127.0.0.1:8001.
+Several are tried in turn.";
+
+const STATUS_HELP: &str = "\
+Exit status: 0 done, 1 failed, 2 usage or file, 3 rejected, 4 unknown, 5 unreachable, 6 digests differ.";
+
+/// Commands that ask running nodes over HTTP.
+#[derive(Debug, Subcommand)]
+pub(crate) enum RemoteCommand {
+    /// Perform a method, and wait until it is committed
+    #[command(after_help = format!("\
+Examples:
+  conflux perform append '\"foo\"'
+  conflux perform append '\"foo\"' --at 127.0.0.1:8001 --at 127.0.0.1:8002
+  conflux perform pay '{{\"order\": 17}}' 9.50 --request-id order-17    safe to repeat within five minutes
+
+Prints {{\"index\": ..., \"action\": ...}}, or {{\"rejected\": ...}} with status 3. Nodes remember a request id for five minutes.
+If the result is unknown, this prints the command that retries the call, and for how long a retry takes effect only once:
+indefinitely, unless a proxy hides the nodes' time (GET /time).
+{AT_HELP}
+{STATUS_HELP}"))]
+    Perform(Call),
+    /// Show the committed state and its index
+    #[command(after_help = format!("\
+Examples:
+  conflux state
+  conflux state --linearizable | jq .state
+
+{AT_HELP}
+{STATUS_HELP}"))]
+    State {
+        /// Read a state at least as new as any answer before this call
+        #[arg(long)]
+        linearizable: bool,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Show the committed state plus the node's uncommitted actions, which may never be committed
+    #[command(after_help = format!("Example:\n  conflux provisional --at 127.0.0.1:8002\n\n{AT_HELP}\n{STATUS_HELP}"))]
+    Provisional {
+        #[command(flatten)]
+        at: At,
+    },
+    /// Print every action as it is committed, a line each
+    #[command(after_help = format!("\
+Examples:
+  conflux watch
+  conflux watch --from 0 | jq -c .action      from the oldest action that the node still has
+
+Prints {{\"index\", \"action\", \"origin\", \"time_ms\"}}; if actions are no longer available, one {{\"index\", \"reset\"}}.
+Reconnects automatically and resumes where it left off.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Watch {
+        /// Begin after this index, instead of now
+        #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = index)]
+        from: Option<u64>,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Show the nodes' status, and compare their states
+    #[command(after_help = format!("\
+Examples:
+  conflux status --at 127.0.0.1:8001 --at 127.0.0.1:8002 --at 127.0.0.1:8003
+  conflux status --watch
+  conflux status --json | jq '.[].role'
+
+Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Status {
+        /// One JSON array on a line, instead of a table
+        #[arg(long)]
+        json: bool,
+        /// Refresh every second until interrupted
+        #[arg(long)]
+        watch: bool,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Show the outcome of an earlier perform
+    #[command(after_help = format!("\
+Examples:
+  conflux outcome order-17
+  conflux outcome a/5a1c/4294967297/12
+
+Prints the same output and exits with the same status as `perform`; status 4 if the request is not in the log.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Outcome {
+        /// The request id that you chose, or that a response reported
+        #[arg(value_name = "ID", value_parser = request_id)]
+        request_id: String,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Show and change the members of the cluster
+    #[command(after_help = format!("\
+Examples:
+  conflux member list
+  conflux member add d        waits until it has joined and caught up, and votes
+  conflux member remove c     a leader transfers leadership first
+
+If nodes require a token, all commands but `list` need the admin role. If the leader fails, the next one completes an
+accepted change. Status 4: the change was or may have been accepted, but is not complete; repeat the command to check.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Member {
+        #[command(subcommand)]
+        command: MemberCommand,
+    },
+    /// Transfer leadership
+    #[command(after_help = format!("Example:\n  conflux leader transfer b\n\n{AT_HELP}\n{STATUS_HELP}"))]
+    Leader {
+        #[command(subcommand)]
+        command: LeaderCommand,
+    },
+    /// Write a backup of the committed state into a file
+    #[command(after_help = format!("\
+Example:
+  conflux backup monday.backup
+
+The file is checksummed, and `restore` starts a cluster from it. An existing file is never overwritten.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Backup {
+        /// Where to write it
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Make a node take a snapshot now, and shorten its log
+    #[command(after_help = format!("\
+Example:
+  conflux snapshot --at 127.0.0.1:8002
+
+Nodes take snapshots automatically when the log has outgrown its limits. Asks the first address that answers. Prints
+{{\"index\", \"bytes\", \"log_entries\", \"took_ms\"}}. The newest entries stay in the log, up to half of its limits, for
+followers that lag slightly: a short log may stay as it is.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Snapshot {
+        #[command(flatten)]
+        at: At,
+    },
+    /// Record everything that a node holds in a file: snapshot, log, digests, versions, status
+    #[command(after_help = format!("\
+Example:
+  conflux incident --at 127.0.0.1:8002 -o monday.incident
+
+Record an incident after a failure, before restarting the node; `replay` replays it. It holds the whole state,
+and every call in the log. The file is checksummed; an existing one is never overwritten.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Incident {
+        /// Where to write it
+        #[arg(short, long, value_name = "FILE", value_parser = path())]
+        output: PathBuf,
+        #[command(flatten)]
+        at: At,
+    },
+    /// List the methods
+    #[command(after_help = format!("Example:\n  conflux methods\n\n{AT_HELP}\n{STATUS_HELP}"))]
+    Methods {
+        #[command(flatten)]
+        at: At,
+    },
+}
+
+/// What can be done with the members of a cluster.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MemberCommand {
+    /// Show the members
+    List {
+        /// One JSON array on a line, instead of a table
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Give a node a seat: once it has joined and caught up, it votes
+    Add(Named),
+    /// Make a non-voting member a voter
+    Promote(Named),
+    /// Make a voter a non-voting member
+    Demote(Named),
+    /// Remove a node for good
+    Remove(Named),
+}
+
+/// Which node, and whom to ask.
+#[derive(Debug, Args)]
+pub(crate) struct Named {
+    /// The node's id
+    #[arg(value_name = "ID")]
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) at: At,
+}
+
+/// What can be done with leadership.
+#[derive(Debug, Subcommand)]
+pub(crate) enum LeaderCommand {
+    /// Make another voter the leader, and print which
+    Transfer {
+        /// The new leader [the most up-to-date voter]
+        #[arg(value_name = "ID")]
+        to: Option<String>,
+        #[command(flatten)]
+        at: At,
+    },
+}
+
+fn request_id(text: &str) -> Result<String, String> {
+    match text {
+        "" => Err("a request id must not be empty".to_owned()),
+        text => Ok(text.to_owned()),
+    }
+}

@@ -1,0 +1,202 @@
+//! Commands that query running nodes over HTTP.
+
+mod args;
+mod exit_status;
+mod member;
+mod perform;
+mod status;
+mod target;
+pub(crate) mod upgrade;
+
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+
+use bytes::Bytes;
+use conflux::{Backup, Incident, JsonEvent};
+use conflux_core::Index;
+use conflux_http::SnapshotReport;
+use conflux_http::client::{Client, ClientError, State};
+use serde_json::{Value, json};
+
+use crate::process::terminal::end_with_the_reader;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::json::{change_value, state_text};
+use crate::ui::output::tell;
+
+use self::args::LeaderCommand;
+use self::exit_status::print_outcome;
+
+pub(crate) use self::args::RemoteCommand;
+pub(crate) use self::exit_status::{End, finish, print_answer, print_line};
+pub(crate) use self::target::At;
+pub(crate) use crate::ui::columns::aligned;
+
+/// Runs a command. `name` is the program's name.
+pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
+    use RemoteCommand::{Methods, Provisional, State, Status, Watch};
+    // For read-only commands, a reader that stops early is a success. For others the whole output matters, as in `dev`.
+    let only_reads = matches!(
+        command,
+        State { .. } | Provisional { .. } | Watch { .. } | Methods { .. } | Status { watch: true, .. }
+    );
+    if matches!(command, Watch { .. } | Status { watch: true, .. }) {
+        end_with_the_reader();
+    }
+    let done = finish(name, ask(name, command));
+    if only_reads { done } else { done.map_err(Refusal::unread) }
+}
+
+fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
+    match command {
+        RemoteCommand::Perform(call) => call.perform(name),
+        RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
+        RemoteCommand::State { linearizable, at } => show_state(&at.client()?.state(linearizable)?),
+        RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
+        RemoteCommand::Watch { from, at } => watch(&at.client()?, from.map(Index)),
+        RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
+        RemoteCommand::Member { command } => member::run(command),
+        RemoteCommand::Leader { command: LeaderCommand::Transfer { to, at } } => {
+            print_answer(&at.client()?.transfer(to.as_deref())?)
+        }
+        RemoteCommand::Backup { file, at } => backup(&at.client()?, &file),
+        RemoteCommand::Incident { output, at } => incident(&at.client()?, &output),
+        RemoteCommand::Snapshot { at } => snapshot(&at.client()?),
+        RemoteCommand::Methods { at } => {
+            at.client()?.methods()?.iter().try_for_each(print_line)?;
+            Ok(Exit::Good)
+        }
+    }
+}
+
+fn show_state(State { index, state }: &State) -> Result<Exit, End> {
+    print_answer(&state_text(*index, state))
+}
+
+fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
+    let events = client.subscribe(from)?;
+    // A node that is still opening accepts subscribers but has no index yet.
+    if let Some(from) = from
+        && let Ok(status) = client.status()
+        && from > status.index
+    {
+        tell!(
+            "the node is at {}, and has not reached {from} yet: waiting for that index; if no node has reached it, \
+             the state is sent instead",
+            status.index
+        );
+    }
+    for event in events {
+        let shown: Value = match event? {
+            JsonEvent::Change(change) => change_value(&change),
+            JsonEvent::Reset { index, state } => json!({"index": index, "reset": state}),
+        };
+        print_line(&shown)?;
+    }
+    Ok(Exit::Good)
+}
+
+/// Writes a backup.
+fn backup(client: &Client, path: &Path) -> Result<Exit, End> {
+    keep(client, path, Client::backup, |bytes| {
+        let backup = Backup::decode(bytes).map_err(|error| error.to_string())?;
+        Ok(format!("everything up to {}", backup.index))
+    })
+}
+
+/// Writes an incident.
+fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
+    keep(client, path, Client::incident, |bytes| {
+        let incident = Incident::decode(bytes).map_err(|error| error.to_string())?;
+        let snapshot = if incident.snapshot.is_some() { "a snapshot" } else { "no snapshot" };
+        let log = incident.entries.len();
+        Ok(format!("{} at index {}, {snapshot}, {log} log entries", incident.node, incident.index))
+    })
+}
+
+/// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `look`
+/// validates the bytes and describes them.
+fn keep(
+    client: &Client,
+    path: &Path,
+    ask: impl FnOnce(&Client) -> Result<Bytes, ClientError>,
+    look: impl FnOnce(&Bytes) -> Result<String, String>,
+) -> Result<Exit, End> {
+    let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
+    if path.as_os_str() == "-" {
+        return refused("writing to standard output is not supported; name a file, or ./- if that is its name");
+    }
+    if path.is_dir() {
+        return refused("it is a directory; name a file in it");
+    }
+    if path.symlink_metadata().is_ok() {
+        return refused("already exists and is never overwritten; choose another name");
+    }
+    let of_file = |error| Refusal::of_file(path, &error);
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // Create the temporary file first, so that a missing directory causes no work on the nodes. The file is private to
+    // its owner and is deleted unless persisted.
+    std::fs::metadata(directory).map_err(of_file)?;
+    let part = tempfile::Builder::new().prefix(".conflux-").suffix(".part").tempfile_in(directory);
+    // The original error message contains the temporary name.
+    let mut part = part.map_err(|error| of_file(error.kind().into()))?;
+    let bytes = ask(client)?;
+    // Do not keep a damaged download.
+    let said = look(&bytes).map_err(|problem| {
+        let address = client.addresses().next().unwrap_or_default().to_owned();
+        ClientError::BadAnswer { address, problem }
+    })?;
+    part.write_all(&bytes).and_then(|()| part.as_file().sync_all()).map_err(of_file)?;
+    part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;
+    if cfg!(unix) {
+        File::open(directory).and_then(|directory| directory.sync_all()).map_err(of_file)?;
+    }
+    tell!("{}: {said}, {} bytes", path.display(), bytes.len());
+    Ok(Exit::Good)
+}
+
+fn snapshot(client: &Client) -> Result<Exit, End> {
+    let SnapshotReport { index, bytes, log_entries, took_ms } = client.snapshot()?;
+    print_answer(&json!({"index": index, "bytes": bytes, "log_entries": log_entries, "took_ms": took_ms}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::remote::exit_status::exit_of;
+    use conflux_http::client::Refusal;
+
+    fn refused(status: u16, code: &str) -> ClientError {
+        let refusal = Refusal { status, code: code.into(), message: "no".into(), details: serde_json::Map::new() };
+        ClientError::Refused { address: "http://x".into(), refusal: Box::new(refusal) }
+    }
+
+    #[test]
+    fn every_error_has_its_exit_status() {
+        for (code, status, exit) in [
+            ("rejected", 409, 3),
+            ("conflict", 409, 2),
+            ("unknown_method", 422, 2),
+            ("bad_arguments", 422, 2),
+            ("unauthorized", 401, 2),
+            ("forbidden", 403, 2),
+            ("no_such_path", 404, 2),
+            ("failed", 500, 1),
+            ("never_proposed", 503, 1),
+            ("busy", 503, 1),
+            ("not_readable", 503, 1),
+            ("undecided", 404, 4),
+            ("forgotten", 410, 4),
+            ("refused", 409, 1),
+            ("not_taken", 504, 4),
+        ] {
+            assert_eq!(exit_of(&refused(status, code)) as u8, exit, "{code}");
+        }
+        let request_id = "x".to_owned();
+        assert_eq!(exit_of(&ClientError::Unknown { request_id: request_id.clone(), why: String::new() }) as u8, 4);
+        assert_eq!(exit_of(&ClientError::NotVisible { request_id, index: Index(1) }) as u8, 4);
+        assert_eq!(exit_of(&ClientError::Unreachable { tried: vec![] }) as u8, 5);
+        assert_eq!(exit_of(&ClientError::BadAnswer { address: String::new(), problem: String::new() }) as u8, 5);
+        assert_eq!(exit_of(&ClientError::Address { address: String::new(), problem: String::new() }) as u8, 2);
+    }
+}

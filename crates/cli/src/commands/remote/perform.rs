@@ -1,0 +1,99 @@
+//! `conflux perform`.
+
+use std::time::Duration;
+
+use clap::Args;
+use conflux::ClusterTime;
+use conflux_http::client::{ClientError, PerformOptions, random_request_id};
+
+use crate::args::values::duration;
+use crate::commands::remote::exit_status::{End, finish, print_outcome};
+use crate::commands::remote::target::At;
+use crate::input::parser;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::tell;
+use crate::ui::quote::quoted;
+
+/// A call, as the command line has it.
+#[derive(Debug, Args)]
+pub(crate) struct Call {
+    /// The method's name: `conflux methods` lists them
+    #[arg(value_name = "METHOD")]
+    method: String,
+    /// Its arguments, each one JSON value; strings have double quotes of their own
+    #[arg(value_name = "JSON", allow_negative_numbers = true)]
+    arguments: Vec<String>,
+    /// How long to keep trying [10s]
+    #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = timeout)]
+    timeout: Option<Duration>,
+    /// A call repeated with the same id within five minutes takes effect only once; for later retries, add --first-try
+    #[arg(long, value_name = "ID")]
+    request_id: Option<String>,
+    /// The time of the first try, as printed in its error; pass it with every retry
+    #[arg(long, value_name = "TIME", requires = "request_id", value_parser = first_try)]
+    first_try: Option<String>,
+    #[command(flatten)]
+    at: At,
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    match duration(text)? {
+        Duration::ZERO => Err("the timeout must be at least 1ms".to_owned()),
+        time => Ok(time),
+    }
+}
+
+fn first_try(text: &str) -> Result<String, String> {
+    text.parse().map(|time: ClusterTime| time.to_string()).map_err(|error| error.to_string())
+}
+
+impl Call {
+    /// Performs the call. If the outcome is unknown, prints the command that retries it.
+    pub(super) fn perform(self, name: &str) -> Result<Exit, End> {
+        let values = parser::arguments(&self.arguments).map_err(Refusal::new)?;
+        let client = self.at.client()?;
+        let request_id = self.request_id.clone().unwrap_or_else(random_request_id);
+        let options = PerformOptions { timeout: self.timeout, request_id: Some(request_id) };
+        let mut first_try = self.first_try.clone();
+        let mut done = client.perform_again(&self.method, values.clone(), &options, &mut first_try);
+        if first_try.is_none() && matches!(done, Err(ClientError::BadAnswer { .. })) {
+            // Nothing took effect. A gateway may hide `GET /time` but let calls through.
+            done = client.perform(&self.method, values, &options);
+        }
+        let again = match &done {
+            Err(ClientError::Unknown { request_id, .. }) => {
+                Some(self.command_again(name, request_id, first_try.as_deref()))
+            }
+            _ => None,
+        };
+        let exit = finish(name, print_outcome(done))?;
+        if let Some(again) = again {
+            let until = match (&first_try, &self.first_try, &self.request_id) {
+                (None, ..) => "within five minutes of its first try",
+                // A request id chosen by the user may have been sent before.
+                (Some(_), None, Some(_)) => "at any time if this was its first try, else within five minutes of that",
+                _ => "at any time",
+            };
+            tell!("{name}: this command retries the call without applying it twice; run it {until}: {again}");
+        }
+        Ok(exit)
+    }
+
+    /// Returns the command line that retries this call.
+    fn command_again(&self, name: &str, request_id: &str, first_try: Option<&str>) -> String {
+        let mut words = vec![name.to_owned(), "perform".to_owned(), self.method.clone()];
+        words.extend_from_slice(&self.arguments);
+        words.extend(["--request-id", request_id].map(str::to_owned));
+        if let Some(first_try) = first_try {
+            words.extend(["--first-try", first_try].map(str::to_owned));
+        }
+        if let Some(timeout) = self.timeout {
+            words.extend(["--timeout".to_owned(), format!("{}ms", timeout.as_millis().max(1))]);
+        }
+        words.extend(self.at.addresses.iter().flat_map(|address| ["--at".to_owned(), address.clone()]));
+        if let Some(path) = &self.at.token_file {
+            words.extend(["--token-file".to_owned(), path.display().to_string()]);
+        }
+        words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    }
+}

@@ -1,0 +1,223 @@
+//! `conflux status`: shows the nodes in a table and compares their states.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal, Write as _};
+use std::thread;
+use std::time::Duration;
+
+use conflux::text::one_line;
+use conflux_core::Index;
+use conflux_http::client::{Client, ClientError};
+use conflux_http::{NodeReport, StatusReport};
+use serde_json::{Value, json};
+
+use crate::commands::remote::exit_status::{End, print_line};
+use crate::ui::columns::aligned;
+use crate::ui::exit::{Exit, Refusal};
+
+/// The refresh interval of `--watch`.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The timeout for a node's status, so that a hanging node does not hide the others.
+const STATUS_TIME: Duration = Duration::from_secs(2);
+
+/// The timeout for a state digest, which may require replaying actions. `--watch` uses `STATUS_TIME` instead.
+const DIGEST_TIME: Duration = Duration::from_secs(10);
+
+/// One node's report, or the error from requesting it.
+struct Row {
+    address: String,
+    report: Result<NodeReport, ClientError>,
+    /// The digest at the index that all nodes have reached, if it was requested and the node still holds that state.
+    digest: Option<String>,
+}
+
+impl Row {
+    fn status(&self) -> Result<&StatusReport, &ClientError> {
+        self.report.as_ref().map(|report| &report.status)
+    }
+}
+
+/// The rows of all given nodes.
+struct Rows {
+    rows: Vec<Row>,
+    /// The index at which the digests were taken.
+    at: Option<Index>,
+}
+
+/// Shows the nodes once, or repeatedly if `again` is set.
+pub(super) fn run(client: &Client, as_json: bool, again: bool) -> Result<Exit, End> {
+    loop {
+        let rows = Rows::ask(client, if again { STATUS_TIME } else { DIGEST_TIME });
+        match (as_json, again && io::stdout().is_terminal()) {
+            (true, _) => print_line(&rows.to_json())?,
+            // Clear the screen first.
+            (false, true) => {
+                write!(io::stdout(), "\x1b[H\x1b[2J").map_err(|error| Refusal::of_output(&error))?;
+                print_line(&rows.to_table())?;
+            }
+            (false, false) => print_line(&rows.to_table())?,
+        }
+        if !again {
+            return rows.exit();
+        }
+        thread::sleep(EVERY);
+    }
+}
+
+impl Rows {
+    fn ask(client: &Client, digest_time: Duration) -> Rows {
+        // Query concurrently, so that an unresponsive node does not make the other reports stale.
+        let asked: Vec<_> = client
+            .each()
+            .map(|client| {
+                let address = client.addresses().next().unwrap_or_default().to_owned();
+                let asked = client.clone().within(STATUS_TIME);
+                (address, client.within(digest_time), thread::spawn(move || asked.report()))
+            })
+            .collect();
+        let nodes: Vec<_> = asked
+            .into_iter()
+            .map(|(address, client, status)| (address, client, status.join().expect("the client does not panic")))
+            .collect();
+        let reports = || nodes.iter().filter_map(|(_, _, report)| Some(&report.as_ref().ok()?.status));
+        // A comparison needs at least two states, all from the same history.
+        let comparable = reports().count() > 1
+            && reports().all(|report| {
+                reports().all(|other| (&report.cluster, report.generation) == (&other.cluster, other.generation))
+            });
+        let at = reports().map(|report| report.index).min().filter(|_| comparable);
+        let asked: Vec<_> = nodes
+            .into_iter()
+            .map(|(address, client, status)| {
+                let at = at.filter(|_| status.is_ok());
+                (address, status, at.map(|at| thread::spawn(move || client.digest(at).ok())))
+            })
+            .collect();
+        let rows = asked.into_iter().map(|(address, status, digest)| {
+            let digest = digest.and_then(|digest| digest.join().expect("the client does not panic"));
+            Row { address, report: status, digest }
+        });
+        Rows { rows: rows.collect(), at }
+    }
+
+    fn is_split(&self) -> bool {
+        let mut digests = self.rows.iter().filter_map(|row| row.digest.as_ref());
+        let first = digests.next();
+        digests.any(|digest| Some(digest) != first)
+    }
+
+    /// Returns the ids of the nodes, grouped by cluster.
+    fn clusters(&self) -> BTreeMap<&str, Vec<&str>> {
+        let mut clusters = BTreeMap::<_, Vec<_>>::new();
+        for report in self.rows.iter().filter_map(|row| row.status().ok()) {
+            if let Some(cluster) = &report.cluster {
+                clusters.entry(&**cluster).or_default().push(&*report.id);
+            }
+        }
+        clusters
+    }
+
+    fn exit(self) -> Result<Exit, End> {
+        if self.is_split() || self.clusters().len() > 1 {
+            return Ok(Exit::Diverged);
+        }
+        if self.rows.iter().any(|row| row.report.as_ref().is_ok_and(|report| report.wake_failing)) {
+            return Ok(Exit::BadLines);
+        }
+        let mut errors = Vec::new();
+        for row in self.rows {
+            match row.report {
+                Ok(_) => return Ok(Exit::Good),
+                Err(error) => errors.push(error),
+            }
+        }
+        // Every node failed. Prefer a refusal, which is more informative than an unreachable node.
+        let told = errors.iter().position(|error| !matches!(error, ClientError::Unreachable { .. }));
+        Err(errors.swap_remove(told.unwrap_or(0)).into())
+    }
+
+    fn to_json(&self) -> Value {
+        self.rows
+            .iter()
+            .map(|row| match &row.report {
+                Ok(report) => {
+                    let mut value = serde_json::to_value(report).expect("the report contains only strings and numbers");
+                    value["at"] = row.address.as_str().into();
+                    if let (Some(at), Some(digest)) = (self.at, &row.digest) {
+                        value["digest"] = json!({"index": at, "digest": digest});
+                    }
+                    value
+                }
+                Err(error) => json!({"at": row.address, "error": error.to_string()}),
+            })
+            .collect()
+    }
+
+    fn to_table(&self) -> String {
+        let mut table = vec![["at", "id", "role", "term", "leader", "index"].map(str::to_owned).to_vec()];
+        if let Some(at) = self.at {
+            table[0].push(format!("digest at {at}"));
+        }
+        let mut notes = String::new();
+        let mut voters: Option<(&[String], &[String])> = None;
+        for row in &self.rows {
+            let mut cells = vec![row.address.clone()];
+            match row.status() {
+                Ok(report) => {
+                    let leader = report.leader.clone().unwrap_or_else(|| "-".into());
+                    cells.extend([report.id.clone(), report.role.clone(), report.term.to_string(), leader]);
+                    cells.push(report.index.to_string());
+                    if self.at.is_some() {
+                        cells.push(row.digest.as_ref().map_or("-".into(), |digest| digest.chars().take(12).collect()));
+                    }
+                    if let Some(note) = report.stopped.as_ref().or(report.notice.as_ref()) {
+                        write!(notes, "\n{}: {}", one_line(&report.id), one_line(note))
+                            .expect("writing to a string cannot fail");
+                    }
+                    voters.get_or_insert((&report.voters, &report.learners));
+                }
+                Err(error) => {
+                    cells.resize(table[0].len(), "-".into());
+                    let why = match error {
+                        ClientError::Unreachable { tried } => tried
+                            .first()
+                            .map_or_else(|| error.to_string(), |(address, why)| format!("{address}: {why}")),
+                        error => error.to_string(),
+                    };
+                    write!(notes, "\n{}", one_line(&why)).expect("writing to a string cannot fail");
+                }
+            }
+            table.push(cells);
+        }
+        let mut text = aligned(&table);
+        if let Some((voters, learners)) = voters {
+            write!(text, "\nvoters: {}", one_line(&voters.join(", "))).expect("writing to a string cannot fail");
+            if !learners.is_empty() {
+                write!(text, "; learners: {}", one_line(&learners.join(", ")))
+                    .expect("writing to a string cannot fail");
+            }
+        }
+        let clusters = self.clusters();
+        if clusters.len() > 1 {
+            let each: Vec<_> =
+                clusters.iter().map(|(cluster, ids)| format!("{} to {cluster}", ids.join(", "))).collect();
+            write!(
+                notes,
+                "\nthe nodes belong to {} clusters: {}. If one of them was created by `recover` or `restore`, start \
+                 the nodes of the others with empty data directories so that they join it",
+                clusters.len(),
+                each.join("; ")
+            )
+            .expect("writing to a string cannot fail");
+        }
+        if self.is_split() {
+            notes.push_str(
+                "\nthe nodes hold different states at the same position: either their programs differ (a notice \
+                 reports that), or the container is not deterministic",
+            );
+        }
+        text + &notes
+    }
+}

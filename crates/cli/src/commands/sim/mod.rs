@@ -1,0 +1,365 @@
+//! `conflux sim`: runs a container on a simulated cluster with injected faults, for one seed or many.
+
+mod progress;
+mod trace_file;
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use conflux_core::{Container, Failure};
+use conflux_script::{Options, went_over_a_limit};
+use conflux_sim::{Broken, Failed, FaultKind, Kept, Looked, Passed, Promise, Run, Simulation, check_each};
+
+use crate::args::values::{number_between, seconds, seed, threads};
+use crate::container::factory::{Factory, ScriptFactory};
+use crate::input::parser::{Body, Line};
+use crate::input::reader;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::say;
+use crate::ui::quote::{quoted, quoted_path};
+
+use self::progress::Far;
+use self::trace_file::TraceFile;
+
+/// The maximum size of a file of calls, which is held in memory.
+const CALLS_BYTES_MAX: u64 = 1 << 30;
+
+/// Options of `sim`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct SimOptions {
+    /// How many seeds: that many from 0 on, or FROM..TO
+    #[arg(long, value_name = "N", default_value = "100", allow_negative_numbers = true, value_parser = seeds, conflicts_with = "seed")]
+    seeds: Range<u64>,
+    /// Run one seed only, and print everything that happens
+    #[arg(long, value_name = "SEED", allow_negative_numbers = true, value_parser = seed)]
+    seed: Option<u64>,
+    /// Run only the part of that seed that a failure printed: nodes=N;faults=LIST;asks=LIST. Keep the other options the
+    /// same
+    #[arg(long, value_name = "PART", requires = "seed", conflicts_with = "seeds", value_parser = part)]
+    keep: Option<Kept>,
+    /// How many nodes [a number for each seed, mostly 3]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = nodes)]
+    nodes: Option<usize>,
+    /// The simulated time during which calls are made and faults are injected
+    #[arg(long, value_name = "SECONDS", default_value = "60", allow_negative_numbers = true, value_parser = seconds)]
+    seconds: Duration,
+    /// The faults to inject, each at least once [any]
+    #[arg(long, value_name = "FAULT,...", value_delimiter = ',')]
+    faults: Option<Vec<FaultKind>>,
+    /// The calls to make: a file of METHOD [JSON ARGUMENT]... lines, picked at random. `dev` commands and @NODE are not
+    /// allowed [calls that the container generates]
+    #[arg(long, value_name = "FILE")]
+    calls: Option<PathBuf>,
+    /// Write a trace of the seed, or of the seed that failed, for a viewer such as ui.perfetto.dev; an existing file is
+    /// replaced only when a trace is written
+    #[arg(long, value_name = "FILE")]
+    trace: Option<PathBuf>,
+    /// How many seeds run at once [one for each core]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = threads)]
+    threads: Option<usize>,
+}
+
+/// The help text of `sim`, followed by `$examples`.
+macro_rules! sim_help {
+    ($examples:literal) => {
+        concat!(
+            "\
+Several nodes of the library run with your container in simulated time; only the channel, the disks, clocks and randomness are
+simulated. Every response to callers, readers and subscribers is checked. A failure is shrunk to a minimal case.
+The same seed always gives the same run. A call that takes too long, measured in steps and not in time, ends the run.
+
+Faults: partition, leader-alone, one-way, bridge, loss, duplication, delay, slow-link, reset, corruption, huge-call, kill,
+power-loss, kill-at-await, kill-at-disk, power-loss-of-all, rolling-restart, close, pause, disk-error, disk-full, slow-disk,
+bit-flip, clock-jump, seat, join, replace, wipe, old-disk, change-interrupted, transfer, other-version
+
+Exit status: 0 all seeds hold; 1 a promise or an invariant was broken, a fault that was named never happened, calls failed
+and none produced an action, or there was no call; 2 it cannot be simulated, or the output cannot be written; 130 or 143 Ctrl-C
+or SIGTERM ended it first; 141 the output pipe was closed.",
+            $examples
+        )
+    };
+}
+
+pub(crate) const SIM_HELP: &str = sim_help!(
+    "
+
+Examples:
+  conflux sim words.js --seeds 1000
+  conflux sim words.js --calls lines.txt --faults kill,partition --seconds 10
+  conflux sim words.js --seed 17 --trace 17.json        for ui.perfetto.dev"
+);
+
+pub(crate) const OWN_SIM_HELP: &str = sim_help!("");
+
+fn seeds(text: &str) -> Result<Range<u64>, String> {
+    let number = |text: &str| seed(text.trim());
+    let range = match text.split_once("..") {
+        Some((from, to)) => number(from)?..number(to)?,
+        None => 0..number(text)?,
+    };
+    if range.is_empty() {
+        Err("there are no seeds in this range: expected a positive number, or FROM..TO".into())
+    } else {
+        Ok(range)
+    }
+}
+
+fn nodes(text: &str) -> Result<usize, String> {
+    number_between(text, "the number of nodes", 1, conflux_sim::NODES_MAX)
+}
+
+fn part(text: &str) -> Result<Kept, String> {
+    match text.trim() {
+        "" => {
+            Err("the value is empty: expected nodes=N;faults=LIST;asks=LIST, or some of these, as printed by a failed \
+                run"
+            .into())
+        }
+        text => text.parse(),
+    }
+}
+
+/// Simulates a script. Calls are limited by steps instead of time, so that results do not depend on the machine's
+/// speed.
+pub(crate) fn run_script(app: &Path, options: SimOptions, again: &str) -> Result<Exit, Refusal> {
+    let factory = ScriptFactory::load_with(app, Options { count_steps: true, ..Options::default() })?;
+    // Exceeding a limit is fatal, because that call would be just as slow every time.
+    run(factory, options, Some(app), went_over_a_limit, again)
+}
+
+/// Runs the simulation. `app` is the container's file, if any, and `is_fatal` selects the failures that end a run.
+/// `again` is the command line up to and including the container.
+pub(crate) fn run<F: Factory>(
+    factory: F,
+    mut options: SimOptions,
+    app: Option<&Path>,
+    is_fatal: fn(&Failure) -> bool,
+    again: &str,
+) -> Result<Exit, Refusal> {
+    if let Some(faults) = &mut options.faults {
+        let mut seen = BTreeSet::new();
+        faults.retain(|kind| seen.insert(*kind));
+        refuse_impossible(faults, options.nodes)?;
+    }
+    let options = &options;
+    let container = factory.make()?;
+    let calls = match &options.calls {
+        Some(file) => calls_of(&container, file)?,
+        None => Vec::new(),
+    };
+    drop(container);
+    let trace = options.trace.as_ref().map(|file| TraceFile::at(file, [app, options.calls.as_deref()])).transpose()?;
+    crate::ui::log::divert(conflux_sim::log);
+    let mut simulation = check_each(move || factory.make().map_err(|refusal| refusal.to_string()))
+        .seeds(options.seeds.clone())
+        .length(options.seconds)
+        .with_view(trace.is_some())
+        .fatal_failures(is_fatal);
+    if !calls.is_empty() {
+        simulation = simulation.calls(move |random| calls[random.below(calls.len() as u64) as usize].clone());
+    }
+    if let Some(nodes) = options.nodes {
+        simulation = simulation.nodes(nodes);
+    }
+    if let Some(faults) = &options.faults {
+        simulation = simulation.faults(faults.iter().copied());
+    }
+    if let Some(threads) = options.threads {
+        simulation = simulation.threads(threads);
+    }
+    let told = match options.seed {
+        Some(seed) => one(simulation, seed, options, trace, again),
+        None => many(simulation, options, trace, again),
+    };
+    told.map_err(|refusal| match refusal.exit() {
+        // Here status 1 means a violated guarantee, so an output error must use another status.
+        Exit::BadLines => Refusal::new(refusal),
+        _ => refusal.unread(),
+    })
+}
+
+/// Rejects faults that cannot happen with so few nodes, before any seed is run.
+fn refuse_impossible(faults: &[FaultKind], nodes: Option<usize>) -> Result<(), Refusal> {
+    let Some(nodes) = nodes else { return Ok(()) };
+    let joins = nodes > 1 && faults.contains(&FaultKind::Join);
+    // A joining node counts, except for faults that lose or ruin a node's disk: those only affect founders.
+    let have = |kind: FaultKind| nodes + usize::from(joins && !kind.takes_memory());
+    match faults.iter().find(|kind| kind.nodes_min() > have(**kind)) {
+        Some(kind) => Err(Refusal::new(format!(
+            "--faults {kind} cannot happen with --nodes {nodes}: it needs {} nodes or more",
+            kind.nodes_min()
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, Refusal> {
+    let text = reader::text_of(file, CALLS_BYTES_MAX)?;
+    let mut calls = Vec::new();
+    for (number, line) in text.lines().enumerate() {
+        let wrong = |why: String| Refusal::new(format!("{}:{}: {why}", file.display(), number + 1));
+        match Line::parse(line).map_err(|error| wrong(error.to_string()))? {
+            None => {}
+            Some(Line { at: Some(node), .. }) => {
+                return Err(wrong(format!("leave out @{node}: the simulation picks a random node for each call")));
+            }
+            Some(Line { body: Body::Request(request), .. }) => {
+                let call = container.method(&request.method, request.arguments);
+                calls.push(call.map_err(|error| wrong(error.to_string()))?);
+            }
+            Some(Line { body: Body::Command(_), .. }) => {
+                let why =
+                    "this is a `dev` command, not a call: the simulation injects its own faults. Leave out such lines";
+                return Err(wrong(why.into()));
+            }
+        }
+    }
+    if calls.is_empty() {
+        Err(Refusal::new(format!("{}: the file contains no calls", file.display())))
+    } else {
+        Ok(calls)
+    }
+}
+
+fn one<C: Container>(
+    simulation: Simulation<C>,
+    seed: u64,
+    options: &SimOptions,
+    trace: Option<TraceFile>,
+    again: &str,
+) -> Result<Exit, Refusal> {
+    let far = Far::of_one(seed, trace.is_some());
+    let kept = options.keep.clone().unwrap_or_default();
+    let looked = Looked { messages: true, view: trace.is_some(), print: true };
+    let run = simulation.stop_by(far.stops()).run_one(seed, &kept, looked).map_err(Refusal::new)?;
+    let Run { wrong, hash, .. } = &run;
+    if let (None, Some(exit)) = (wrong, far.interrupted()) {
+        write_trace(&run, trace)?;
+        return Ok(exit);
+    }
+    let exit = match wrong {
+        None => {
+            let mut passed = Passed::default();
+            passed.add(&run);
+            // With `--keep`, some faults are left out on purpose.
+            if let (Some(faults), None) = (&options.faults, &options.keep) {
+                passed.missing = passed.tally.missing(faults);
+            }
+            say!("seed {seed} holds: {}\ntrace {hash:016x}", passed.summary())?;
+            let is_good = passed.missing.is_empty() && !passed.is_idle();
+            if is_good { Exit::Good } else { Exit::BadLines }
+        }
+        Some(wrong) => {
+            say!("seed {seed} breaks {wrong}{}\ntrace {hash:016x}", hint(wrong.promise, again))?;
+            Exit::BadLines
+        }
+    };
+    write_trace(&run, trace)?;
+    Ok(exit)
+}
+
+fn many<C: Container>(
+    simulation: Simulation<C>,
+    options: &SimOptions,
+    trace: Option<TraceFile>,
+    again: &str,
+) -> Result<Exit, Refusal> {
+    let far = Far::of_many(format!("{again} --seed"), with_options(options));
+    let told = far.clone();
+    let came = simulation.stop_by(far.stops()).progress(move |progress| told.tell(progress)).try_run();
+    far.end();
+    if let (Some(exit), Ok(_) | Err(Failed::NeverHappened(_) | Failed::NothingDone(_))) = (far.interrupted(), &came) {
+        return Ok(exit);
+    }
+    match came {
+        Ok(passed) => {
+            say!("{passed}")?;
+            Ok(Exit::Good)
+        }
+        Err(Failed::Unusable(why)) => Err(Refusal::new(why)),
+        Err(failed @ (Failed::NeverHappened(_) | Failed::NothingDone(_))) => {
+            say!("{failed}")?;
+            Ok(Exit::BadLines)
+        }
+        Err(Failed::Broken(broken)) => {
+            let hint = hint(broken.wrong.promise, again);
+            say!("{broken}{hint}\nTo run it again:\n  {}", command(&broken, options, again))?;
+            write_trace(&broken.run, trace)?;
+            Ok(far.interrupted().unwrap_or(Exit::BadLines))
+        }
+    }
+}
+
+fn hint(promise: Promise, again: &str) -> String {
+    match promise {
+        Promise::OneHistory => format!(
+            "\nA nondeterministic reducer can cause this: `{} LINES` looks for the cause, given a file of calls",
+            again.replacen(" sim", " check", 1)
+        ),
+        _ => String::new(),
+    }
+}
+
+fn command(broken: &Broken, options: &SimOptions, again: &str) -> String {
+    let kept = broken.kept.to_string();
+    let keep = if kept.is_empty() { String::new() } else { format!(" --keep {}", quoted(&kept)) };
+    format!("{again} --seed {}{keep}{}", broken.seed, with_options(options))
+}
+
+/// Returns the given options that determine what a seed does, as command-line text.
+fn with_options(options: &SimOptions) -> String {
+    let mut command = String::new();
+    if let Some(nodes) = options.nodes {
+        let _ = write!(command, " --nodes {nodes}");
+    }
+    if options.seconds != Duration::from_secs(60) {
+        let _ = write!(command, " --seconds {}", options.seconds.as_secs_f64());
+    }
+    if let Some(faults) = &options.faults {
+        let names: Vec<_> = faults.iter().map(|kind| kind.name()).collect();
+        let _ = write!(command, " --faults {}", names.join(","));
+    }
+    if let Some(calls) = &options.calls {
+        let _ = write!(command, " --calls {}", quoted_path(calls));
+    }
+    command
+}
+
+fn write_trace(run: &Run, trace: Option<TraceFile>) -> Result<(), Refusal> {
+    match trace {
+        Some(trace) => trace.write(run.view.as_deref().unwrap_or_default()),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_help_names_all_faults() {
+        let list =
+            SIM_HELP.split_once("Faults: ").and_then(|(_, rest)| rest.split_once("\n\n")).expect("it has a list").0;
+        let mut named: Vec<&str> = list.split([',', '\n', ' ']).filter(|name| !name.is_empty()).collect();
+        let mut all: Vec<&str> = FaultKind::ALL.iter().map(|kind| kind.name()).collect();
+        named.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(named, all);
+    }
+
+    #[test]
+    fn what_cannot_happen_is_refused() {
+        use FaultKind::{Bridge, Join, Kill, Partition, Wipe};
+        assert!(refuse_impossible(&[Kill], Some(1)).is_ok());
+        assert!(refuse_impossible(&[Kill, Partition], None).is_ok());
+        assert!(refuse_impossible(&[Bridge, Join], Some(2)).is_ok());
+        assert!(refuse_impossible(&[Join], Some(1)).is_err());
+        assert!(refuse_impossible(&[Wipe, Join], Some(2)).is_err());
+        let refusal = refuse_impossible(&[Kill, Partition], Some(1)).expect_err("it cannot");
+        assert!(refusal.to_string().starts_with("--faults partition cannot happen with --nodes 1"), "{refusal}");
+    }
+}

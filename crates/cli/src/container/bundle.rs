@@ -1,0 +1,34 @@
+//! Supports TypeScript and package imports through the bundler of the npm package.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde::Deserialize;
+
+use crate::ui::exit::Refusal;
+
+/// A single script that contains a container and all its imports.
+#[derive(Deserialize)]
+pub(crate) struct Bundle {
+    pub(crate) name: String,
+    pub(crate) text: String,
+    /// The source files.
+    pub(crate) files: Vec<PathBuf>,
+}
+
+impl Bundle {
+    /// Bundles a file. Returns `None` if the npm package did not start this program.
+    pub(crate) fn of(path: &Path) -> Option<Result<Bundle, Refusal>> {
+        let (node, bundler) = (env::var_os("CONFLUX_NODE")?, env::var_os("CONFLUX_BUNDLER")?);
+        let failed = |why: String| Refusal::new(format!("{} cannot be bundled: {why}", path.display()));
+        let output = Command::new(&node).arg(bundler).arg(path).stdin(Stdio::null()).output();
+        Some(match output {
+            Err(error) => Err(failed(format!("{} failed to start: {error}", node.display()))),
+            Ok(output) if !output.status.success() => {
+                Err(failed(String::from_utf8_lossy(&output.stderr).trim().into()))
+            }
+            Ok(output) => serde_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string())),
+        })
+    }
+}

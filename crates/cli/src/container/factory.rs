@@ -1,0 +1,239 @@
+//! Factories that create a container for each node.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use conflux_core::{Container, Digest};
+use conflux_script::{Options, ScriptContainer, ScriptError};
+
+use crate::container::bundle::Bundle;
+use crate::ui::exit::Refusal;
+
+pub(crate) trait Factory: Send + Sync + 'static {
+    type Container: Container;
+
+    /// Creates a container that shares nothing with earlier ones that could hide a divergence between nodes.
+    fn make(&self) -> Result<Self::Container, Refusal>;
+
+    /// Returns the container's name for messages.
+    fn name(&self) -> String;
+
+    /// Fails if the script has to come from `file`, but the file contains none.
+    fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
+        if carries_code || !self.is_of_the_data() {
+            return Ok(());
+        }
+        Err(Refusal::new(format!("{}: the file contains no script; pass APP.js after FILE", file.display())))
+    }
+
+    /// Fails if the container is older than the version that saved the state.
+    fn check_version(&self, _saved_by: u32) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// Whether this is a placeholder for the script stored in the data.
+    fn is_of_the_data(&self) -> bool {
+        false
+    }
+
+    /// Returns the problems that the containers have found since the last call, each only once.
+    fn findings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns suggestions for improving the containers' code, each only once.
+    fn advice(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// Tracks the containers of running nodes, and the messages already reported.
+pub(crate) struct Made<C> {
+    alive: Mutex<Vec<Weak<C>>>,
+    told: Mutex<BTreeSet<String>>,
+}
+
+impl<C> Made<C> {
+    pub(crate) fn new() -> Self {
+        Made { alive: Mutex::default(), told: Mutex::default() }
+    }
+
+    pub(crate) fn add(&self, container: C) -> Arc<C> {
+        let container = Arc::new(container);
+        let mut alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
+        alive.retain(|container| container.strong_count() > 0);
+        alive.push(Arc::downgrade(&container));
+        container
+    }
+
+    /// Returns the messages not reported yet. Every node finds the same problems, so duplicates are dropped.
+    pub(crate) fn news(&self, say: impl Fn(&C) -> Vec<String>) -> Vec<String> {
+        let alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
+        let said = alive.iter().filter_map(Weak::upgrade).flat_map(|container| say(&container));
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        said.filter(|said| told.insert(said.clone())).collect()
+    }
+}
+
+/// A placeholder for a script that is not known yet.
+const OF_THE_DATA: &str = "export const initialState = null, methods = { none: () => null }, reduce = (state) => state";
+
+const OF_THE_DATA_NAME: &str = "the script in the data";
+
+/// A factory for a script. The file is read once, and each node runs it in its own heap.
+pub(crate) struct ScriptFactory {
+    first: ScriptContainer,
+    name: String,
+    /// The source files.
+    files: Vec<PathBuf>,
+    /// Whether to detect code that copies large parts of the state.
+    watches_copies: bool,
+    made: Made<ScriptContainer>,
+}
+
+impl ScriptFactory {
+    /// Loads a file. With `check`, every batch is run again in a fresh heap: the development check.
+    pub(crate) fn load(path: &Path, check: bool) -> Result<Self, Refusal> {
+        Self::load_with(path, Options { check, ..Options::default() })
+    }
+
+    /// Loads a file and enables advice on its code.
+    pub(crate) fn advising(path: &Path) -> Result<Self, Refusal> {
+        Ok(ScriptFactory { watches_copies: true, ..Self::load(path, false)? })
+    }
+
+    pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
+        // A pipe can be read only once and has no directory for imports. Without a writer, reading it blocks.
+        if std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+            let told = "it is a pipe or a device; a container must be a regular file, and its imports are resolved \
+                relative to it";
+            return Err(Refusal::new(format!("{}: {told}", path.display())));
+        }
+        let (first, files) = match ScriptContainer::load_with(path, options.clone()) {
+            Ok(first) => {
+                let directory = path.parent().unwrap_or(Path::new(""));
+                let files = first.files().iter().map(|file| directory.join(file)).collect();
+                (first, files)
+            }
+            // Bundle only as a fallback, so that a script that runs unmodified keeps its digest.
+            Err(error @ ScriptError::Unsupported { .. }) => {
+                let Bundle { name, text, files } = Bundle::of(path).unwrap_or_else(|| Err(Refusal::new(error)))?;
+                (ScriptContainer::of_bundle(path, &name, &text, options).map_err(Refusal::new)?, files)
+            }
+            Err(error) => return Err(Refusal::new(error)),
+        };
+        Ok(ScriptFactory { first, name: path.display().to_string(), files, watches_copies: false, made: Made::new() })
+    }
+
+    /// Loads a file or, without one, creates a placeholder that runs the script stored in the data.
+    pub(crate) fn named(path: Option<&Path>) -> Result<Self, Refusal> {
+        let Some(path) = path else {
+            let first = ScriptContainer::from_source("the script in the data", OF_THE_DATA).map_err(Refusal::new)?;
+            let factory = ScriptFactory {
+                first,
+                name: OF_THE_DATA_NAME.into(),
+                files: Vec::new(),
+                watches_copies: false,
+                made: Made::new(),
+            };
+            return factory.with_editions();
+        };
+        Self::load(path, false)
+    }
+
+    /// Stores the script's files in the history, so that the cluster can be upgraded while it serves.
+    pub(crate) fn with_editions(self) -> Result<Self, Refusal> {
+        Ok(ScriptFactory { first: self.first.with_editions().map_err(Refusal::new)?, ..self })
+    }
+
+    /// Like `with_editions`, but a script that is too large for the history runs without editions.
+    pub(crate) fn for_nodes(self) -> Result<Self, Refusal> {
+        match self.first.another().map_err(Refusal::new)?.with_editions() {
+            Ok(first) => Ok(ScriptFactory { first, ..self }),
+            Err(error) => {
+                tracing::warn!("{}: {error}. To change it, stop all nodes", self.name);
+                Ok(self)
+            }
+        }
+    }
+
+    /// Returns the files in the form stored in the history.
+    pub(crate) fn edition(&self) -> Option<Arc<[u8]>> {
+        self.first.edition()
+    }
+
+    /// Returns the source files.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        self.files.clone()
+    }
+
+    /// Returns the digest that identifies the code.
+    pub(crate) fn code(&self) -> Digest {
+        self.first.code()
+    }
+}
+
+impl Factory for ScriptFactory {
+    type Container = Arc<ScriptContainer>;
+
+    fn make(&self) -> Result<Arc<ScriptContainer>, Refusal> {
+        let container = self.first.another().map_err(Refusal::new)?;
+        if self.watches_copies {
+            container.watch_copies();
+        }
+        Ok(self.made.add(container))
+    }
+
+    /// Otherwise the state would keep its shape under a lower version, and a later script would migrate it twice.
+    fn check_version(&self, saved_by: u32) -> Result<(), Refusal> {
+        let (name, version) = (self.name(), self.first.version());
+        if version >= saved_by {
+            return Ok(());
+        }
+        Err(Refusal::new(format!(
+            "{name} has version {version}, but the state has the shape of version {saved_by}: keep `version` and \
+             `migrate` in it. To convert the state back, give it a higher `version` and a `migrate` for that"
+        )))
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn is_of_the_data(&self) -> bool {
+        self.name == OF_THE_DATA_NAME
+    }
+
+    fn findings(&self) -> Vec<String> {
+        self.made.news(|container| container.reports().iter().map(ToString::to_string).collect())
+    }
+
+    fn advice(&self) -> Vec<String> {
+        self.made.news(ScriptContainer::advice)
+    }
+}
+
+/// A factory for a Rust container. All nodes share the same value.
+pub(crate) struct SharedFactory<C> {
+    container: Arc<C>,
+    name: String,
+}
+
+impl<C: Container> SharedFactory<C> {
+    pub(crate) fn new(container: C, name: String) -> Self {
+        SharedFactory { container: Arc::new(container), name }
+    }
+}
+
+impl<C: Container> Factory for SharedFactory<C> {
+    type Container = Arc<C>;
+
+    fn make(&self) -> Result<Arc<C>, Refusal> {
+        Ok(self.container.clone())
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+}

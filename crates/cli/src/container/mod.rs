@@ -1,0 +1,7 @@
+//! Makes the container that a command runs.
+
+pub(crate) mod bundle;
+pub(crate) mod factory;
+pub(crate) mod invariant;
+#[cfg(test)]
+pub(crate) mod test_container;

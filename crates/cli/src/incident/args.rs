@@ -1,0 +1,31 @@
+//! The arguments of `conflux replay`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::args::values::index;
+
+/// Options of `replay`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ReplayOptions {
+    /// The incident file, written by `incident` or by a node that stopped itself
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// Stop after the action at this index [replay all committed actions]
+    #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = index)]
+    pub(crate) to: Option<u64>,
+    /// Print the actions after this index only
+    #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = index, conflicts_with = "state")]
+    pub(crate) from: Option<u64>,
+    /// Print the state at the end, in place of the actions
+    #[arg(long)]
+    pub(crate) state: bool,
+    /// Also replay entries that the node did not know to be committed
+    #[arg(long)]
+    pub(crate) uncommitted: bool,
+    /// Write a regression test to this directory: the incident, and a file with the state after each action, which
+    /// `check` compares. Existing files are never overwritten
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "state"])]
+    pub(crate) test: Option<PathBuf>,
+}

@@ -1,0 +1,60 @@
+//! Checks and describes the loading of data with changed code.
+
+use conflux::{Changed, Recovered};
+use conflux_core::{Digest, Index};
+
+use crate::container::factory::Factory;
+use crate::ui::exit::Refusal;
+
+/// Refuses code that is older than the saved state. Without a saved state, the code rebuilds everything from the log.
+pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Result<(), Refusal> {
+    let saved = planned.changed.as_ref().filter(|made| made.saved > Index(0));
+    saved.map_or(Ok(()), |made| factory.check_version(made.version))
+}
+
+/// Refuses code in which whole kinds of old actions have no effect.
+pub(crate) fn refuse_loss(ignored: &[(String, u64)]) -> Result<(), Refusal> {
+    let Some(lost) = lost(ignored) else { return Ok(()) };
+    Err(Refusal::new(format!(
+        "nothing was changed: {lost}. Make the reducer handle them as before, or pass --ignore-actions to continue \
+         without their effects"
+    )))
+}
+
+pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
+    let named = |(name, count): &(String, u64)| match (name.as_str(), count) {
+        ("", 1) => "1 action".to_owned(),
+        ("", _) => format!("{count} actions"),
+        (name, 1) => format!("1 action {name}"),
+        (name, _) => format!("{count} actions {name}"),
+    };
+    let all: Vec<String> = ignored.iter().map(named).collect();
+    let do_ = if matches!(ignored, [(_, 1)]) { "does" } else { "do" };
+    (!all.is_empty()).then(|| format!("{} no longer {do_} anything in the current code", all.join(" and ")))
+}
+
+/// Describes the action types of which only some actions have no effect, if there are any.
+pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
+    let named = |(name, idle, all): &(String, u64, u64)| {
+        let (space, do_) = (if name.is_empty() { "" } else { " " }, if *idle == 1 { "does" } else { "do" });
+        format!("{idle} of {all} actions{space}{name} {do_} nothing in the current code")
+    };
+    let all: Vec<String> = some.iter().map(named).collect();
+    (!all.is_empty()).then(|| format!("{}; check whether that was already the case", all.join(", ")))
+}
+
+pub(crate) fn taken_up(changed: &Changed, index: Index) -> String {
+    let Changed { version, code, saved, reduced } = changed;
+    let code = if *code == Digest::default() { String::new() } else { format!(", code {code}") };
+    let behind = match reduced {
+        0 => format!("the state at index {index} is used as saved; no action is reduced by the current code"),
+        _ if saved.0 == 0 => {
+            format!("all {reduced} actions are reduced by the current code, starting from its initial state")
+        }
+        1 => format!("the state at index {saved} is used as saved; 1 action after it is reduced by the current code"),
+        _ => format!(
+            "the state at index {saved} is used as saved; {reduced} actions after it are reduced by the current code"
+        ),
+    };
+    format!("the data was written by different code (version {version}{code}): {behind}")
+}

@@ -1,0 +1,84 @@
+//! The HTTP server of one node, and the checks of its options.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use conflux_http::{Access, Opening, Options, ServeError, with_pages_except};
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::ui::exit::Refusal;
+
+pub(crate) struct HttpServer {
+    pub(crate) address: SocketAddr,
+    pub(crate) access: &'static str,
+    pub(crate) opening: Opening,
+    stop: oneshot::Sender<()>,
+    server: JoinHandle<Result<(), ServeError>>,
+}
+
+impl HttpServer {
+    /// Starts the server. It serves the pages in `www`, except the files in `private`.
+    pub(crate) fn serve(
+        (listener, address, options): (TcpListener, SocketAddr, Options),
+        www: Option<&Path>,
+        private: Vec<PathBuf>,
+    ) -> HttpServer {
+        conflux_http::resources::raise_file_limit();
+        let opening = Opening::new(&options);
+        let (access, routes) = (access(&options.access), opening.router());
+        let router = match www {
+            Some(directory) => with_pages_except(routes, directory, private),
+            None => routes,
+        };
+        let (stop, stopped) = oneshot::channel::<()>();
+        let shutdown = async { drop(stopped.await) };
+        let server = tokio::spawn(async move { conflux_http::serve(listener, router, &options, shutdown).await });
+        HttpServer { address, access, opening, stop, server }
+    }
+
+    /// Stops the server, letting requests in progress finish.
+    pub(crate) async fn end(self) {
+        // The server may have stopped already.
+        let _ = self.stop.send(());
+        let _ = self.server.await;
+    }
+}
+
+pub(crate) fn access(access: &Access) -> &'static str {
+    match access {
+        Access::Tokens(_) => "to clients with a token",
+        Access::Loopback | Access::Application => "to programs on this machine",
+    }
+}
+
+/// Validates `--cors`, and checks that `--cors` and `--www` are only used with `--http`.
+pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
+    for (name, is_given) in [("--www", has_www), ("--cors", !cors.is_empty())] {
+        if is_given && !has_http {
+            return Err(Refusal::new(format!("{name} requires HTTP, which is not enabled: pass --http HOST:PORT")));
+        }
+    }
+    match cors.iter().find(|origin| *origin != "*" && !is_origin(origin)) {
+        Some(wrong) => Err(Refusal::new(format!(
+            "--cors {wrong:?} is not an origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn check_www(www: Option<&Path>) -> Result<(), Refusal> {
+    match www.filter(|www| !www.is_dir()) {
+        Some(www) => Err(Refusal::new(format!("--www {} is not a directory", www.display()))),
+        None => Ok(()),
+    }
+}
+
+/// Whether `text` is an origin as browsers send it: `https://app.example`, without a path.
+fn is_origin(text: &str) -> bool {
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+    rest.is_some_and(|host| {
+        !host.is_empty() && !host.contains(['/', '?', '#', '@', '*', ' ']) && host.to_lowercase() == host
+    })
+}

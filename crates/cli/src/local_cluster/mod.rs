@@ -1,0 +1,302 @@
+//! The nodes of an in-process cluster, whether running or killed.
+
+pub(crate) mod changed_code;
+pub(crate) mod data_migration;
+pub(crate) mod http;
+pub(crate) mod http_server;
+pub(crate) mod names;
+pub(crate) mod node_channel;
+pub(crate) mod resources;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use conflux::json::JsonNode;
+use conflux::status::{Role, Status};
+use conflux_core::{Index, NodeName};
+use futures_util::{StreamExt, future};
+use tokio::time::timeout;
+
+use crate::local_cluster::data_migration::TakenUp;
+use crate::local_cluster::http::DevHttp;
+use crate::local_cluster::names::name_of;
+use crate::local_cluster::resources::{AnyFactory, Ground};
+use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
+use crate::ui::text::shortened;
+
+/// How long founding may take before a message is printed.
+const FOUNDING_QUIET: Duration = Duration::from_secs(3);
+
+const FOUNDING_WAIT: Duration = Duration::from_secs(30);
+
+/// How long to wait for nodes to catch up before the status table is built anyway.
+const SETTLE_WAIT: Duration = Duration::from_secs(5);
+
+/// The same during a partition, when catching up is unlikely.
+const SETTLE_WAIT_PARTED: Duration = Duration::from_millis(500);
+
+/// A cluster's nodes in the order of their names.
+pub(crate) struct Cluster {
+    factory: Box<dyn AnyFactory>,
+    ground: Ground,
+    seats: Vec<Seat>,
+    http: DevHttp,
+    parted: bool,
+    /// Whether the development check found a problem.
+    found: AtomicBool,
+}
+
+/// A node's name, and the node unless it was killed.
+pub(crate) struct Seat {
+    pub(crate) name: NodeName,
+    pub(crate) node: Option<Arc<dyn JsonNode>>,
+    /// Whether its disk was ever wiped.
+    pub(crate) wiped: bool,
+}
+
+impl Cluster {
+    /// Opens `size` nodes concurrently, because founding a cluster needs all of them.
+    pub(crate) async fn open(factory: Box<dyn AnyFactory>, ground: Ground, size: usize) -> Result<Self, Refusal> {
+        let names: Vec<NodeName> = (0..size).map(name_of).collect();
+        let opened = future::join_all(names.iter().map(|name| factory.open(name, &ground))).await;
+        let mut seats = Vec::with_capacity(size);
+        let mut refusal = None;
+        for (name, node) in names.into_iter().zip(opened) {
+            match node {
+                Ok(node) => seats.push(Seat { name, node: Some(node), wiped: false }),
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
+        }
+        let cluster =
+            Cluster { factory, ground, seats, http: DevHttp::default(), parted: false, found: AtomicBool::new(false) };
+        match refusal {
+            None => Ok(cluster),
+            Some(refusal) => {
+                cluster.close().await;
+                Err(refusal)
+            }
+        }
+    }
+
+    /// Serves the nodes over HTTP from now on, whenever they are up.
+    pub(crate) async fn serve(&mut self, http: DevHttp) -> Result<(), Refusal> {
+        self.http = http;
+        for node in self.seats.iter().filter_map(|seat| seat.node.as_ref()) {
+            self.http.serve(node).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn http(&self) -> &DevHttp {
+        &self.http
+    }
+
+    /// Returns the name of the leader with the highest term.
+    pub(crate) fn leader(&self) -> Result<String, Refusal> {
+        let leaders = self.living().filter(|node| node.status().role == Role::Leader);
+        let leader = leaders.max_by_key(|node| node.status().term).map(|node| node.id().to_owned());
+        leader.ok_or_else(|| Refusal::new("there is no leader at the moment; see `:status`"))
+    }
+
+    /// Waits, with a timeout, until every node knows a leader.
+    pub(crate) async fn founded(&self) {
+        let ready =
+            |status: &Status| status.stopped.is_some() || status.role != Role::Waiting && status.leader.is_some();
+        let founding = future::join_all(
+            self.living()
+                .map(|node| async move { node.watch_status().any(|status| future::ready(ready(&status))).await }),
+        );
+        let mut founding = std::pin::pin!(founding);
+        if timeout(FOUNDING_QUIET, &mut founding).await.is_ok() {
+            return;
+        }
+        tell!("waiting for the nodes to found a cluster and elect a leader");
+        if timeout(FOUNDING_WAIT, founding).await.is_err() {
+            tell!("no leader yet after {} s; accepting input anyway", FOUNDING_WAIT.as_secs());
+        }
+    }
+
+    pub(crate) fn seats(&self) -> &[Seat] {
+        &self.seats
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.seats.iter().map(|seat| seat.name.to_string()).collect()
+    }
+
+    pub(crate) fn living(&self) -> impl Iterator<Item = &Arc<dyn JsonNode>> {
+        self.seats.iter().filter_map(|seat| seat.node.as_ref())
+    }
+
+    /// Whether all nodes are up and there is no partition.
+    pub(crate) fn is_whole(&self) -> bool {
+        !self.parted && self.living().count() == self.seats.len()
+    }
+
+    /// Returns the running node with the highest index.
+    pub(crate) fn latest(&self) -> Option<&Arc<dyn JsonNode>> {
+        self.living().max_by_key(|node| node.status().index)
+    }
+
+    /// The methods that can be performed.
+    pub(crate) fn methods(&self) -> Vec<String> {
+        self.living().next().map(|node| node.methods()).unwrap_or_default()
+    }
+
+    /// Returns the named node, or else the first running one.
+    pub(crate) fn choose(&self, named: Option<&str>) -> Result<&Arc<dyn JsonNode>, Refusal> {
+        match named {
+            None => self.living().next().ok_or_else(|| {
+                let first = self.seats.first().map_or("a", |seat| &*seat.name);
+                Refusal::new(format!("no node is up; `:restart {first}` opens one again"))
+            }),
+            Some(name) => self.seats[self.position(name)?]
+                .node
+                .as_ref()
+                .ok_or_else(|| Refusal::new(format!("node {name:?} is down; `:restart {name}` opens it again"))),
+        }
+    }
+
+    /// Closes a node and keeps its disk.
+    pub(crate) async fn kill(&mut self, name: &str) -> Result<(), Refusal> {
+        let position = self.position(name)?;
+        let Some(node) = self.seats[position].node.take() else {
+            return Err(Refusal::new(format!("node {name:?} is already down")));
+        };
+        let closed = node.close().await;
+        self.http.stop(name).await;
+        closed.map_err(|error| Refusal::new(format!("node {name:?} is down, but did not close cleanly: {error}")))
+    }
+
+    /// Reopens a node, closing it first if it is running. Returns whether it was running.
+    pub(crate) async fn restart(&mut self, name: &str, wiped: bool) -> Result<bool, Refusal> {
+        let position = self.position(name)?;
+        let was_up = self.seats[position].node.is_some();
+        if was_up {
+            self.kill(name).await?;
+        }
+        let name = self.seats[position].name.clone();
+        if wiped {
+            self.ground.wipe(&name)?;
+            self.seats[position].wiped = true;
+        }
+        let node = self.factory.open(&name, &self.ground).await?;
+        self.http.serve(self.seats[position].node.insert(node)).await?;
+        Ok(was_up)
+    }
+
+    /// Restarts all nodes, which must be up, with other code and the committed state.
+    ///
+    /// If the new code cannot use the state, the nodes reopen with the old code. A node that fails to open is reported
+    /// and stays down.
+    pub(crate) async fn change(&mut self, factory: Box<dyn AnyFactory>) -> Result<Option<TakenUp>, Refusal> {
+        // The new code loads the snapshot unchanged but reduces later actions itself, so there should be none.
+        // A node without actions refuses to take a snapshot, and needs none.
+        future::join_all(self.living().map(|node| node.compact())).await;
+        self.close().await;
+        let taken = factory.take_up(&self.ground);
+        if let Ok(taken) = &taken {
+            self.factory = factory;
+            // The other nodes start empty and join.
+            let node = taken.as_ref().map(|taken| &taken.node);
+            self.seats.iter_mut().for_each(|seat| seat.wiped |= node.is_some_and(|node| seat.name != *node));
+        }
+        let (factory, ground) = (&self.factory, &self.ground);
+        future::join_all(self.seats.iter_mut().map(async |seat| {
+            seat.node = None;
+            let opened = factory.open(&seat.name, ground).await;
+            seat.node = opened.map_err(|error| tell!("node {:?} is down: {error}", seat.name)).ok();
+        }))
+        .await;
+        for Seat { name, node, .. } in &self.seats {
+            self.http.stop(name).await;
+            if let Some(node) = node
+                && let Err(error) = self.http.serve(node).await
+            {
+                tell!("{error}");
+            }
+        }
+        taken
+    }
+
+    /// Partitions the nodes and returns the resulting groups. Unnamed nodes form one more group.
+    pub(crate) fn partition(&mut self, mut groups: Vec<Vec<String>>) -> Result<Vec<Vec<String>>, Refusal> {
+        let mut named = BTreeSet::new();
+        for name in groups.iter().flatten() {
+            self.position(name)?;
+            if !named.insert(name.clone()) {
+                return Err(Refusal::new(format!("node {name:?} is named twice; a node can be in only one group")));
+            }
+        }
+        let rest: Vec<String> = self.names().into_iter().filter(|name| !named.contains(name)).collect();
+        if !rest.is_empty() {
+            groups.push(rest);
+        }
+        self.ground.partition(&groups);
+        self.parted = true;
+        Ok(groups)
+    }
+
+    pub(crate) fn heal(&mut self) {
+        self.ground.heal();
+        self.parted = false;
+    }
+
+    /// Waits, with a timeout, until every running node has applied all answered calls or has stopped.
+    pub(crate) async fn settle(&self) {
+        // A node that is about to stop has no leader.
+        let is_settled = |status: Status| status.role == Role::Stopped || status.leader.is_some();
+        if self.is_level() && self.living().all(|node| is_settled(node.status())) {
+            return;
+        }
+        let bound = if self.parted { SETTLE_WAIT_PARTED } else { SETTLE_WAIT };
+        // A linearizable read returns once the node has caught up. A stopped node never will.
+        let lagging = self.living().filter(|node| node.status().role != Role::Stopped);
+        let _ = timeout(bound, future::join_all(lagging.map(|node| node.linearizable_state()))).await;
+    }
+
+    pub(crate) fn is_level(&self) -> bool {
+        let mut indexes = self.living().map(|node| node.status().index);
+        let first = indexes.next();
+        indexes.all(|index| Some(index) == first)
+    }
+
+    pub(crate) fn lowest(&self) -> Index {
+        self.living().map(|node| node.status().index).min().unwrap_or_default()
+    }
+
+    /// Prints the containers' findings and advice to standard error, each only once.
+    pub(crate) fn tell_findings(&self) {
+        for finding in self.factory.findings() {
+            tell!("{finding}");
+            self.found.store(true, Ordering::Relaxed);
+        }
+        for advice in self.factory.advice() {
+            tell!("advice: {advice}");
+        }
+    }
+
+    pub(crate) fn has_findings(&self) -> bool {
+        self.found.load(Ordering::Relaxed)
+    }
+
+    /// Closes every node. An error is printed and does not affect the other nodes.
+    pub(crate) async fn close(&self) {
+        future::join_all(self.living().map(|node| async move {
+            if let Err(error) = node.close().await {
+                tell!("node {:?} did not close cleanly: {error}", node.id());
+            }
+        }))
+        .await;
+    }
+
+    fn position(&self, name: &str) -> Result<usize, Refusal> {
+        self.seats.iter().position(|seat| &*seat.name == name).ok_or_else(|| {
+            let name = shortened(name, 40);
+            Refusal::new(format!("there is no node {name:?}; the nodes are {}", self.names().join(", ")))
+        })
+    }
+}

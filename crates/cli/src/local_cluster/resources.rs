@@ -1,0 +1,175 @@
+//! The resources of an in-process cluster: the channel and one disk per node.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use conflux::json::JsonNode;
+use conflux::{FileDisk, MemoryChannel, MemoryDisk, Node, NodeBuilder};
+use conflux_core::{Container, NodeName, Random};
+use futures_core::future::BoxFuture;
+use tokio::time::timeout;
+
+use crate::args::timing::Timing;
+use crate::container::factory::Factory;
+use crate::local_cluster::data_migration::{self, Allowed, TakenUp};
+use crate::ui::exit::Refusal;
+
+/// The timeout for opening a node, which includes replaying its disk.
+const OPEN_WAIT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeOptions {
+    pub(crate) timing: Timing,
+    pub(crate) seed: Option<u64>,
+    /// The parent of the nodes' data directories; `None` for in-memory disks.
+    pub(crate) data: Option<PathBuf>,
+}
+
+pub(crate) struct Ground {
+    cluster_size: usize,
+    channel: MemoryChannel,
+    disks: Mutex<BTreeMap<NodeName, Standing>>,
+    options: NodeOptions,
+}
+
+/// A node's disk, and how often the node was opened.
+#[derive(Default)]
+struct Standing {
+    disk: MemoryDisk,
+    opened: u64,
+}
+
+impl Ground {
+    pub(crate) fn new(cluster_size: usize, options: NodeOptions) -> Self {
+        let channel = options.seed.map_or_else(MemoryChannel::new, MemoryChannel::seeded);
+        Ground { cluster_size, channel, disks: Mutex::default(), options }
+    }
+
+    fn directory(&self, name: &NodeName) -> Option<PathBuf> {
+        self.options.data.as_ref().map(|data| data.join(&**name))
+    }
+
+    /// Returns the builder for a node on its disk.
+    pub(crate) fn describe<C: Container>(&self, name: &NodeName, container: C) -> NodeBuilder<C> {
+        let (disk, opened) = {
+            let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
+            let standing = disks.entry(name.clone()).or_default();
+            standing.opened += 1;
+            (standing.disk.clone(), standing.opened)
+        };
+        let builder = Node::builder(container, &**name).cluster_size(self.cluster_size).channel(self.channel.clone());
+        let builder = match self.directory(name) {
+            Some(directory) => builder.disk(FileDisk::new(directory)),
+            None => builder.disk(disk),
+        };
+        let builder = self.options.timing.give(builder);
+        match self.options.seed {
+            Some(seed) => builder.seed(seed_of(seed, name, opened)),
+            None => builder,
+        }
+    }
+
+    /// Replaces the node's disk with an empty one. The node must be closed.
+    pub(crate) fn wipe(&self, name: &NodeName) -> Result<(), Refusal> {
+        let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
+        disks.entry(name.clone()).or_default().disk = MemoryDisk::new();
+        match self.directory(name) {
+            Some(directory) if directory.exists() => std::fs::remove_dir_all(&directory)
+                .map_err(|error| Refusal::new(format!("cannot remove {}: {error}", directory.display()))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Migrates the disks to other code; see [`AnyFactory::take_up`].
+    fn take_up<F: Factory>(&self, factory: &F) -> Result<Option<TakenUp>, Refusal> {
+        if let Some(data) = &self.options.data {
+            return data_migration::settle(factory, data, self.cluster_size, Allowed::OtherCode);
+        }
+        let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
+        let held: Vec<_> = disks.iter().map(|(name, standing)| (name.clone(), standing.disk.clone())).collect();
+        let Some((first, fresh, taken)) = data_migration::begin_in_memory(factory, &held)? else { return Ok(None) };
+        for (name, standing) in disks.iter_mut() {
+            standing.disk = if *name == first { fresh.clone() } else { MemoryDisk::new() };
+        }
+        Ok(Some(taken))
+    }
+
+    /// Splits the nodes into groups that cannot reach each other.
+    pub(crate) fn partition(&self, groups: &[Vec<String>]) {
+        let groups: Vec<&[String]> = groups.iter().map(Vec::as_slice).collect();
+        self.channel.partition(&groups);
+    }
+
+    pub(crate) fn heal(&self) {
+        self.channel.heal();
+    }
+}
+
+/// Opens a node, with a timeout.
+pub(crate) async fn open<C: Container>(name: &str, node: NodeBuilder<C>) -> Result<Node<C>, Refusal> {
+    match timeout(OPEN_WAIT, node.open()).await {
+        Ok(opened) => opened.map_err(Refusal::in_flags),
+        Err(_) => {
+            let seconds = OPEN_WAIT.as_secs();
+            Err(Refusal::new(format!("node {name:?} did not open within {seconds} s; is a partition blocking it?")))
+        }
+    }
+}
+
+/// A type-erased `Factory`, so that the code that drives an in-process cluster is compiled once for all containers.
+pub(crate) trait AnyFactory: Send + Sync {
+    fn open<'a>(&'a self, name: &'a NodeName, ground: &'a Ground) -> BoxFuture<'a, Result<Arc<dyn JsonNode>, Refusal>>;
+
+    /// Migrates the data that other code wrote to a single node, which the others then join. All nodes must be closed.
+    /// On error, the disks are unchanged.
+    fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal>;
+
+    fn findings(&self) -> Vec<String>;
+
+    fn advice(&self) -> Vec<String>;
+}
+
+impl<F: Factory> AnyFactory for F {
+    fn open<'a>(&'a self, name: &'a NodeName, ground: &'a Ground) -> BoxFuture<'a, Result<Arc<dyn JsonNode>, Refusal>> {
+        Box::pin(async move {
+            let node = open(name, ground.describe(name, self.make()?)).await?;
+            Ok(Arc::new(node) as Arc<dyn JsonNode>)
+        })
+    }
+
+    fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal> {
+        ground.take_up(self)
+    }
+
+    fn findings(&self) -> Vec<String> {
+        Factory::findings(self)
+    }
+
+    fn advice(&self) -> Vec<String> {
+        Factory::advice(self)
+    }
+}
+
+/// Derives a seed per node and start. With equal seeds, nodes would pick the same election timeouts and split every
+/// vote, and a restarted node would reuse its incarnation.
+fn seed_of(seed: u64, name: &str, opened: u64) -> u64 {
+    name.bytes().fold(Random::new(seed ^ opened.rotate_left(32)).next_u64(), |seed, byte| {
+        Random::new(seed ^ u64::from(byte)).next_u64()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_openings_have_one_seed() {
+        let mut seeds: Vec<u64> =
+            ["a", "b", "aa"].iter().flat_map(|name| (1..4).map(|opened| seed_of(0, name, opened))).collect();
+        seeds.sort_unstable();
+        seeds.dedup();
+        assert_eq!(seeds.len(), 9);
+    }
+}

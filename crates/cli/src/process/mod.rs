@@ -1,0 +1,7 @@
+//! Signals, the terminal, panics and new files.
+
+pub(crate) mod interrupt;
+pub(crate) mod new_file;
+pub(crate) mod panic_hook;
+pub(crate) mod signals;
+pub(crate) mod terminal;

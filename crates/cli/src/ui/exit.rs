@@ -1,0 +1,158 @@
+//! Exit statuses and fatal errors.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::process::ExitCode;
+
+use crate::ui::text::shortened;
+
+/// The exit status of the program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Exit {
+    /// Every line was answered. A rejection counts as an answer.
+    Good = 0,
+    /// A line was invalid, a call failed, the development check found a problem, an invariant was violated, a replay
+    /// stopped, or the output could not be written.
+    BadLines = 1,
+    /// The command line, a file or an option was invalid. Nothing ran.
+    Usage = 2,
+    /// The single requested call was rejected.
+    Rejected = 3,
+    /// The outcome of a call is unknown.
+    Unknown = 4,
+    /// No node could be reached.
+    Unreachable = 5,
+    /// Nodes have different states at the same index or belong to different clusters, or a replay reached a different
+    /// state than the node.
+    Diverged = 6,
+    /// Ended by SIGHUP: the terminal closed.
+    HungUp = 129,
+    /// Ended by SIGINT (Ctrl-C).
+    Interrupted = 130,
+    /// The reader closed the output before all answers were written.
+    Unread = 141,
+    /// Ended by SIGTERM.
+    Terminated = 143,
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> ExitCode {
+        ExitCode::from(exit as u8)
+    }
+}
+
+/// The maximum number of characters shown of a path or another part of a message.
+const SHOWN_CHARS: usize = 200;
+
+/// A fatal error: a one-line message and an exit status.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    /// `None` if the reader has closed the output.
+    message: Option<String>,
+    exit: Exit,
+}
+
+impl Refusal {
+    /// A usage error.
+    pub(crate) fn new(message: impl fmt::Display) -> Refusal {
+        Refusal { message: Some(message.to_string()), exit: Exit::Usage }
+    }
+
+    /// Wraps a library error, replacing the names of options with their command-line flags.
+    pub(crate) fn in_flags(message: impl fmt::Display) -> Refusal {
+        let named = [
+            ("open it with `moved`", "pass --moved"),
+            ("set the machine's name with `machine`", "set the machine's name with --machine NAME"),
+            (
+                "continue with the current code: see `Recovery::changed`",
+                "pass --changed to continue with the current code",
+            ),
+            ("heartbeat_interval is", "--heartbeat-interval is"),
+            ("election_timeout_min is", "--election-timeout-min is"),
+            ("election_timeout is", "--election-timeout-min and -max are"),
+            ("default_deadline is", "--deadline is"),
+            ("cluster_size is", "--cluster-size is"),
+        ];
+        let text = named.iter().fold(message.to_string(), |text, (name, flag)| text.replacen(name, flag, 1));
+        Refusal::new(text)
+    }
+
+    /// An error in a file's contents. Adds the file's name unless the message already starts with it.
+    pub(crate) fn naming(path: &std::path::Path, error: &impl fmt::Display) -> Refusal {
+        let (text, name) = (error.to_string(), path.display().to_string());
+        if text.starts_with(&name) { Refusal::new(text) } else { Refusal::new(format!("{name}: {text}")) }
+    }
+
+    /// An error from decoding a backup or an incident. Detects compression, which is common for archived files.
+    pub(crate) fn of_bytes(path: &std::path::Path, bytes: &[u8], error: &impl fmt::Display) -> Refusal {
+        match conflux::text::compression(bytes) {
+            Some(program) => {
+                Refusal::new(format!("{}: it is compressed with {program}: unpack it first", path.display()))
+            }
+            None => Refusal::naming(path, error),
+        }
+    }
+
+    /// Prefixes the message with the option that it concerns.
+    pub(crate) fn of_option(self, option: &str) -> Refusal {
+        Refusal { message: self.message.map(|message| format!("{option} {message}")), ..self }
+    }
+
+    /// An I/O error, with the file's name.
+    pub(crate) fn of_file(path: &std::path::Path, error: &std::io::Error) -> Refusal {
+        Refusal::new(format!("{}: {error}", shortened(&path.display().to_string(), SHOWN_CHARS)))
+    }
+
+    /// An error from writing standard output. A closed pipe ends the program silently and successfully.
+    pub(crate) fn of_output(error: &std::io::Error) -> Refusal {
+        let message = complaint(error);
+        let exit = if message.is_some() { Exit::BadLines } else { Exit::Good };
+        Refusal { message, exit }
+    }
+
+    /// Turns a closed pipe into `Exit::Unread`, for commands whose whole output matters.
+    pub(crate) fn unread(self) -> Refusal {
+        let exit = if self.is_quiet() { Exit::Unread } else { self.exit };
+        Refusal { exit, ..self }
+    }
+
+    pub(crate) fn exit(&self) -> Exit {
+        self.exit
+    }
+
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.message.is_none()
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.message.as_deref().unwrap_or_default())
+    }
+}
+
+/// Returns the message for an output error, or `None` for a closed pipe, which is normal with `head`.
+pub(crate) fn complaint(error: &io::Error) -> Option<String> {
+    (error.kind() != ErrorKind::BrokenPipe).then(|| format!("standard output cannot be written: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_told_as_they_are_typed() {
+        for option in ["heartbeat_interval", "election_timeout_min", "cluster_size"] {
+            let told = Refusal::in_flags(format!("{option} is 600ms: it must be 1s")).to_string();
+            assert_eq!(told, format!("--{} is 600ms: it must be 1s", option.replace('_', "-")));
+        }
+    }
+
+    #[test]
+    fn an_error_has_the_name_of_its_file_once() {
+        let naming = |error: &str| Refusal::naming("tokens".as_ref(), &error).to_string();
+        assert_eq!(naming("line 1 of the tokens: no role"), "tokens: line 1 of the tokens: no role");
+        assert_eq!(naming("tokens: no such file"), "tokens: no such file");
+    }
+}

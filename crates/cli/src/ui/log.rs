@@ -1,0 +1,194 @@
+//! Logs scripts' console output and conflux's warnings to standard error.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Level, Metadata, Subscriber};
+
+use crate::ui::output::{is_log, tell};
+
+const CONSOLE: &str = "conflux_script::console";
+
+/// Findings of the development check are reported separately, once instead of once per node.
+const CHECK: &str = "conflux_script::check";
+
+/// Only the log of a server shows these. Other commands report upgrades themselves.
+const UPGRADES: &str = "conflux::upgrades";
+
+/// Targets of notices that also appear in the node's status.
+const NOTICES: [&str; 5] =
+    ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
+
+/// Whether status changes are already being printed.
+static STATUS_IS_TOLD: AtomicBool = AtomicBool::new(false);
+
+/// Suppresses log events that duplicate the status from now on.
+pub(crate) fn status_is_told() {
+    STATUS_IS_TOLD.store(true, Ordering::Relaxed);
+}
+
+/// Installs the logger, unless the process already has one.
+pub(crate) fn to_stderr() {
+    let _ = tracing::subscriber::set_global_default(Stderr::default());
+}
+
+/// A repeated line is shown only once in this interval.
+const REPEATS: Duration = Duration::from_secs(10);
+
+/// The maximum number of lines tracked for repeats.
+const KNOWN_MAX: usize = 256;
+
+#[derive(Default)]
+struct Repeats(Mutex<BTreeMap<String, Shown>>);
+
+struct Shown {
+    last: Instant,
+    more: u64,
+}
+
+impl Repeats {
+    /// Returns the line to show, or `None` if the same line was shown recently.
+    fn sum_up(&self, line: String, now: Instant) -> Option<String> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= KNOWN_MAX && !known.contains_key(&line) {
+            known.retain(|_, shown| now - shown.last < REPEATS);
+            if known.len() >= KNOWN_MAX {
+                return Some(line);
+            }
+        }
+        let Some(shown) = known.get_mut(&line) else {
+            known.insert(line.clone(), Shown { last: now, more: 0 });
+            return Some(line);
+        };
+        if now - shown.last < REPEATS {
+            shown.more += 1;
+            return None;
+        }
+        shown.last = now;
+        Some(match std::mem::take(&mut shown.more) {
+            0 => line,
+            more => format!("{line} ({more} more times since it was last logged)"),
+        })
+    }
+}
+
+static DIVERTED: OnceLock<fn(&str)> = OnceLock::new();
+
+/// Sends all later log lines to `write` instead of standard error.
+#[cfg(feature = "sim")]
+pub(crate) fn divert(write: fn(&str)) {
+    DIVERTED.get_or_init(|| write);
+}
+
+/// A minimal `tracing` subscriber: no spans, one line per event.
+#[derive(Default)]
+struct Stderr {
+    repeats: Repeats,
+}
+
+impl Subscriber for Stderr {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        match metadata.target() {
+            _ if metadata.is_span() => false,
+            CONSOLE => true,
+            CHECK => false,
+            UPGRADES => true,
+            target => target.starts_with("conflux") && *metadata.level() <= Level::WARN,
+        }
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        // Not in `enabled`, whose result is cached per call site.
+        if STATUS_IS_TOLD.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
+            return;
+        }
+        if event.metadata().target() == UPGRADES && !is_log() {
+            return;
+        }
+        let mut line = LogLine::default();
+        event.record(&mut line);
+        let line = line.to_string();
+        if let Some(write) = DIVERTED.get() {
+            return write(&line);
+        }
+        // Never suppress a script's repeated console output.
+        let shown = match event.metadata().target() {
+            CONSOLE => Some(line),
+            _ => self.repeats.sum_up(line, Instant::now()),
+        };
+        if let Some(line) = shown {
+            tell!("{line}");
+        }
+    }
+
+    // No span is enabled, so none is ever entered or recorded.
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+    fn enter(&self, _: &Id) {}
+    fn exit(&self, _: &Id) {}
+}
+
+/// An event on one line: `at: message, field=value`.
+#[derive(Default)]
+struct LogLine {
+    at: Option<String>,
+    message: String,
+    fields: String,
+}
+
+impl Visit for LogLine {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "at" => self.at = Some(value.to_owned()),
+            _ => self.record_debug(field, &value),
+        }
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let written = match field.name() {
+            "message" => write!(self.message, "{value:?}"),
+            "at" => {
+                self.at = Some(format!("{value:?}"));
+                Ok(())
+            }
+            name => write!(self.fields, ", {name}={value:?}"),
+        };
+        written.expect("writing to memory cannot fail");
+    }
+}
+
+impl fmt::Display for LogLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(at) = self.at.as_ref().filter(|at| !at.is_empty()) {
+            write!(f, "{at}: ")?;
+        }
+        write!(f, "{}{}", self.message, self.fields)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_is_said_again_is_summed_up() {
+        let (repeats, begun) = (Repeats::default(), Instant::now());
+        let said = |after_ms: u64, line: &str| repeats.sum_up(line.to_owned(), begun + Duration::from_millis(after_ms));
+        assert_eq!(said(0, "b does not answer").as_deref(), Some("b does not answer"));
+        assert_eq!(said(1, "c does not answer").as_deref(), Some("c does not answer"));
+        for n in 1..200 {
+            assert_eq!(said(n * 50, "b does not answer"), None);
+        }
+        let summed_up = "b does not answer (199 more times since it was last logged)";
+        assert_eq!(said(10_000, "b does not answer").as_deref(), Some(summed_up));
+        assert_eq!(said(30_000, "b does not answer").as_deref(), Some("b does not answer"));
+    }
+}

@@ -1,0 +1,380 @@
+//! Detects and repairs diverged replicas while the cluster runs.
+//!
+//! The leader periodically marks a batch. Each replica computes the digest of the state before that batch in the
+//! background, and broadcasts it. The majority's state is taken as correct. A diverged replica stops applying, logs the
+//! first differing action if it can be determined, and copies the state of a correct replica.
+//!
+//! After a program change, replicas may differ without a fault: each read its own snapshot into the new shape, and
+//! reduced later actions with the new code. The leader compares them at once. If no state has a majority, the leader's
+//! wins. Replicas first wait for silent voters, which may complete a majority.
+
+pub(crate) mod tally;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::{Digest, Halt, Incarnation, Index, NodeName};
+use tokio::time::{Instant, timeout};
+
+use crate::base::{process, watch};
+use crate::member::Member;
+use crate::message::{Checkpoint, Compared, Message, StateWanted};
+use crate::node::core::Core;
+use crate::node::divergence::tally::{Finding, SILENT_TIME, at, keep};
+use crate::raft::View;
+use crate::replica::any::SampleDigest;
+use crate::stop::Stop;
+use crate::wire::{Arrival, kind};
+
+/// Maximum number of repairs in a row without a successful comparison. After that, the node stops.
+const MENDED_MAX: u32 = 3;
+
+/// Timeout for requesting the digest of a past state.
+const ANSWER_TIME: Duration = Duration::from_secs(5);
+
+/// How long a member's report of a changed shape stays valid. The member repeats it twice a second.
+const RESHAPED_TIME: Duration = Duration::from_secs(5);
+
+const LACKS_CODE: &str = "this node lacks the code that its log begins with, and waits for the leader's state. If all nodes wait, \
+                          start them with the code that founded the cluster";
+
+impl Core {
+    pub(crate) async fn compare(self: Arc<Self>) {
+        let mut diverged = self.engine.watch_diverged();
+        loop {
+            if *diverged.borrow_and_update() {
+                self.comparison.notice.say(Some(LACKS_CODE.into()));
+                if let Err(stop) = self.await_state().await {
+                    return self.halt_and_record(&stop);
+                }
+                self.comparison.notice.say(None);
+            }
+            tokio::select! {
+                biased;
+                changed = diverged.changed() => match changed {
+                    Ok(()) => continue,
+                    Err(watch::Gone) => return,
+                },
+                () = self.published.sampled.notified() => {
+                    self.take_sample();
+                }
+                () = self.comparison.wake.notified() => {}
+                () = tokio::time::sleep(SILENT_TIME), if self.comparison.lock().undecided.is_some() => {}
+            }
+            if let Err(stop) = self.judge().await {
+                return self.halt_and_record(&stop);
+            }
+        }
+    }
+
+    fn take_sample(&self) {
+        let Some(SampleDigest { place, resets, digest, took }) = self.replica.digest_sample(&self.comparing) else {
+            return;
+        };
+        let mut known = self.comparison.lock();
+        known.cost = took;
+        known.last = Some(place.index);
+        let digest = match digest {
+            Ok(digest) => digest,
+            Err(error) => {
+                // Comparison is optional: a node that can serve without snapshots continues without digests too.
+                tracing::warn!(node = &*self.me().name, "the state at {} is not compared: {error}", place.index);
+                return;
+            }
+        };
+        known.replaced(self.replica.resets());
+        if resets != known.resets {
+            return;
+        }
+        keep(&mut known.mine, place, digest);
+        drop(known);
+        let compared = Compared { incarnation: self.me().incarnation, place, digest };
+        self.broadcast(kind::COMPARED, compared.encode());
+    }
+
+    /// Returns whether this replica's state was read into another shape or converted by an upgrade, and has not matched
+    /// the majority's since.
+    fn is_reshaped(&self) -> bool {
+        let upgraded = self.published.running().since();
+        if self.comparison.lock().agreed.is_some_and(|agreed| agreed >= upgraded) {
+            return false;
+        }
+        if self.published.is_reshaped() {
+            self.comparison.reshaped.store(true, Ordering::Relaxed);
+        }
+        self.comparison.reshaped.load(Ordering::Relaxed)
+    }
+
+    /// Requests a comparison if this replica's state changed shape. Called periodically.
+    pub(crate) fn tell_reshaped(&self) {
+        if self.is_reshaped() {
+            self.comparison.want();
+            self.broadcast(kind::RESHAPED, StateWanted { incarnation: self.me().incarnation }.encode());
+        }
+    }
+
+    pub(crate) fn hear_reshaped(&self, from: NodeName, incarnation: Incarnation) {
+        let member = Member { name: from, incarnation };
+        if self.engine.view().voters.contains(&member) {
+            self.comparison.lock().reshaped.insert(member, Instant::now());
+            self.comparison.want();
+        }
+    }
+
+    pub(crate) fn hear_compared(&self, from: NodeName, compared: Compared) {
+        let Compared { incarnation, place, digest } = compared;
+        let member = Member { name: from, incarnation };
+        let voters = self.engine.view().voters;
+        if !voters.contains(&member) || member == *self.me() {
+            return;
+        }
+        {
+            let mut known = self.comparison.lock();
+            known.others.retain(|member, _| voters.contains(member));
+            keep(known.others.entry(member).or_default(), place, digest);
+        }
+        self.comparison.wake.notify_one();
+    }
+
+    /// Evaluates the reported digests, newest first.
+    async fn judge(self: &Arc<Self>) -> Result<(), Stop> {
+        let View { voters, leader, .. } = self.engine.view();
+        let resets = self.replica.resets();
+        let reshaped = self.is_reshaped() || {
+            let mut known = self.comparison.lock();
+            known.reshaped.retain(|member, last| voters.contains(member) && last.elapsed() < RESHAPED_TIME);
+            !known.reshaped.is_empty()
+        };
+        let mine: Vec<_> = {
+            let mut known = self.comparison.lock();
+            known.replaced(resets);
+            known.undecided = known.undecided.filter(|_| reshaped);
+            known.mine.iter().rev().copied().collect()
+        };
+        let mut undecided = None;
+        for (place, digest) in mine {
+            let verdict = {
+                let mut known = self.comparison.lock();
+                if reshaped {
+                    known.judge_reshaped(place, digest, self.me(), &voters, leader.as_ref())
+                } else {
+                    known.judge(place, digest, self.me(), &voters)
+                }
+            };
+            match verdict {
+                Finding::Agreed => {
+                    let odd = {
+                        let mut known = self.comparison.lock();
+                        known.agreed = known.agreed.max(Some(place.index));
+                        known.mended_in_a_row = 0;
+                        // Earlier comparison points no longer matter.
+                        known.mine.retain(|(of, _)| of.index >= place.index);
+                        if reshaped { Vec::new() } else { known.accuse(place, digest) }
+                    };
+                    for member in odd {
+                        tracing::error!(
+                            node = &*self.me().name,
+                            "{member} has a state at {} that differs from the majority's",
+                            place.index
+                        );
+                    }
+                    break;
+                }
+                Finding::Parted { ought, witness } => {
+                    // The engine may have just replaced the state by installing a snapshot.
+                    if self.engine.diverge(|| self.replica.resets() == resets) {
+                        self.mend(place, digest, ought, &witness, reshaped).await?;
+                    }
+                    return Ok(());
+                }
+                Finding::Divided => return Err(Halt::Divided { index: place.index, is: digest }.into()),
+                // The others will copy the leader's state, or more voters will report.
+                Finding::Open if reshaped => {}
+                Finding::Open => {
+                    let known = self.comparison.lock();
+                    let other = known.others.iter().find(|(_, it)| at(it, place).is_some_and(|told| told != digest));
+                    undecided = undecided.or_else(|| {
+                        let (member, _) = other?;
+                        Some(format!(
+                            "the states of {} and {} differ at index {}, and too few nodes have reported theirs to tell which one diverged",
+                            self.me().name, member.name, place.index
+                        ))
+                    });
+                }
+            }
+        }
+        self.comparison.notice.say(undecided);
+        Ok(())
+    }
+
+    /// Repairs this diverged replica by copying another member's state.
+    async fn mend(
+        self: &Arc<Self>,
+        place: Checkpoint,
+        is: Digest,
+        ought: Digest,
+        witness: &Member,
+        reshaped: bool,
+    ) -> Result<(), Stop> {
+        let me = &self.me().name;
+        let index = place.index;
+        let (agreed, in_a_row) = {
+            let mut known = self.comparison.lock();
+            known.parted += u64::from(!reshaped);
+            known.mended_in_a_row += 1;
+            (known.agreed.unwrap_or_default(), known.mended_in_a_row)
+        };
+        if reshaped {
+            let why = format!(
+                "{me} loads the state of {}: its program changed, and restored a different state from its saved data",
+                witness.name
+            );
+            tracing::warn!("{why}; they differ at index {index}");
+            self.comparison.notice.say(Some(why));
+        } else {
+            let parted = format!("the state of {me} diverged from the majority's after index {agreed}");
+            self.comparison
+                .notice
+                .say(Some(format!("{parted}: it copies the majority's state, and applies nothing until then")));
+            tracing::error!(
+                "{parted}: at {index} its digest is {is}, the majority's is {ought}. A reducer is not deterministic, \
+                 or memory is corrupted"
+            );
+        }
+        // Hand over first: methods must not run on this state, and callers must not wait for the search below.
+        if self.engine.view().leader.as_ref() == Some(self.me()) {
+            self.offer_leadership().await;
+        }
+        if !reshaped {
+            match self.first_parted(agreed, index, &witness.name).await {
+                Ok((index, action)) => tracing::error!("{me} diverged from the others at action {index}: {action}"),
+                Err(why) => tracing::error!("the first differing action cannot be determined: {why}"),
+            }
+        }
+        if in_a_row > MENDED_MAX {
+            return Err(Halt::Diverged { index, came: ought, is }.into());
+        }
+        self.await_state().await?;
+        tracing::warn!("{me} continues with the majority's state, at {}", self.published.index());
+        self.comparison.notice.say(None);
+        Ok(())
+    }
+
+    /// Requests the leader's state until it has replaced the local one.
+    async fn await_state(&self) -> Result<(), Stop> {
+        let mut parted = self.engine.watch_diverged();
+        let mut watcher = self.engine.watch();
+        while *parted.borrow_and_update() {
+            let leader = watcher.view().leader;
+            match leader {
+                Some(leader) if leader == *self.me() => {
+                    self.offer_leadership().await;
+                }
+                // A member without a log need not ask: the leader sends it entries or a snapshot anyway.
+                Some(leader) if self.engine.extent().last.is_some() => {
+                    let wanted = StateWanted { incarnation: self.me().incarnation };
+                    self.post(&leader.name, kind::STATE_WANTED, wanted.encode());
+                }
+                _ => {}
+            }
+            let again = self.options.timing.election_timeout_max;
+            tokio::select! {
+                biased;
+                _ = parted.changed() => {}
+                changed = watcher.changed() => if changed.is_err() { return Ok(()) },
+                () = tokio::time::sleep(again) => {}
+            }
+            if let Some(stop) = self.published.stopped() {
+                return Err(stop);
+            }
+        }
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    /// Bisects the history for the first action after which the rebuilt states here and on `there` differ. The error
+    /// explains why none was found.
+    async fn first_parted(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
+        let (mut same, mut differs) = (agreed.max(self.replica.history_begins()), index);
+        if !self.differs(differs, there).await? {
+            return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \
+                alone"
+                .into());
+        }
+        if same >= differs || self.differs(same, there).await? {
+            return Err(format!("it happened before {same}, and earlier states are no longer retained"));
+        }
+        while differs.0 - same.0 > 1 {
+            let middle = Index(same.0 + (differs.0 - same.0) / 2);
+            match self.differs(middle, there).await? {
+                true => differs = middle,
+                false => same = middle,
+            }
+        }
+        let action = self.replica.action_at(differs, &self.comparing);
+        action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is no longer retained"))
+    }
+
+    /// Returns whether the states at `index` differ here and on `there`.
+    async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, String> {
+        let here = self.replica.digest_at(index, &self.comparing);
+        let here = here.ok_or_else(|| format!("the state at {index} is no longer retained"))?;
+        let here = here.map_err(|error| error.to_string())?;
+        let body = Bytes::copy_from_slice(&index.0.to_le_bytes());
+        let answer = timeout(ANSWER_TIME, self.request(there, kind::DIGEST_AT, body)).await;
+        let answer = answer.map_err(|_| format!("{there} does not answer"))?.map_err(|error| error.to_string())?;
+        Ok(Digest::decode(&answer).map_err(|error| error.to_string())? != here)
+    }
+
+    /// Answers a member's request for the digest of a past state.
+    pub(crate) fn answer_digest(self: &Arc<Self>, arrival: Arrival) {
+        let Some(reply) = arrival.reply else { return };
+        let Ok(index) = <[u8; 8]>::try_from(&*arrival.body).map(|bytes| Index(u64::from_le_bytes(bytes))) else {
+            return reply.refuse("an index must have 8 bytes");
+        };
+        let Some(answering) = Answering::begin(self) else {
+            return reply.refuse("another digest request is in progress");
+        };
+        process::spawn(async move {
+            let core = &answering.0;
+            match core.replica.digest_at(index, &core.comparing) {
+                Some(Ok(digest)) => reply.send(digest.encode()),
+                Some(Err(error)) => reply.refuse(&error.to_string()),
+                None => reply.refuse(&format!("the state at {index} is no longer retained")),
+            }
+        });
+    }
+
+    /// Sends this node's state to a diverged member that requested it.
+    pub(crate) fn give_state(self: &Arc<Self>, from: NodeName, wanted: StateWanted) {
+        let member = Member { name: from, incarnation: wanted.incarnation };
+        let View { voters, learners, .. } = self.engine.view();
+        if self.engine.is_diverged() || !(voters.contains(&member) || learners.contains(&member)) {
+            return;
+        }
+        let engine = self.engine.clone();
+        process::spawn(async move {
+            if let Err(why) = engine.send_state(&member).await {
+                tracing::warn!("{member} diverged, and sending it a state failed: {}", why.0);
+            }
+        });
+    }
+}
+
+/// A guard that is held while a past state is rebuilt.
+struct Answering(Arc<Core>);
+
+impl Answering {
+    /// Returns `None` if another request holds the guard.
+    fn begin(core: &Arc<Core>) -> Option<Self> {
+        (!core.comparison.answering.swap(true, Ordering::AcqRel)).then(|| Answering(core.clone()))
+    }
+}
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        self.0.comparison.answering.store(false, Ordering::Release);
+    }
+}

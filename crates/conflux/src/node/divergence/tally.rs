@@ -1,0 +1,274 @@
+//! Tallies the state digests that voters report, to determine whether a replica has diverged.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use conflux_core::{Digest, Index};
+use litemap::LiteMap;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::base::notice::Notice;
+use crate::member::Member;
+use crate::message::Checkpoint;
+
+/// The number of comparison points kept per member.
+const PLACES_MAX: usize = 4;
+
+/// Comparisons may take at most `1 / SHARE` of the time.
+const SHARE: u32 = 250;
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// How long to wait for silent voters before the leader's state wins.
+pub(crate) const SILENT_TIME: Duration = Duration::from_secs(5);
+
+/// The wait also lasts at least this many local digest times, because other machines may be slower.
+const SILENT_DIGESTS: u32 = 4;
+
+#[derive(Default)]
+pub(crate) struct Comparison {
+    known: Mutex<Known>,
+    pub(crate) notice: Notice,
+    /// Notified when a member reports a digest.
+    pub(crate) wake: Notify,
+    /// Set while a past state is rebuilt for another member. Only one such request runs at a time.
+    pub(crate) answering: AtomicBool,
+    /// Whether to compare soon, regardless of the number of actions.
+    wanted: AtomicBool,
+    /// Whether this replica's state was read into another shape, or was copied from another member for that reason.
+    pub(crate) reshaped: AtomicBool,
+}
+
+#[derive(Default)]
+pub(crate) struct Known {
+    pub(crate) mine: VecDeque<(Checkpoint, Digest)>,
+    /// The reset count that `mine` belongs to: see [`Sample::resets`].
+    pub(crate) resets: u64,
+    /// Holds only voters, which bounds its size.
+    pub(crate) others: LiteMap<Member, VecDeque<(Checkpoint, Digest)>>,
+    /// The last index at which a majority of the voters had the same state as this replica.
+    pub(crate) agreed: Option<Index>,
+    /// The last index that this replica sampled.
+    pub(crate) last: Option<Index>,
+    /// How often this replica's state diverged from the majority's.
+    pub(crate) parted: u64,
+    pub(crate) mended_in_a_row: u32,
+    /// The members whose states changed shape and await comparison, with the time of their last report.
+    pub(crate) reshaped: LiteMap<Member, Instant>,
+    /// Since when the leader's state has differed while too few voters have reported.
+    pub(crate) undecided: Option<Instant>,
+    /// The members already reported as diverged.
+    accused: BTreeSet<(Checkpoint, Member)>,
+    pub(crate) cost: Duration,
+}
+
+/// The result of a comparison.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    /// Too few voters have reported.
+    Open,
+    /// A majority has the same state as this replica.
+    Agreed,
+    /// This replica diverged. The correct digest is `ought`, which `witness` has.
+    Parted { ought: Digest, witness: Member },
+    /// All voters have reported, and no state has a majority.
+    Divided,
+}
+
+impl Comparison {
+    /// Returns the minimum time between two comparisons.
+    pub(crate) fn pause(&self) -> Duration {
+        (self.lock().cost * SHARE).max(PAUSE_MIN)
+    }
+
+    /// Requests a comparison soon.
+    pub(crate) fn want(&self) {
+        self.wanted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.wanted.load(Ordering::Relaxed)
+    }
+
+    /// Clears the request when a comparison starts.
+    pub(crate) fn begin(&self) {
+        self.wanted.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Known {
+    pub(crate) fn replaced(&mut self, resets: u64) {
+        if self.resets != resets {
+            self.mine.clear();
+            self.resets = resets;
+        }
+    }
+
+    /// Evaluates the digests at `place`, where `me` has the digest `mine`.
+    pub(crate) fn judge(&self, place: Checkpoint, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
+        let mut told: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
+        for voter in voters {
+            let digest = if voter == me { Some(mine) } else { self.others.get(voter).and_then(|it| at(it, place)) };
+            if let Some(digest) = digest {
+                told.entry(digest).or_default().push(voter);
+            }
+        }
+        let majority = voters.len() / 2 + 1;
+        match told.iter().find(|(_, members)| members.len() >= majority) {
+            Some((digest, _)) if *digest == mine => Finding::Agreed,
+            Some((digest, members)) => Finding::Parted { ought: *digest, witness: members[0].clone() },
+            // A node that is not admitted yet knows no voters.
+            None if voters.is_empty() || told.values().map(Vec::len).sum::<usize>() < voters.len() => Finding::Open,
+            None => Finding::Divided,
+        }
+    }
+
+    /// Like `judge`, after a change of shape. If no state has a majority, the leader's wins.
+    pub(crate) fn judge_reshaped(
+        &mut self,
+        place: Checkpoint,
+        mine: Digest,
+        me: &Member,
+        voters: &BTreeSet<Member>,
+        leader: Option<&Member>,
+    ) -> Finding {
+        let verdict = self.judge(place, mine, me, voters);
+        if matches!(verdict, Finding::Agreed | Finding::Parted { .. }) {
+            self.undecided = None;
+            return verdict;
+        }
+        let leader = leader.filter(|leader| *leader != me);
+        let told = leader.and_then(|leader| Some((at(self.others.get(leader)?, place)?, leader)));
+        let Some((ought, witness)) = told.filter(|(ought, _)| *ought != mine) else { return Finding::Open };
+        let patience = SILENT_TIME.max(self.cost * SILENT_DIGESTS);
+        if verdict == Finding::Open && self.undecided.get_or_insert_with(Instant::now).elapsed() < patience {
+            return Finding::Open;
+        }
+        self.undecided = None;
+        Finding::Parted { ought, witness: witness.clone() }
+    }
+
+    /// Returns the members whose digest differs from `ought`, except those already reported for `place`.
+    pub(crate) fn accuse(&mut self, place: Checkpoint, ought: Digest) -> Vec<Member> {
+        let odd: Vec<Member> = self
+            .others
+            .iter()
+            .filter(|(_, it)| at(it, place).is_some_and(|digest| digest != ought))
+            .map(|(member, _)| member.clone())
+            .collect();
+        self.accused.retain(|(accused, _)| *accused == place);
+        odd.into_iter().filter(|member| self.accused.insert((place, member.clone()))).collect()
+    }
+}
+
+pub(crate) fn at(told: &VecDeque<(Checkpoint, Digest)>, place: Checkpoint) -> Option<Digest> {
+    told.iter().find(|(of, _)| *of == place).map(|(_, digest)| *digest)
+}
+
+pub(crate) fn keep(told: &mut VecDeque<(Checkpoint, Digest)>, place: Checkpoint, digest: Digest) {
+    if told.len() == PLACES_MAX {
+        told.pop_front();
+    }
+    told.push_back((place, digest));
+}
+
+#[cfg(test)]
+mod tests {
+    use conflux_core::{BatchId, Incarnation};
+
+    use super::*;
+
+    fn member(name: &str) -> Member {
+        Member { name: name.into(), incarnation: Incarnation(1) }
+    }
+
+    fn place(counter: u64) -> Checkpoint {
+        Checkpoint { batch: BatchId { term: 1, incarnation: Incarnation(1), counter }, index: Index(counter * 10) }
+    }
+
+    /// Returns the finding of `a`, whose digest is 1, given the others' digests.
+    fn judged(told: &[(&str, u128)], voters: &[&str]) -> Finding {
+        let mut known = Known::default();
+        for (name, digest) in told {
+            keep(known.others.entry(member(name)).or_default(), place(1), Digest(*digest));
+        }
+        let voters = voters.iter().map(|name| member(name)).collect();
+        known.judge(place(1), Digest(1), &member("a"), &voters)
+    }
+
+    #[test]
+    fn most_voters_are_right_and_learners_are_not_asked() {
+        let parted = |digest, name| Finding::Parted { ought: Digest(digest), witness: member(name) };
+        let voters = ["a", "b", "c"];
+        assert_eq!(judged(&[], &voters), Finding::Open);
+        assert_eq!(judged(&[("b", 1)], &voters), Finding::Agreed);
+        assert_eq!(judged(&[("b", 2)], &voters), Finding::Open);
+        assert_eq!(judged(&[("b", 2), ("c", 2)], &voters), parted(2, "b"));
+        assert_eq!(judged(&[("b", 2), ("c", 1)], &voters), Finding::Agreed);
+        assert_eq!(judged(&[("b", 2), ("c", 3)], &voters), Finding::Divided);
+        assert_eq!(judged(&[("b", 2)], &["a", "b"]), Finding::Divided);
+        assert_eq!(judged(&[], &["a"]), Finding::Agreed);
+        assert_eq!(judged(&[("b", 2)], &[]), Finding::Open);
+        // `a` is a learner, so the majority is both other nodes.
+        assert_eq!(judged(&[("b", 2)], &["b", "c"]), Finding::Open);
+        assert_eq!(judged(&[("b", 2), ("c", 2)], &["b", "c"]), parted(2, "b"));
+        assert_eq!(judged(&[("b", 2), ("d", 2)], &voters), Finding::Open);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_change_of_shape_the_leader_counts_only_without_a_majority() {
+        let [a, b, c] = ["a", "b", "c"].map(member);
+        let voters = BTreeSet::from([a.clone(), b.clone(), c.clone()]);
+        let tell = |known: &mut Known, from: &Member, digest| {
+            keep(known.others.entry(from.clone()).or_default(), place(1), Digest(digest));
+        };
+        // This node is `a` with digest 1, and hears from the leader first.
+        let judge = |known: &mut Known| known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&b));
+        let leaders = || Finding::Parted { ought: Digest(2), witness: b.clone() };
+        let begin = || {
+            let mut known = Known::default();
+            tell(&mut known, &b, 2);
+            assert_eq!(judge(&mut known), Finding::Open, "c has not told yet");
+            known
+        };
+
+        let mut known = begin();
+        tell(&mut known, &c, 1);
+        assert_eq!(judge(&mut known), Finding::Agreed);
+        let mut known = begin();
+        tell(&mut known, &c, 2);
+        assert_eq!(judge(&mut known), leaders());
+        let mut known = begin();
+        tell(&mut known, &c, 3);
+        assert_eq!(judge(&mut known), leaders(), "each has another one");
+        let of_leader = known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&a));
+        assert_eq!(of_leader, Finding::Open, "the others take up the leader's");
+
+        let mut known = begin();
+        tokio::time::advance(SILENT_TIME / 2).await;
+        assert_eq!(judge(&mut known), Finding::Open);
+        tokio::time::advance(SILENT_TIME / 2).await;
+        assert_eq!(judge(&mut known), leaders(), "c is silent");
+    }
+
+    #[test]
+    fn a_member_is_accused_once_a_place_and_few_places_are_kept() {
+        let mut known = Known::default();
+        for counter in 1..=9 {
+            let told = known.others.entry(member("b")).or_default();
+            keep(told, place(counter), Digest(2));
+        }
+        assert_eq!(known.others[&member("b")].len(), PLACES_MAX);
+        assert_eq!(known.accuse(place(9), Digest(1)), [member("b")]);
+        assert!(known.accuse(place(9), Digest(1)).is_empty());
+        assert_eq!(known.accuse(place(8), Digest(1)), [member("b")]);
+        assert!(known.accuse(place(8), Digest(2)).is_empty());
+    }
+}

@@ -1,0 +1,160 @@
+//! Taking backups, snapshots and incidents of a running node.
+
+use std::path::PathBuf;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::{Halt, Index, NodeName};
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::Backup;
+use crate::Incident;
+use crate::disk::DiskError;
+use crate::incident::{IncidentSnapshot, RecordError};
+use crate::node::core::Core;
+use crate::node::read::ReadError;
+use crate::raft::{Recorded, off_task};
+
+/// Maximum size of the incident that a node writes automatically when it stops.
+const LEFT_BYTES_MAX: u64 = 512 * 1024 * 1024;
+
+/// An error from taking a backup.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TakeError {
+    /// No leader confirmed the commit index.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The state cannot be serialized.
+    #[error("the state cannot be serialized: {0}")]
+    Save(String),
+}
+
+/// The result of a requested snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compacted {
+    /// The snapshot includes all actions up to at least this index.
+    pub index: Index,
+    /// The size of the snapshot.
+    pub bytes: u64,
+    /// The number of entries left in the log. A tail is kept for followers that are slightly behind.
+    pub log_entries: usize,
+    /// The time that the compaction took.
+    pub took: Duration,
+}
+
+/// An error from taking a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CompactError {
+    /// The node is closed, or has stopped.
+    #[error("no snapshot can be taken: {0}")]
+    Stopped(String),
+}
+
+impl Core {
+    /// Takes a backup that includes everything committed before this call.
+    pub(crate) async fn back_up(&self) -> Result<Backup, TakeError> {
+        self.read_barrier(self.options.deadline).await?;
+        let store = self.replica.freeze();
+        let (cluster, generation, index) = (self.cluster(), store.generation(), store.index());
+        // The state may be large, so serialize it off the threads that handle messages.
+        let saved = crate::base::process::off_task(move || store.save());
+        let saved = saved.await.map_err(|error| TakeError::Save(error.to_string()))?;
+        let store = saved.map_err(|error| TakeError::Save(Halt::Digest { index, error }.to_string()))?;
+        Ok(Backup { cluster, generation, index, store })
+    }
+
+    /// Takes a snapshot of everything applied so far, and trims the log.
+    pub(crate) async fn compact_now(&self) -> Result<Compacted, CompactError> {
+        if let Some(stopped) = self.stopped.borrow().clone() {
+            return Err(CompactError::Stopped(stopped));
+        }
+        let begun = Instant::now();
+        *self.first_snapshot.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        let done = self.engine.compact_now(|| self.published.index()).await;
+        let (bytes, log_entries, index) = done.map_err(|stop| CompactError::Stopped(stop.to_string()))?;
+        Ok(Compacted { index, bytes, log_entries, took: begun.elapsed() })
+    }
+
+    /// Records everything that this node holds. Contacts no other node, and also works after the node has stopped.
+    pub(crate) async fn record_incident(&self) -> Result<Incident, RecordError> {
+        self.record_within(u64::MAX, None).await
+    }
+
+    /// Writes an incident file beside the data when the node stops. Returns its path.
+    pub(crate) async fn leave_incident(&self, why: &str) -> Result<PathBuf, String> {
+        let incident = self.record_within(LEFT_BYTES_MAX, Some(why)).await.map_err(|error| error.to_string())?;
+        let journal = self.keeper.journal().clone();
+        let kept = off_task(self.keeper.journal(), move || {
+            let incidents = journal.incidents().ok_or(DiskError::Closed)?;
+            incidents.keep(incident.taken_ms, &incident.pieces())
+        });
+        kept.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+
+    /// `why` is the reason for a stop that the status does not show yet.
+    async fn record_within(&self, bytes_max: u64, why: Option<&str>) -> Result<Incident, RecordError> {
+        let status = self.status();
+        let (recorded, store) = self.engine.record(|| self.replica.freeze());
+        let Recorded { applied, committed, purged, entries, snapshot } = recorded;
+        let of_log: u64 = entries.iter().map(|entry| entry.bytes.len() as u64).sum();
+        let bytes = of_log.saturating_add(snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes.length()));
+        if bytes > bytes_max {
+            return Err(RecordError::TooLarge { bytes, bytes_max });
+        }
+        let (taken_ms, source) = (self.options.wall_clock.now_ms(), self.source());
+        let (me, cluster) = (self.me().clone(), self.cluster());
+        let told = json!({
+            "id": &*status.id, "incarnation": status.incarnation.to_string(), "role": status.role.to_string(),
+            "term": status.term, "leader": status.leader.as_deref(), "index": status.index.0,
+            "generation": status.generation, "cluster": status.cluster.map(|cluster| format!("{cluster:x}")),
+            "voters": names(&status.voters), "learners": names(&status.learners),
+            "agreed": status.agreed.map(|index| index.0), "parted": status.parted,
+            "notice": status.notice, "stopped": why.or(status.stopped.as_deref()),
+        });
+        // If the snapshot was taken only to save the code, the log before it can be replayed too.
+        let first = *self.first_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_first = first.is_some() && snapshot.as_ref().is_some_and(|kept| kept.head.last == first);
+        let is_whole = is_first && purged.is_none() && entries.first().is_some_and(|first| first.id.index == 0);
+        // The state may be large, so process it off the threads that handle messages.
+        let work = move || {
+            let beginning = if is_whole { store.save_beginning() } else { None };
+            let snapshot = match (beginning, snapshot) {
+                (Some(Ok(store)), _) => Some(IncidentSnapshot { last: None, meta: Bytes::new(), store: store.into() }),
+                (_, Some(kept)) => {
+                    Some(IncidentSnapshot { last: kept.head.last, meta: kept.head.meta, store: kept.bytes.read_all()? })
+                }
+                (_, None) => None,
+            };
+            let is_older = snapshot.as_ref().is_some_and(|snapshot| snapshot.last > applied);
+            Ok(Incident {
+                taken_ms,
+                program: env!("CARGO_PKG_VERSION").into(),
+                node: me.name,
+                incarnation: me.incarnation,
+                cluster,
+                generation: store.generation(),
+                container_version: source.version,
+                code: source.code,
+                index: store.index(),
+                // A state that cannot be serialized is reported in the log output.
+                digest: if is_older { None } else { store.digest().ok() },
+                applied,
+                committed,
+                purged,
+                status: format!("{told:#}"),
+                snapshot,
+                entries,
+            })
+        };
+        match crate::base::process::off_task(work).await {
+            Ok(recorded) => recorded,
+            Err(error) => Err(RecordError::Broken(error.to_string())),
+        }
+    }
+}
+
+fn names(names: &[NodeName]) -> Vec<&str> {
+    names.iter().map(|name| &**name).collect()
+}

@@ -1,0 +1,166 @@
+//! A node's metrics as plain numbers, with no recorder to set up.
+//!
+//! Frequent events are counted once per batch, or under a lock that is held anyway. Queue depths are read on request.
+
+use std::sync::atomic::Ordering;
+
+use conflux_core::{Index, NodeName};
+
+use crate::base::histogram::Histogram;
+pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
+pub use crate::calls::outcome::Answers;
+pub use crate::channel::ChannelMetrics;
+pub use crate::disk::DiskMetrics;
+use crate::node::core::Core;
+use crate::node::health::status::Status;
+pub use crate::raft::LogMetrics;
+use crate::raft::Role;
+use crate::wire::Stats;
+
+/// A node's counters, gauges and histograms since it was opened. Reading them resets nothing.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Metrics {
+    /// The node's id.
+    pub node: NodeName,
+    /// The current Raft term.
+    pub term: u64,
+    /// The node's role.
+    pub role: Role,
+    /// The known leader, if any.
+    pub leader: Option<NodeName>,
+    /// Whether a majority of the voters is reachable, as far as this node can tell.
+    pub has_quorum: bool,
+    /// The number of voters.
+    pub voters: usize,
+    /// The number of learners, which replicate without voting.
+    pub learners: usize,
+    /// The index of the committed state.
+    pub index: Index,
+    /// The last index at which a majority of the voters is known to have had the same state as this node.
+    pub agreed: Option<Index>,
+    /// How often this node's state diverged from the majority's and was replaced.
+    pub parted: u64,
+    /// The [format level](crate::level) of its history; `None` before the first batch.
+    pub format_level: Option<u8>,
+    /// Whether it leads and no timer fires, because `wake` or the call that it names fails.
+    pub is_wake_failing: bool,
+    /// The metrics of the Raft log.
+    pub log: LogMetrics,
+    /// This node's performs, counted by outcome.
+    pub answers: Answers,
+    /// The number of this node's performs in flight.
+    pub calls_in_flight: usize,
+    /// The number of calls from other nodes that wait for this node's sequencer.
+    pub inbound_calls: usize,
+    /// The size of those calls, in bytes.
+    pub inbound_bytes: usize,
+    /// The number of messages with calls that were dropped because the queue was full. Their origins resend them.
+    pub inbound_dropped: u64,
+    /// The number of batches in flight from this node's sequencer.
+    pub batches_in_flight: usize,
+    /// The number of calls in each batch that this node proposed. Buckets: [`COUNT_BOUNDS`].
+    pub batch_calls: Distribution,
+    /// The time spent in methods and reducers per batch, in microseconds. Buckets: [`TIME_BOUNDS_US`].
+    pub batch_decide_us: Distribution,
+    /// The time from proposing a batch to applying it here, in microseconds. Buckets: [`TIME_BOUNDS_US`].
+    pub batch_commit_us: Distribution,
+    /// How often the sequencer forked the applied state: once per leadership, and again after each failed batch.
+    pub forks: u64,
+    /// The disk's metrics, if it provides any.
+    pub disk: Option<DiskMetrics>,
+    /// The time to build each snapshot on this node, in microseconds. Buckets: [`TIME_BOUNDS_US`].
+    pub snapshot_build_us: Distribution,
+    /// The time for each copy of the state, in microseconds. The state is copied when it must change while a snapshot,
+    /// a comparison or a retained change holds it. This is slow for a large state that is not a persistent collection.
+    pub state_copy_us: Distribution,
+    /// The time to install each snapshot from the leader, in microseconds. Buckets: [`TIME_BOUNDS_US`].
+    pub snapshot_install_us: Distribution,
+    /// The size of the newest snapshot in bytes, or 0 if there is none.
+    pub snapshot_bytes: u64,
+    /// The connections to the other nodes.
+    pub channel: ChannelMetrics,
+    /// Message statistics of the layer above the channel.
+    pub wire: Stats,
+}
+
+impl Metrics {
+    /// Returns empty metrics with only the node's name. For stand-ins of a node.
+    #[must_use]
+    pub fn nothing(node: impl Into<NodeName>) -> Metrics {
+        Metrics {
+            node: node.into(),
+            term: 0,
+            role: Role::Waiting,
+            leader: None,
+            has_quorum: false,
+            voters: 0,
+            learners: 0,
+            index: Index::default(),
+            agreed: None,
+            parted: 0,
+            format_level: None,
+            is_wake_failing: false,
+            log: LogMetrics::default(),
+            answers: Answers::default(),
+            calls_in_flight: 0,
+            inbound_calls: 0,
+            inbound_bytes: 0,
+            inbound_dropped: 0,
+            batches_in_flight: 0,
+            batch_calls: Histogram::of_counts().read(),
+            batch_decide_us: Histogram::of_times().read(),
+            batch_commit_us: Histogram::of_times().read(),
+            forks: 0,
+            disk: None,
+            snapshot_build_us: Histogram::of_times().read(),
+            state_copy_us: Histogram::of_times().read(),
+            snapshot_install_us: Histogram::of_times().read(),
+            snapshot_bytes: 0,
+            channel: ChannelMetrics::default(),
+            wire: Stats::default(),
+        }
+    }
+}
+
+impl Core {
+    pub(crate) fn metrics(&self) -> Metrics {
+        let Status { role, term, leader, has_quorum, index, agreed, parted, voters, learners, .. } = self.status();
+        let (answers, calls_in_flight) = self.calls.metrics();
+        let (inbound_calls, inbound_bytes, inbound_dropped) = self.inbound.metrics();
+        let meters = &self.meters;
+        let snapshots = self.engine.snapshot_meters();
+        Metrics {
+            node: self.me().name.clone(),
+            term,
+            role,
+            leader,
+            has_quorum,
+            voters: voters.len(),
+            learners: learners.len(),
+            index,
+            agreed,
+            parted,
+            format_level: self.published.news_now().level,
+            is_wake_failing: self.is_wake_failing.load(Ordering::Relaxed),
+            log: self.engine.log_metrics(),
+            answers,
+            calls_in_flight,
+            inbound_calls,
+            inbound_bytes,
+            inbound_dropped,
+            batches_in_flight: meters.in_flight.load(Ordering::Relaxed),
+            batch_calls: meters.batch_calls.read(),
+            batch_decide_us: meters.decide_time.read(),
+            batch_commit_us: meters.commit_time.read(),
+            forks: meters.forks.load(Ordering::Relaxed),
+            disk: self.keeper.journal().metrics(),
+            snapshot_build_us: snapshots.built_time.read(),
+            state_copy_us: self.published.state_copy_time.read(),
+            snapshot_install_us: snapshots.installed_time.read(),
+            snapshot_bytes: self.keeper.journal().snapshot().map_or(0, |kept| kept.bytes.length()),
+            channel: self.wire.channel_metrics(),
+            wire: self.wire.stats(),
+        }
+    }
+}

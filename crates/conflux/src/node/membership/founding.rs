@@ -1,0 +1,528 @@
+//! Founding a cluster from nodes that start together, and joining an existing one.
+//!
+//! A node pledges itself to one founder set. Only that set's proposer can release it, by reporting that the proposal is
+//! gone. The proposer founds the cluster only when it has all pledges, so no node ever founds two clusters. A node that
+//! hears of an existing cluster asks its leader to join, and founds nothing.
+//!
+//! Every founder writes the founding to its own log before it takes part. If only one node had the record, it could be
+//! lost with that node, and the others would belong to a dead cluster forever.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use conflux_core::NodeName;
+use tokio::time::{Instant, timeout};
+
+use crate::identity::Identity;
+use crate::member::Member;
+use crate::message::{Hello, Join, Message, Propose, Source, Standing, Welcome};
+use crate::node::core::Core;
+use crate::node::membership::peers::{FREE_MAX, Founders, REFUSED_HEARTBEATS};
+use crate::stop::Stop;
+use crate::wire::{Arrival, Head, kind};
+
+impl Core {
+    fn hello(&self) -> Bytes {
+        let hello = Hello {
+            incarnation: self.me().incarnation,
+            source: self.source(),
+            cluster: self.cluster(),
+            leads: self.engine.leading().is_some(),
+        };
+        hello.encode()
+    }
+
+    /// The task that founds or joins a cluster. Afterwards it sends the leader's hellos and runs periodic checks.
+    pub(crate) async fn found_or_join(self: Arc<Self>) {
+        let pause = self.options.timing.heartbeat * 2;
+        loop {
+            self.meeting.forget_refused(self.options.timing.heartbeat * REFUSED_HEARTBEATS);
+            if self.disk_failure().is_some() {
+                // Ending the task stops the node. Tasks that wait for the disk may never see the failure, and an idle
+                // node makes no write that would fail.
+                return;
+            }
+            self.look_for_unreachable();
+            let cluster = self.cluster();
+            if cluster == 0 {
+                self.broadcast(kind::HELLO, self.hello());
+                self.look_at_other_edition().await;
+                self.try_found().await;
+                self.try_join().await;
+                tokio::select! {
+                    biased;
+                    () = self.meeting.wake.notified() => {}
+                    () = tokio::time::sleep(pause) => {}
+                }
+            } else {
+                self.show_shape_of(self.source());
+                if self.engine.leading().is_some() {
+                    self.broadcast(kind::HELLO, self.hello());
+                } else {
+                    self.rejoin(cluster).await;
+                }
+                self.tell_reshaped();
+                self.look_around();
+                tokio::time::sleep(pause * 5).await;
+            }
+        }
+    }
+
+    /// Marks this node's future frames with the shape of the version in `source`.
+    fn show_shape_of(&self, source: Source) {
+        self.wire.set_group(self.shapes.of_version(source.version).mark);
+    }
+
+    /// Asks to join again if no leader replicates to this node. The first request may have been lost with a leader, or
+    /// the seat may have gone to another incarnation while this node was away, which its own log does not show. A
+    /// leader that has this node as a member reaches its engine; any other leader only broadcasts hellos.
+    async fn rejoin(&self, cluster: u64) {
+        if self.engine.heard_leader() {
+            return;
+        }
+        let leader = {
+            let heard = self.meeting.lock();
+            heard.leader.clone().filter(|_| heard.formed == Some(cluster))
+        };
+        if let Some(leader) = leader {
+            self.ask_to_join(cluster, &leader).await;
+        }
+    }
+
+    /// Takes one step towards founding: proposes, collects pledges, founds, or checks whether a pledge still binds.
+    async fn try_found(&self) {
+        let me = self.me().clone();
+        let patience = self.options.timing.election_timeout_max * 2;
+        let welcomed = self.meeting.lock().welcomed;
+        if let Some(propose) = welcomed.and_then(|cluster| self.promised(cluster)) {
+            return self.found(propose).await;
+        }
+        if self.meeting.lock().formed.is_some() {
+            // A cluster exists, so do not found another. Drop this node's own proposal; a pledge to another node still
+            // binds.
+            self.save(|identity| {
+                let mine = identity.pledge.as_ref().is_some_and(|pledge| pledge.founders.first() == Some(&me));
+                if mine && identity.cluster == 0 {
+                    identity.pledge = None;
+                }
+            });
+        }
+        match self.identity().pledge {
+            None => {
+                let chosen = {
+                    let founders = &self.meeting.founders;
+                    let mut heard = self.meeting.lock();
+                    let now = Instant::now();
+                    heard.free.retain(|_, (_, last)| now - *last < patience);
+                    let listened = now - *heard.listening_since.get_or_insert(now);
+                    // A sole founder must first listen for an existing cluster. Its members may have to reconnect,
+                    // which they do within this time because they are missing a node.
+                    if heard.formed.is_some() || (founders.count() == 1 && listened < patience) {
+                        return;
+                    }
+                    let free = heard.free.iter();
+                    let free =
+                        free.map(|(name, (incarnation, _))| Member { name: name.clone(), incarnation: *incarnation });
+                    let known: BTreeSet<Member> = free.chain([me.clone()]).collect();
+                    let (here, of) = (known.len(), founders.count());
+                    if here < of {
+                        self.meeting.note(Some(format!("waiting for {of} nodes to found a cluster, {here} present")));
+                    }
+                    let chosen = founders.choose(&known).filter(|set| set.first() == Some(&me));
+                    chosen.map(|founders| Propose {
+                        founders,
+                        nonce: heard.random.next_u64(),
+                        source: self.started_with.source,
+                    })
+                };
+                if let Some(propose) = chosen {
+                    self.meeting.lock().pledges = BTreeSet::from([me]);
+                    let proposed = self.save(|identity| {
+                        let free = identity.cluster == 0 && identity.pledge.is_none();
+                        if free {
+                            identity.pledge = Some(propose);
+                        }
+                        free
+                    });
+                    if proposed == Some(true) {
+                        self.collect_pledges().await;
+                    }
+                }
+            }
+            Some(pledge) if pledge.founders.first() == Some(&me) => self.collect_pledges().await,
+            Some(pledge) => {
+                let id = pledge.id();
+                let proposer = &pledge.founders.first().expect("a founder set is not empty").name;
+                let answer = self.request(proposer, kind::IS_ON, id.encode());
+                let Ok(Ok(body)) = timeout(self.options.timing.election_timeout_max, answer).await else { return };
+                match Standing::decode(&body) {
+                    Ok(Standing::Gone) => {
+                        self.save(|identity| {
+                            let gone = identity.pledge.take_if(|pledge| pledge.id() == id);
+                            identity.freed = gone.or(identity.freed.take());
+                        });
+                    }
+                    Ok(Standing::Founded) => self.found(pledge).await,
+                    Ok(Standing::Waiting) | Err(_) => {}
+                }
+            }
+        }
+    }
+
+    /// Requests pledges for this node's proposal, and founds the cluster once all have arrived. Abandons the proposal
+    /// if a founder is silent or pledged elsewhere.
+    async fn collect_pledges(&self) {
+        let Some(propose) = self.identity().pledge else { return };
+        let id = propose.id();
+        let mut missing = &propose.founders - &self.meeting.lock().pledges;
+        missing.remove(self.me());
+        let asked = missing.into_iter().map(|founder| {
+            let answer = self.request(&founder.name, kind::PROPOSE, propose.encode());
+            (founder, timeout(self.options.timing.election_timeout_max, answer))
+        });
+        // Send all requests before awaiting the first answer.
+        let asked: Vec<_> = asked.collect();
+        let mut all = true;
+        for (founder, answer) in asked {
+            match answer.await {
+                Ok(Ok(body)) if u64::decode(&body) == Ok(id) => {
+                    self.meeting.lock().pledges.insert(founder);
+                }
+                // The founder refused or is silent. It may be pledged elsewhere, or gone.
+                answer => {
+                    if let Ok(Err(error)) = answer {
+                        self.meeting
+                            .note(Some(format!("{} did not accept the founding proposal: {error}", founder.name)));
+                    }
+                    all = false;
+                }
+            }
+        }
+        // Meanwhile, this node may have heard of a cluster or accepted a lower node's proposal.
+        let mine = self.identity().pledge.is_some_and(|pledge| pledge.id() == id);
+        if self.meeting.lock().formed.is_some() || !mine {
+            return;
+        }
+        if !all {
+            self.save(|identity| {
+                identity.pledge.take_if(|pledge| pledge.id() == id);
+            });
+            return;
+        }
+        self.found(propose).await;
+    }
+
+    /// Makes this node a founder of the proposed cluster.
+    async fn found(&self, propose: Propose) {
+        let id = propose.id();
+        // Persist this first, so that `finish_founding` can resume after a crash. Once the proposer has announced the
+        // cluster, the proposal cannot be abandoned.
+        let bound = self.save(|identity| {
+            let bound = identity.cluster == id || (identity.cluster == 0 && identity.promised(id).is_some());
+            if bound {
+                (identity.cluster, identity.source) = (id, Some(propose.source));
+                identity.is_carried = self.is_carried(propose.source);
+                identity.pledge = Some(propose.clone());
+            }
+            bound
+        });
+        if bound != Some(true) {
+            // This node accepted a lower node's proposal in the meantime.
+            return;
+        }
+        // The engine must log the founding before it votes, because it cannot accept it afterwards.
+        if let Err(stop) = self.engine.found(&propose.founders).await {
+            return self.halt(&stop);
+        }
+        self.belong(id, propose.source);
+    }
+
+    /// Writes a founding to the log if a shutdown or crash interrupted it. Must run before any message is received.
+    pub(crate) async fn finish_founding(&self) -> Result<(), Stop> {
+        let Identity { pledge, cluster, .. } = self.identity();
+        if let Some(propose) = pledge.filter(|pledge| pledge.id() == cluster) {
+            self.engine.found(&propose.founders).await?;
+            self.keeper.change(|identity| identity.pledge = None)?;
+        }
+        Ok(())
+    }
+
+    /// Checks a discovered cluster that runs different code than this node was started with. Selects it for joining if
+    /// it runs the same application.
+    async fn look_at_other_edition(&self) {
+        let Some((cluster, leader, source)) = self.meeting.lock().other_edition.take() else { return };
+        match self.is_same_application(cluster, &leader).await {
+            Ok(()) => {
+                let mut heard = self.meeting.lock();
+                (heard.formed, heard.leader, heard.leader_source) = (Some(cluster), Some(leader), Some(source));
+            }
+            Err(refusal) => self.meeting.refuse(&leader, refusal),
+        }
+    }
+
+    async fn try_join(&self) {
+        let formed = {
+            let heard = self.meeting.lock();
+            heard.formed.zip(heard.leader.clone())
+        };
+        if let (Some((cluster, leader)), None) = (formed, self.identity().pledge) {
+            self.ask_to_join(cluster, &leader).await;
+        }
+    }
+
+    async fn ask_to_join(&self, cluster: u64, leader: &NodeName) {
+        let source = self.meeting.lock().leader_source.unwrap_or_else(|| self.source());
+        self.show_shape_of(source);
+        let join = Join { incarnation: self.me().incarnation, source };
+        let head = Head { kind: kind::JOIN, group: 0, cluster };
+        let answer = self.wire.request(leader, head, join.encode());
+        match timeout(self.options.timing.election_timeout_max, answer).await {
+            Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::In(cluster)) => self.belong(cluster, source),
+            Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::Removed) => self.halt(&Stop::Removed),
+            Ok(Err(error)) => {
+                // For an existing member, a refusal is not worth a notice: the peer may have just lost leadership.
+                if self.cluster() == 0 {
+                    self.meeting.hinder(format!("{leader} did not admit this node: {error}"));
+                }
+                self.meeting.lock().leader = None;
+            }
+            // There is no answer or no leader. Wait for a leader's hello.
+            _ => self.meeting.lock().leader = None,
+        }
+    }
+
+    /// Returns whether a cluster with this source carries its script. A cluster that knows the script by an earlier
+    /// release's digest does not.
+    fn is_carried(&self, source: Source) -> bool {
+        self.started_with.follows && (source.code == self.own_code || !self.codes.contains(&source.code))
+    }
+
+    /// Switches a replica without any batch from its startup code to the cluster's code, because it may become leader.
+    /// If the program lacks that code, the replica waits for another member's state.
+    pub(crate) fn begin_as(&self, source: Source) {
+        self.engine.diverge(|| !self.replica.begin_as(source));
+        self.show_shape_of(self.published.running().source);
+    }
+
+    /// Records that this node now belongs to `cluster`.
+    fn belong(&self, cluster: u64, source: Source) {
+        if self.cluster() == 0 {
+            let saved = self.save(|identity| {
+                (identity.cluster, identity.source) = (cluster, Some(source));
+                identity.is_carried = self.is_carried(source);
+                identity.pledge = None;
+                identity.freed = None;
+            });
+            if saved.is_none() {
+                return;
+            }
+            self.begin_as(source);
+            self.cluster.store(cluster, Ordering::Relaxed);
+        }
+        self.meeting.note(None);
+    }
+
+    /// Notes the first message from the cluster that this node pledged itself to, which shows that it was founded.
+    pub(crate) fn welcome(&self, cluster: u64) {
+        if cluster != 0 && self.cluster() == 0 && self.promised(cluster).is_some() {
+            self.meeting.lock().welcomed = Some(cluster);
+            self.meeting.wake.notify_one();
+        }
+    }
+
+    /// Returns the proposal for `cluster`, if it is the last one that this node pledged itself to.
+    fn promised(&self, cluster: u64) -> Option<Propose> {
+        self.identity().promised(cluster).cloned()
+    }
+
+    /// Handles the messages for founding and joining.
+    pub(crate) fn meet(&self, arrival: Arrival) {
+        match arrival.head.kind {
+            kind::HELLO => self.hear(&arrival),
+            kind::PROPOSE => self.consider(arrival),
+            kind::IS_ON => {
+                let standing = u64::decode(&arrival.body).map(|id| self.standing(id));
+                if let (Ok(standing), Some(reply)) = (standing, arrival.reply) {
+                    reply.send(standing.encode());
+                }
+            }
+            kind::JOIN => self.let_in(arrival),
+            _ => {}
+        }
+    }
+
+    fn hear(&self, arrival: &Arrival) {
+        let Ok(hello) = Hello::decode(&arrival.body) else { return };
+        // Members reach an upgrade at different times, and a new node announces the later of its two versions.
+        let has_version = self.other.as_ref().is_some_and(|is_earlier| {
+            hello.source == self.started_with.source || (hello.cluster != 0 && is_earlier(hello.source))
+        });
+        if let Err(refusal) = self.same_source(&arrival.from, hello.source)
+            && !has_version
+        {
+            let mut heard = self.meeting.lock();
+            if !self.started_with.follows
+                || (self.cluster() == 0 && !(hello.cluster != 0 && heard.may_be(hello.cluster)))
+            {
+                drop(heard);
+                return self.meeting.refuse(&arrival.from, refusal);
+            }
+            // A node may join with different files. The joining node checks whether the application is the same.
+            if self.cluster() == 0 {
+                if hello.leads {
+                    heard.other_edition = Some((hello.cluster, arrival.from.clone(), hello.source));
+                }
+                return;
+            }
+        }
+        self.shapes.meet(&arrival.from);
+        let mine = self.cluster();
+        let is_of_another =
+            hello.cluster != 0 && hello.cluster != mine && (mine != 0 || !self.meeting.lock().may_be(hello.cluster));
+        if !is_of_another {
+            self.meeting.accept(&arrival.from);
+            self.quorum.meet(&arrival.from, hello.incarnation);
+        }
+        if hello.cluster == 0 {
+            if mine != 0 {
+                // Answer even as a follower: the sender must learn that a cluster exists.
+                self.post(&arrival.from, kind::HELLO, self.hello());
+            } else {
+                let mut heard = self.meeting.lock();
+                if heard.free.len() < FREE_MAX || heard.free.contains_key(&arrival.from) {
+                    heard.free.insert(arrival.from.clone(), (hello.incarnation, Instant::now()));
+                }
+            }
+        } else if !is_of_another {
+            let mut heard = self.meeting.lock();
+            heard.free.remove(&arrival.from);
+            heard.formed = Some(hello.cluster);
+            if hello.leads {
+                heard.leader = Some(arrival.from.clone());
+                heard.leader_source = Some(hello.source);
+                heard.earlier_leader = arrival.head.is_of_before().then(|| arrival.from.clone());
+            }
+        } else if mine == 0 {
+            self.meeting.refuse(
+                &arrival.from,
+                format!(
+                    "{} belongs to cluster {:x}, others to another one; two clusters cannot share a channel",
+                    arrival.from, hello.cluster
+                ),
+            );
+        } else {
+            if hello.leads {
+                self.meeting.lock().elsewhere = Some((arrival.from.clone(), Instant::now()));
+            }
+            self.meeting.refuse(&arrival.from, format!(
+                "refused {}: it belongs to cluster {:x}, this node to {mine:x}; two clusters cannot share a channel. \
+                 If one of them was created by `recover` or `restore`, start the nodes of the other with empty data \
+                 directories: they will then join",
+                arrival.from, hello.cluster
+            ));
+        }
+    }
+
+    fn consider(&self, arrival: Arrival) {
+        let Some(reply) = arrival.reply else { return };
+        let propose = match Propose::decode(&arrival.body) {
+            Ok(propose) => propose,
+            Err(error) => return reply.refuse(&error.to_string()),
+        };
+        let id = propose.id();
+        let count = self.meeting.founders.count();
+        let refusal = if self.meeting.lock().formed.is_some() {
+            Some("it knows of an existing cluster".to_owned())
+        } else if propose.founders.first().is_none_or(|first| first.name != arrival.from) {
+            Some("only the founder with the lowest name may propose".to_owned())
+        } else if let Err(refusal) = self.same_source(&arrival.from, propose.source) {
+            Some(refusal)
+        } else if !propose.founders.contains(self.me()) {
+            Some(format!("it is {}, which is not among the founders", self.me()))
+        } else if let Founders::Named(names) = &self.meeting.founders
+            && !propose.founders.iter().map(|founder| &founder.name).eq(names)
+        {
+            let told: Vec<&str> = names.iter().map(|name| &**name).collect();
+            Some(format!("it is configured to found a cluster with exactly {}", told.join(", ")))
+        } else if propose.founders.len() != count {
+            Some(format!("the proposal has {} founders, but it is configured for {count}", propose.founders.len()))
+        } else {
+            // A node abandons its own proposal for a lower node's, unless it is already founded. A founding is
+            // persisted first, so it shows here.
+            let saved = self.save(|identity| {
+                let other = identity.pledge.as_ref().filter(|pledge| pledge.id() != id);
+                if identity.cluster != 0 {
+                    Some("it already belongs to a cluster".to_owned())
+                } else if other.is_some_and(|pledge| pledge.founders.first() != Some(self.me())) {
+                    Some("it has already accepted another proposal".to_owned())
+                } else {
+                    identity.pledge = Some(propose);
+                    None
+                }
+            });
+            saved.unwrap_or_else(|| Some("its disk has failed".to_owned()))
+        };
+        match refusal {
+            Some(refusal) => reply.refuse(&refusal),
+            None => reply.send(id.encode()),
+        }
+    }
+
+    /// Refuses a node that runs a different container. Its first batch would stop one side or the other.
+    pub(crate) fn same_source(&self, from: &NodeName, came: Source) -> Result<(), String> {
+        let is = self.source();
+        // An earlier release knows the same code by another digest.
+        let is_known = |code| self.codes.contains(code);
+        if came.version == is.version && (came.code == is.code || is_known(&came.code) && is_known(&is.code)) {
+            return Ok(());
+        }
+        let me = &self.me().name;
+        Err(format!("refused: {from} runs {came} of the container, {me} runs {is}; start both with the same source"))
+    }
+
+    fn standing(&self, id: u64) -> Standing {
+        if self.cluster() == id {
+            Standing::Founded
+        } else if self.identity().pledge.is_some_and(|pledge| pledge.id() == id) {
+            Standing::Waiting
+        } else {
+            Standing::Gone
+        }
+    }
+
+    fn let_in(&self, arrival: Arrival) {
+        let Some(reply) = arrival.reply else { return };
+        let cluster = self.cluster();
+        if arrival.head.cluster != cluster {
+            return reply.refuse("that is not this node's cluster");
+        }
+        let join = match Join::decode(&arrival.body) {
+            Ok(join) => join,
+            Err(error) => return reply.refuse(&error.to_string()),
+        };
+        self.quorum.meet(&arrival.from, join.incarnation);
+        if self.engine.leading().is_none() {
+            return reply.refuse("this node is not the leader");
+        }
+        match self
+            .same_source(&arrival.from, join.source)
+            .and_then(|()| self.admit(Member { name: arrival.from, incarnation: join.incarnation }))
+        {
+            Ok(true) => reply.send(Welcome::In(cluster).encode()),
+            Ok(false) => reply.send(Welcome::Removed.encode()),
+            Err(refusal) => reply.refuse(&refusal),
+        }
+    }
+
+    /// Reads and updates the identity atomically, because message handlers and the founding task both use it. Returns
+    /// `None` if the change cannot be persisted. The node then stops, and the caller must not act on the change.
+    fn save<R>(&self, change: impl FnOnce(&mut Identity) -> R) -> Option<R> {
+        self.keeper.change(change).map_err(|error| self.halt(&error.into())).ok()
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        self.keeper.get()
+    }
+}

@@ -1,0 +1,222 @@
+//! Discovery state: what a node has heard about nodes and clusters on its channel, including ones it does not belong
+//! to.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use conflux_core::{Incarnation, NodeName, Random};
+use litemap::LiteMap;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::base::notice::Notice;
+use crate::member::Member;
+use crate::message::Source;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Founders {
+    /// The first nodes that find each other, up to this number.
+    Size(usize),
+    /// Exactly the named nodes.
+    Named(BTreeSet<NodeName>),
+}
+
+impl Founders {
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Founders::Size(size) => *size,
+            Founders::Named(names) => names.len(),
+        }
+    }
+
+    /// Chooses the founder set from `known`. Returns `None` if founders are still missing.
+    pub(crate) fn choose(&self, known: &BTreeSet<Member>) -> Option<BTreeSet<Member>> {
+        let chosen: BTreeSet<Member> = match self {
+            Founders::Size(size) => known.iter().take(*size).cloned().collect(),
+            Founders::Named(names) => known.iter().filter(|member| names.contains(&member.name)).cloned().collect(),
+        };
+        (chosen.len() == self.count()).then_some(chosen)
+    }
+}
+
+pub(crate) struct Meeting {
+    pub(crate) founders: Founders,
+    inner: Mutex<Heard>,
+    /// Notified when a message arrives from the cluster that this node pledged itself to.
+    pub(crate) wake: Notify,
+    obstacles: Mutex<Obstacles>,
+    pub(crate) notice: Notice,
+}
+
+/// The obstacles to founding or joining. Lock this after `Heard`.
+#[derive(Default)]
+struct Obstacles {
+    /// What this node waits for.
+    waiting: Option<String>,
+    /// The reason and time of each node's last refusal. Entries expire when the node falls silent.
+    refused: LiteMap<NodeName, (String, Instant)>,
+}
+
+impl Obstacles {
+    fn told(&self) -> Option<String> {
+        let refused = self.refused.values().map(|(why, _)| why);
+        let all: Vec<&str> = self.waiting.iter().chain(refused).map(String::as_str).collect();
+        (!all.is_empty()).then(|| all.join(crate::node::health::status::NOTICES))
+    }
+}
+
+pub(crate) struct Heard {
+    /// Nodes without a cluster, and when they were last heard.
+    pub(crate) free: LiteMap<NodeName, (Incarnation, Instant)>,
+    /// The id of an existing cluster. Never cleared, even if joining fails: a node that has heard of a cluster must not
+    /// found one.
+    pub(crate) formed: Option<u64>,
+    /// That cluster's leader, if one sent a hello recently.
+    pub(crate) leader: Option<NodeName>,
+    /// The source as the leader announced it. An earlier release knows the same script by another digest.
+    pub(crate) leader_source: Option<Source>,
+    /// The id, leader and source of a cluster that runs different code than this node was started with.
+    pub(crate) other_edition: Option<(u64, NodeName, Source)>,
+    /// The leader's name, if it runs an earlier release.
+    pub(crate) earlier_leader: Option<NodeName>,
+    /// The pledges collected for this node's own proposal.
+    pub(crate) pledges: BTreeSet<Member>,
+    /// The cluster that this node pledged itself to, once a message from it has arrived.
+    pub(crate) welcomed: Option<u64>,
+    /// When this node sent its first hello.
+    pub(crate) listening_since: Option<Instant>,
+    /// The leader of a cluster other than this node's, and the time of its last hello.
+    pub(crate) elsewhere: Option<(NodeName, Instant)>,
+    pub(crate) random: Random,
+}
+
+impl Meeting {
+    pub(crate) fn new(founders: Founders, random: Random) -> Self {
+        let heard = Heard {
+            free: LiteMap::new(),
+            formed: None,
+            leader: None,
+            leader_source: None,
+            other_edition: None,
+            earlier_leader: None,
+            pledges: BTreeSet::new(),
+            welcomed: None,
+            listening_since: None,
+            elsewhere: None,
+            random,
+        };
+        Meeting {
+            founders,
+            inner: Mutex::new(heard),
+            wake: Notify::new(),
+            obstacles: Mutex::default(),
+            notice: Notice::default(),
+        }
+    }
+
+    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Heard> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether `leader` runs an earlier release, according to its last hello.
+    pub(crate) fn is_of_before(&self, leader: &NodeName) -> bool {
+        self.lock().earlier_leader.as_ref() == Some(leader)
+    }
+
+    /// Returns the leader of another cluster on the channel, if it sent a hello within `patience`.
+    pub(crate) fn elsewhere(&self, patience: Duration) -> Option<NodeName> {
+        let heard = self.lock();
+        heard.elsewhere.as_ref().filter(|(_, last)| last.elapsed() < patience).map(|(name, _)| name.clone())
+    }
+
+    fn change<R>(&self, change: impl FnOnce(&mut Obstacles) -> R) -> R {
+        let mut obstacles = self.obstacles.lock().unwrap_or_else(PoisonError::into_inner);
+        let done = change(&mut obstacles);
+        let told = obstacles.told();
+        self.notice.say(told);
+        done
+    }
+
+    /// Sets or clears the notice of what this node waits for.
+    pub(crate) fn note(&self, waiting: Option<String>) {
+        self.change(|obstacles| obstacles.waiting = waiting);
+    }
+
+    /// Records why this node cannot join, and logs the reason if it changed.
+    pub(crate) fn hinder(&self, why: String) {
+        if self.change(|obstacles| obstacles.waiting.replace(why.clone()).as_ref() != Some(&why)) {
+            tracing::warn!("{why}");
+        }
+    }
+
+    /// Records why another node is refused, and logs the reason if it changed.
+    pub(crate) fn refuse(&self, name: &NodeName, why: String) {
+        let is_news = self.change(|obstacles| {
+            if obstacles.refused.len() >= FREE_MAX && !obstacles.refused.contains_key(name) {
+                return false;
+            }
+            let before = obstacles.refused.insert(name.clone(), (why.clone(), Instant::now()));
+            before.is_none_or(|(before, _)| before != why)
+        });
+        if is_news {
+            tracing::warn!("{why}");
+        }
+    }
+
+    /// Clears the refusal of a node.
+    pub(crate) fn accept(&self, name: &NodeName) {
+        self.change(|obstacles| obstacles.refused.remove(name));
+    }
+
+    /// Clears the refusals of nodes that have been silent for `patience`.
+    pub(crate) fn forget_refused(&self, patience: Duration) {
+        let now = Instant::now();
+        self.change(|obstacles| obstacles.refused.retain(|_, (_, last)| now - *last < patience));
+    }
+}
+
+/// The number of heartbeats of silence after which a refusal is cleared. A refused node sends a hello every 2
+/// heartbeats, or every 10 if it leads its own cluster.
+pub(crate) const REFUSED_HEARTBEATS: u32 = 60;
+
+/// Maximum number of tracked nodes without a cluster. Bounded because names come from the network.
+pub(crate) const FREE_MAX: usize = 1024;
+
+impl Heard {
+    /// Returns whether `cluster` can be the one that this node is about to join.
+    pub(crate) fn may_be(&self, cluster: u64) -> bool {
+        self.formed.is_none_or(|formed| formed == cluster)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn what_is_waited_for_and_who_is_refused_stand_side_by_side() {
+        let meeting = Meeting::new(Founders::Size(1), Random::new(1));
+        let (mut changes, name) = (meeting.notice.watch(), NodeName::from("e"));
+        meeting.note(Some("waiting".into()));
+        meeting.refuse(&name, "refused: e".into());
+        assert_eq!(meeting.notice.get().as_deref(), Some("waiting; also refused: e"));
+        drop(changes.borrow_and_update());
+        for _ in 0..10 {
+            meeting.note(Some("waiting".into()));
+            meeting.refuse(&name, "refused: e".into());
+        }
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(changes.poll_changed(&mut context).is_pending(), "nothing of it was news");
+        tokio::time::advance(Duration::from_secs(2)).await;
+        meeting.forget_refused(Duration::from_secs(3));
+        assert_eq!(meeting.notice.get().as_deref(), Some("waiting; also refused: e"));
+        tokio::time::advance(Duration::from_secs(2)).await;
+        meeting.forget_refused(Duration::from_secs(3));
+        assert_eq!(meeting.notice.get().as_deref(), Some("waiting"));
+        meeting.refuse(&name, "refused: e".into());
+        meeting.note(None);
+        meeting.accept(&name);
+        assert_eq!(meeting.notice.get(), None);
+    }
+}

@@ -1,0 +1,310 @@
+//! The sequencer's state for one fork, and how it submits batches to the engine.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{
+    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, SessionId, SessionKey,
+    Stamps,
+};
+use futures_util::stream::FuturesOrdered;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::calls::call_queue::{AnyCalls, CallQueue};
+use crate::calls::trace;
+use crate::message::{Expect, Message, Predicted};
+use crate::node::core::Core;
+use crate::node::instance::Instance;
+use crate::node::propose::marks::Mark;
+use crate::node::propose::timer_budget::Waking;
+use crate::raft::{Proposal, Proposed};
+use crate::replica::local::{Local, Made};
+use crate::stop::Stop;
+use crate::wire::kind;
+
+/// Maximum number of calls in a batch. Further calls go into the next one.
+const BATCH_CALLS_MAX: usize = 1024;
+/// The batch size limit never falls below this, however slow the container is.
+const BATCH_CALLS_MIN: usize = 16;
+/// A small batch is held back only if commits are faster than this, and for at most this long.
+pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
+
+/// One run of `wake` counts for at most this in the average: the machine may have stalled.
+const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
+
+type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
+
+pub(crate) struct Leadership<'a, C: Container> {
+    pub(crate) core: &'a Core,
+    pub(crate) local: &'a Local<C>,
+    pub(crate) calls: &'a CallQueue<C>,
+    pub(crate) fork: Fork<C>,
+    /// The replica's reset count at the fork.
+    pub(crate) resets: u64,
+    pub(crate) since: Instant,
+    /// The time that the cluster served between the last batch and the fork.
+    idle: Duration,
+    /// Whether the first batch of the history gets the highest format level.
+    pub(crate) starts_at_highest_level: bool,
+    /// Recent run times of `wake`, as a moving average.
+    pub(crate) wake_time: Duration,
+    pub(crate) in_flight: FuturesOrdered<Ticket>,
+    /// The remaining number of actions before the next comparison, and its earliest time.
+    pub(crate) compare_due: (u64, Instant),
+    /// When a batch was last in flight, or a member behind.
+    pub(crate) quiet_since: Instant,
+    /// The calls in the current batch whose origins want a prediction.
+    pub(crate) wanted: Vec<(SessionId, CallNumber)>,
+    /// The first-try times of the calls in the current batch, if their callers gave one.
+    pub(crate) first_tries: FirstTries,
+    /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
+    /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
+    /// leadership.
+    pub(crate) batch_calls_max: usize,
+    /// Whether local calls were set aside because their session could not be opened yet.
+    pub(crate) parked: bool,
+    /// The call count and creation time of each batch in flight.
+    pub(crate) flights: VecDeque<(usize, Instant)>,
+    /// Recent commit times, as a moving average.
+    pub(crate) commit_time: Duration,
+    pub(crate) waking: &'a mut Waking,
+    /// The session for the calls that `wake` requests. No node queues these calls: the next leader runs `wake` again.
+    pub(crate) own_session: Option<SessionId>,
+}
+
+impl<'a, C: Container> Leadership<'a, C> {
+    /// Forks the state. The first comparison is due after `compare_after` actions.
+    pub(crate) fn new(instance: &'a Instance<C>, term: u64, compare_after: u64, waking: &'a mut Waking) -> Self {
+        let Instance { core, local, calls } = instance;
+        let (store, resets) = {
+            let store = local.store();
+            (store.clone(), local.resets())
+        };
+        let since = Instant::now();
+        let idle = core.published.clock().read(since).saturating_sub(store.stamps().elapsed);
+        let idle = if bugs::is(Bug::IdleTimeLost) { Duration::ZERO } else { idle };
+        Leadership {
+            core,
+            local,
+            calls,
+            fork: Fork::new(store, term, core.me().incarnation, core.options.retention),
+            resets,
+            since,
+            idle,
+            starts_at_highest_level: false,
+            wake_time: Duration::ZERO,
+            in_flight: FuturesOrdered::new(),
+            compare_due: (compare_after, Instant::now()),
+            quiet_since: Instant::now(),
+            wanted: Vec::new(),
+            first_tries: FirstTries::new(),
+            batch_calls_max: BATCH_CALLS_MIN,
+            parked: false,
+            flights: VecDeque::new(),
+            // Hold back no batch until a commit has been measured.
+            commit_time: QUICK_COMMIT,
+            waking,
+            own_session: None,
+        }
+    }
+
+    pub(crate) fn stamps(&self) -> conflux_core::Stamps {
+        self.fork.stamps(self.core.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
+    }
+
+    /// Gives the next batch its addendum, if the history has or gets the highest format level.
+    pub(crate) fn attach(&mut self, Mark { raises_level, mut settled }: Mark) {
+        let store = self.fork.store();
+        if store.settled_files().is_pending() {
+            settled.push(self.core.own_code);
+        }
+        let has_level = raises_level || self.starts_at_highest_level || store.level() == FORMAT_LEVEL;
+        self.fork.attach(has_level.then(|| Addendum::new(self.core.next_key(), settled)));
+    }
+
+    /// Proposes a batch without calls.
+    pub(crate) async fn mark(&mut self, mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
+        let (counter, seed) = self.core.next_batch();
+        self.attach(mark);
+        let batch = self.fork.tick(counter, self.stamps(), seed)?;
+        let notify = move |proposed| {
+            if let Some(done) = done.filter(|_| proposed == Proposed::Applied) {
+                // The requesting task may have timed out.
+                let _ = done.send(());
+            }
+        };
+        self.hand_in(batch, 0, notify).await
+    }
+
+    pub(crate) async fn propose_at(&mut self, requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
+        let core = self.core;
+        let compare = (self.compare_due.0 == 0 || core.comparison.is_wanted()) && Instant::now() >= self.compare_due.1;
+        let (counter, seed) = core.next_batch();
+        self.attach(Mark::default());
+        let asked = asked(&requests);
+        let (calls, begun) = (requests.len(), Instant::now());
+        let container = self.fork.store().container().clone();
+        let batch = core.deciding.run_of(&container, || {
+            let batch = self.fork.batch_of_tries(counter, stamps, seed, requests, &self.first_tries, compare);
+            if !self.fork.is_damaged() {
+                let start = Instant::now();
+                self.fork.look_ahead();
+                self.wake_time = (self.wake_time * 7 + start.elapsed().min(WAKE_TIME_COUNTED_MAX)) / 8;
+            }
+            batch
+        })?;
+        let took = begun.elapsed();
+        self.pace(calls, took);
+        self.call_back(&asked);
+        let Some(batch) = batch else { return Ok(()) };
+        if compare {
+            core.comparison.begin();
+            self.compare_due = (core.options.digest_every, Instant::now() + core.comparison.pause());
+        } else {
+            self.compare_due.0 = self.compare_due.0.saturating_sub(batch.actions());
+        }
+        self.tell(&batch);
+        #[cfg(feature = "bugs")]
+        if bugs::is(Bug::RejectionBeforeItsBatch) {
+            self.tell_early(&batch);
+        }
+        let meters = core.meters.clone();
+        meters.batch_calls.record(calls as u64);
+        meters.decide_time.record_time(took);
+        let decided = trace::Decided::of(&core.me().name, self.fork.term(), &batch, self.fork.store());
+        self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
+    }
+
+    /// Submits a batch of `calls` calls to the engine. `over` receives the result.
+    pub(crate) async fn hand_in(
+        &mut self,
+        batch: Batch<C>,
+        calls: usize,
+        over: impl FnOnce(Proposed) + Send + 'static,
+    ) -> Result<(), Stop> {
+        let (core, meters) = (self.core, self.core.meters.clone());
+        let bytes = Bytes::from(batch.encode()?);
+        if let Some(state) = self.fork.made() {
+            self.local.expect(Made { batch: batch.header.id, state, resets: self.resets });
+        }
+        let proposal = Proposal::made_here(bytes, Arc::new(batch));
+        let made = Instant::now();
+        let (queued, proposed) = core.engine.propose(self.fork.term(), proposal);
+        let queued = queued.await;
+        meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);
+        self.flights.push_back((calls, made));
+        self.in_flight.push_back(Box::pin(async move {
+            let proposed = if queued { proposed.await } else { Proposed::Refused };
+            if proposed == Proposed::Applied {
+                meters.commit_time.record_time(made.elapsed());
+            }
+            over(proposed);
+            proposed
+        }));
+        Ok(())
+    }
+
+    /// Adapts the batch size limit to the time that the last batch took.
+    fn pace(&mut self, calls: usize, took: Duration) {
+        let bound = self.core.options.timing.heartbeat / 4;
+        if took > bound {
+            let fits = calls as u128 * bound.as_nanos() / took.as_nanos();
+            self.batch_calls_max = usize::try_from(fits).unwrap_or(BATCH_CALLS_MAX).max(BATCH_CALLS_MIN);
+        } else if calls >= self.batch_calls_max {
+            self.batch_calls_max = (self.batch_calls_max * 2).min(BATCH_CALLS_MAX);
+        }
+    }
+
+    /// Asks origins to resend the calls left undecided because the container ended a batch early.
+    fn call_back(&self, asked: &[(SessionKey, CallNumber)]) {
+        if self.fork.is_damaged() {
+            // All origins resend at the next fork.
+            return;
+        }
+        for (key, last) in asked {
+            let Some(next) = self.fork.next(*key).filter(|next| next <= last) else { continue };
+            let Some(id) = self.fork.store().sessions().get(*key).map(conflux_core::Session::id) else { continue };
+            self.expect(id, next);
+        }
+    }
+
+    /// Notifies an origin of the next call that its session must send.
+    pub(crate) fn expect(&self, session: &SessionId, next: CallNumber) {
+        if session.node == self.core.me().name {
+            self.calls.rewind(Some(session), Some(next));
+        } else {
+            let expect = Expect { session: session.clone(), next };
+            self.core.post(&session.node, kind::EXPECT, expect.encode());
+        }
+    }
+
+    /// Sends uncommitted decisions to the origins that asked for predictions.
+    fn tell(&mut self, batch: &Batch<C>) {
+        if self.wanted.is_empty() {
+            return;
+        }
+        let mut wanted = std::mem::take(&mut self.wanted);
+        for record in batch.records.iter() {
+            let Record::Call { session, number, verdict, .. } = record else { continue };
+            let sessions = self.fork.store().sessions();
+            let Some(id) = sessions.get(*session).map(conflux_core::Session::id) else { continue };
+            let Some(at) = wanted.iter().position(|(session, wanted)| wanted == number && session == id) else {
+                continue;
+            };
+            wanted.swap_remove(at);
+            if id.node == self.core.me().name {
+                self.calls.predict(id, *number, verdict);
+            } else if let Ok(verdict) = verdict.to_bytes() {
+                let predicted = Predicted { session: id.clone(), number: *number, verdict };
+                self.core.post(&id.node, kind::PREDICTED, predicted.encode());
+            }
+        }
+        // Keep calls that may be in a later batch, but bound the list, because some are never decided.
+        wanted.truncate(BATCH_CALLS_MAX);
+        self.wanted = wanted;
+    }
+}
+
+#[cfg(feature = "bugs")]
+impl<C: Container> Leadership<'_, C> {
+    /// Planted bug: answers local calls that were rejected or had nothing to do, before their batch is committed.
+    fn tell_early(&self, batch: &Batch<C>) {
+        use conflux_core::{Outcome, Verdict};
+        let mut index = batch.header.base;
+        for record in batch.records.iter() {
+            let Record::Call { session, number, verdict, .. } = record else { continue };
+            let outcome = match verdict {
+                Verdict::Nothing => Outcome::Nothing { index },
+                Verdict::Rejected(rejection) => Outcome::Rejected { index, rejection: rejection.clone() },
+                Verdict::Action(_) => {
+                    index = index.next();
+                    continue;
+                }
+                _ => continue,
+            };
+            if let Some(session) = self.fork.store().sessions().get(*session) {
+                self.calls.tell_early(session.id(), *number, outcome);
+            }
+        }
+    }
+}
+
+/// Returns the last call number of each consecutive run of calls from one session.
+fn asked<C: Container>(requests: &[Request<C>]) -> Vec<(SessionKey, CallNumber)> {
+    let mut runs: Vec<(SessionKey, CallNumber)> = Vec::new();
+    for request in requests {
+        let (Request::Call { session, number, .. } | Request::Void { session, number, .. }) = request else { continue };
+        match runs.last_mut() {
+            Some((last, latest)) if last == session => *latest = *number,
+            _ => runs.push((*session, *number)),
+        }
+    }
+    runs
+}

@@ -1,0 +1,431 @@
+//! The sequencer, the only proposer in a term. It collects calls from all nodes, decides them on its fork of the store,
+//! and submits batches to the engine.
+//!
+//! Its state is disposable, because each origin keeps its calls until the log has their outcomes. If a batch fails, the
+//! sequencer discards the fork and asks all origins to resend.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::payload::decode_foreign;
+use conflux_core::{BatchId, CallNumber, Container, Index, Request, SessionId, SessionKey, Stamps};
+use futures_util::StreamExt;
+use tokio::time::Instant;
+
+use crate::calls::call_queue::AnyCalls;
+use crate::message::{Calls, DecidedCalls, Message, SentCall, Source};
+use crate::node::instance::Instance;
+use crate::node::propose::leadership::{Leadership, QUICK_COMMIT};
+use crate::node::propose::marks::{Mark, WantedMark};
+use crate::node::propose::timer_budget::{TICK, Waking};
+use crate::node::upgrade::request::ReadyUpgrade;
+use crate::raft::{Proposed, View, Watcher};
+use crate::stop::Stop;
+use crate::wire::kind;
+
+/// States are compared when all members have had the last batch for this long.
+const IDLE_MIN: Duration = Duration::from_secs(2);
+/// After this time they are compared even if a member is missing or behind.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// Maximum number of batches in flight.
+const IN_FLIGHT_MAX: usize = 4;
+/// A batch has a nearly fixed cost. While batches are in flight, the next one waits until it has `1 / WORTH_WHILE` as
+/// many calls as they do, or until one of them completes.
+const WORTH_WHILE: usize = 4;
+
+/// The reason a fork ends.
+enum End {
+    /// Fork again, if this node still leads.
+    Again,
+    /// The node is stopping.
+    Over,
+}
+
+impl<C: Container> Instance<C> {
+    pub(crate) async fn propose_batches(self) {
+        let mut watcher = self.core.engine.watch();
+        let mut was_damaged = false;
+        let mut waking = Waking::default();
+        loop {
+            let _ = watcher.view();
+            let Some(term) = self.core.engine.leading() else {
+                self.core.waking_notice.say(None);
+                self.core.is_wake_failing.store(false, Ordering::Relaxed);
+                if watcher.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            if self.core.engine.is_diverged() {
+                // No call may be decided on a diverged state. The node transfers leadership and waits for a replacement
+                // state.
+                let mut parted = self.core.engine.watch_diverged();
+                tokio::select! {
+                    biased;
+                    _ = parted.find(|parted| (!parted).then_some(())) => {}
+                    changed = watcher.changed() => if changed.is_err() { return },
+                }
+                continue;
+            }
+            let ended = self.lead(term, &mut watcher, &mut was_damaged, &mut waking).await;
+            // Resend this leadership's unfinished calls to the next leader.
+            self.calls.rewind(None, None);
+            match ended {
+                Ok(End::Again) => {}
+                Ok(End::Over) => return,
+                Err(stop) => return self.core.halt_and_record(&stop),
+            }
+        }
+    }
+
+    /// Runs the sequencer on one fork until the fork must be discarded. `was_damaged` tracks whether the last fork was
+    /// damaged.
+    async fn lead(
+        &self,
+        term: u64,
+        watcher: &mut Watcher,
+        was_damaged: &mut bool,
+        waking: &mut Waking,
+    ) -> Result<End, Stop> {
+        let heartbeat = self.core.options.timing.heartbeat;
+        let fork_point = tokio::select! {
+            biased;
+            point = self.core.engine.fork_point(term) => point,
+            changed = watcher.changed() => return Ok(if changed.is_err() { End::Over } else { End::Again }),
+        };
+        if fork_point.is_err() {
+            // There is no quorum, or this node no longer leads. Retry after a change or a heartbeat.
+            let changed = tokio::time::timeout(heartbeat, watcher.changed()).await;
+            return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
+        }
+        let is_first = self.local.store().head() == BatchId::ROOT;
+        let starts_at_highest_level = is_first && self.core.may_start_at_highest_level().await;
+        if self.core.engine.leading() != Some(term) {
+            return Ok(End::Again);
+        }
+        self.core.meters.forks.fetch_add(1, Ordering::Relaxed);
+        self.core.meters.in_flight.store(0, Ordering::Relaxed);
+        let mut leadership = Leadership::new(self, term, self.compare_after(), waking);
+        leadership.starts_at_highest_level = starts_at_highest_level;
+        if *was_damaged {
+            leadership.fork.find_out();
+        }
+        self.core.inbound.clear();
+        self.calls.rewind(None, None);
+        self.core.broadcast(kind::LEADING, Bytes::new());
+        let ended = leadership.serve(watcher).await;
+        self.local.expect_nothing();
+        *was_damaged = leadership.fork.is_damaged();
+        ended
+    }
+
+    /// Returns the number of actions until the next comparison. It counts from the last comparison under any leader, so
+    /// that frequent leader changes cannot prevent comparisons.
+    fn compare_after(&self) -> u64 {
+        let compared = self.core.comparison.lock().last.unwrap_or_default();
+        self.core.options.digest_every.saturating_sub(self.local.published.index().0.saturating_sub(compared.0))
+    }
+}
+
+impl<C: Container> Leadership<'_, C> {
+    async fn serve(&mut self, watcher: &mut Watcher) -> Result<End, Stop> {
+        let (heartbeat, tick) = (self.core.options.timing.heartbeat, Duration::from_secs(1));
+        let container = self.fork.store().container().clone();
+        self.core.deciding.run_of(&container, || self.fork.look_ahead());
+        let mut parted = self.core.engine.watch_diverged();
+        // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
+        // includes all that were applied.
+        let mut has_failed = false;
+        if self.fork.store().settled_files().is_pending() {
+            self.mark(Mark::default(), None).await?;
+        }
+        loop {
+            if *parted.borrow_and_update() {
+                return Ok(End::Again);
+            }
+            if !has_failed
+                && !self.fork.is_damaged()
+                && let Some(ready) = self.core.upgrading.take()
+            {
+                has_failed |= self.upgrade(ready).await?;
+            }
+            while !has_failed
+                && !self.fork.is_damaged()
+                && let Some(WantedMark { mark, done, .. }) = self.core.marks.take(self.fork.term())
+            {
+                self.mark(mark, done).await?;
+            }
+            let (mut idle, mut is_held) = (false, false);
+            while self.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.fork.is_damaged() {
+                is_held = !self.is_worth_while();
+                let requests = if is_held { Vec::new() } else { self.gather().await? };
+                if requests.is_empty() {
+                    idle = true;
+                    break;
+                }
+                self.propose(requests).await?;
+                self.first_tries.clear();
+            }
+            if (has_failed || self.fork.is_damaged()) && self.in_flight.is_empty() {
+                return Ok(End::Again);
+            }
+            let pause = if is_held {
+                QUICK_COMMIT
+            } else if self.parked {
+                heartbeat
+            } else {
+                self.sleeps(tick)
+            };
+            tokio::select! {
+                biased;
+                Some(proposed) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                    self.core.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
+                    if let Some((_, made)) = self.flights.pop_front() {
+                        self.commit_time = (self.commit_time * 7 + made.elapsed()) / 8;
+                    }
+                    self.quiet_since = Instant::now();
+                    has_failed |= proposed != Proposed::Applied;
+                    self.unpark();
+                }
+                changed = watcher.changed() => {
+                    if changed.is_err() {
+                        return Ok(End::Over);
+                    }
+                    let _ = watcher.view();
+                    if self.core.engine.leading() != Some(self.fork.term()) {
+                        return Ok(End::Again);
+                    }
+                }
+                _ = parted.changed() => {}
+                () = self.core.wake.notified(), if idle => {}
+                () = tokio::time::sleep(pause), if idle => {
+                    self.unpark();
+                    // Even without calls, expiry or a state comparison may be due.
+                    let stamps @ Stamps { elapsed, .. } = self.stamps();
+                    self.compare_if_idle(elapsed);
+                    if self.fork.is_due(elapsed) || self.core.comparison.is_wanted() || self.due(stamps).is_some() {
+                        self.propose(Vec::new()).await?;
+                    } else if self.awaits_a_time() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
+                        self.mark(Mark::default(), None).await?;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Requests a comparison of the last actions before a pause. Otherwise a quiet cluster could stay diverged for
+    /// days.
+    ///
+    /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
+    fn compare_if_idle(&mut self, elapsed: Duration) {
+        let (core, store) = (self.core, self.fork.store());
+        if core.comparison.lock().last.unwrap_or_default() >= store.index() {
+            return;
+        }
+        let View { voters, learners, .. } = core.engine.view();
+        let is_quiet = |member| {
+            let progress = core.engine.progress(member);
+            progress.is_some_and(|it| it.caught_up && it.silent.is_some_and(|silent| silent < IDLE_MIN / 2))
+        };
+        if !self.flights.is_empty()
+            || !voters.iter().chain(&learners).filter(|member| *member != core.me()).all(is_quiet)
+        {
+            self.quiet_since = Instant::now();
+        }
+        let idle = elapsed.saturating_sub(store.stamps().elapsed);
+        if voters.len() > 1 && (self.quiet_since.elapsed() >= IDLE_MIN || idle >= IDLE_MAX) {
+            core.comparison.want();
+        }
+    }
+
+    /// Returns whether enough calls are waiting to justify a batch.
+    fn is_worth_while(&self) -> bool {
+        let in_flight: usize = self.flights.iter().map(|(calls, _)| calls).sum();
+        let is_quick = self.commit_time < QUICK_COMMIT
+            && self.flights.front().is_none_or(|(_, made)| made.elapsed() < QUICK_COMMIT);
+        let least = if is_quick { in_flight / WORTH_WHILE } else { 0 };
+        self.calls.has(least) || self.core.inbound.has_any()
+    }
+
+    /// Retries the parked calls, because their session may open now that the store has advanced.
+    fn unpark(&mut self) {
+        if std::mem::take(&mut self.parked) {
+            self.calls.rewind(None, None);
+        }
+    }
+
+    /// Collects the next requests from this node and from others. New sessions are opened first, in separate batches.
+    async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
+        let mut requests = Vec::new();
+        let changes = self.core.inbound.take_changes();
+        if !changes.is_empty() {
+            let voters: BTreeSet<_> = self.core.engine.view().voters.into_iter().map(|voter| voter.name).collect();
+            requests.extend(changes.into_iter().map(|change| Request::Roster { change, voters: voters.clone() }));
+        }
+        // Read the time before taking calls. If the store advanced in between, the session could have opened and
+        // expired.
+        let as_of = self.local.published.news_now().elapsed;
+        if let Some(calls) = self.calls.take_local(self.batch_calls_max, as_of, self.core.cluster()) {
+            match self.session(&calls.session, calls.open).await? {
+                Some(key) => {
+                    if let Some(next) = self.next_of(key, &calls, &requests) {
+                        self.take(key, next, calls, &mut requests, Some);
+                    }
+                }
+                None => self.parked = true,
+            }
+        }
+        while requests.len() < self.batch_calls_max {
+            let Some((calls, bytes)) = self.core.inbound.pop() else { break };
+            if let Some(key) = self.session(&calls.session, calls.open).await?
+                && let Some(rest) = self.receive(key, calls, &mut requests)
+            {
+                self.core.inbound.put_back(rest, bytes);
+            }
+        }
+        Ok(requests)
+    }
+
+    /// Returns the key of a session, opening the session first if that is allowed.
+    async fn session(&mut self, id: &SessionId, as_of: Option<Duration>) -> Result<Option<SessionKey>, Stop> {
+        if self.fork.store().sessions().key(id).is_none()
+            && let Some(as_of) = as_of
+        {
+            self.propose(vec![Request::Open { id: id.clone(), as_of }]).await?;
+        }
+        Ok(self.fork.store().sessions().key(id))
+    }
+
+    /// Returns the next call number to decide in a session. If `calls` starts after a gap, asks the origin to resend
+    /// and returns `None`.
+    fn next_of<M>(&self, key: SessionKey, calls: &Calls<M>, requests: &[Request<C>]) -> Option<CallNumber> {
+        let next = self.fork.next(key)?;
+        // Calls of the same session may be in `requests` already.
+        let next = requests.iter().rev().find_map(|request| number_in(request, key)).map_or(next, CallNumber::next);
+        if calls.first > next {
+            self.expect(&calls.session, next);
+            return None;
+        }
+        Some(next)
+    }
+
+    /// Adds the calls from `next` on to `requests`. `read` returns `None` for a method that this node cannot decode.
+    fn take<M>(
+        &mut self,
+        key: SessionKey,
+        next: CallNumber,
+        calls: Calls<M>,
+        requests: &mut Vec<Request<C>>,
+        read: impl Fn(M) -> Option<C::Method>,
+    ) {
+        let (session, floor) = (key, calls.floor);
+        requests.reserve(calls.calls.len());
+        let numbers = (calls.first.0..).map(CallNumber);
+        for (number, call) in numbers.zip(calls.calls).filter(|(number, _)| *number >= next) {
+            let call = match call {
+                SentCall::Void => None,
+                SentCall::Run { method, chosen, first_try, predict } => {
+                    if let Some(first_try) = first_try {
+                        self.first_tries.insert((key, number), first_try);
+                    }
+                    if predict {
+                        self.wanted.push((calls.session.clone(), number));
+                    }
+                    read(method).map(|method| (method, chosen))
+                }
+            };
+            requests.push(match call {
+                Some((method, chosen)) => Request::Call { session, number, floor, chosen, audit: None, method },
+                // An undecodable call can never be decided, so its number is voided.
+                None => Request::Void { session, number, floor },
+            });
+        }
+    }
+
+    /// Adds remote calls to `requests`, and returns those that do not fit into the batch.
+    fn receive(&mut self, key: SessionKey, mut calls: Calls, requests: &mut Vec<Request<C>>) -> Option<Calls> {
+        let next = self.next_of(key, &calls, requests)?;
+        if calls.first < next {
+            self.tell_decided(key, &calls);
+        }
+        let room = self.batch_calls_max.saturating_sub(requests.len());
+        let end = CallNumber(next.0 + room as u64);
+        let fit = (end.0 - calls.first.0) as usize;
+        let rest = (calls.calls.len() > fit).then(|| {
+            let (session, open, floor) = (calls.session.clone(), calls.open, calls.floor);
+            Calls { session, open, floor, first: end, calls: calls.calls.split_off(fit) }
+        });
+        self.take(key, next, calls, requests, |method| decode_foreign(&method).ok());
+        rest
+    }
+
+    /// Builds and submits the batch of an upgrade. Returns whether a batch was submitted.
+    async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
+        let ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer } = ready;
+        let store = self.fork.store();
+        let running = Source { version: store.container().version(), code: store.code() };
+        let is_later = store.editions().last().is_some_and(|edition| edition.index > since);
+        if running != from || is_later || term != self.fork.term() || answer.is_closed() {
+            // Dropping `answer` makes the requester check the running edition again.
+            return Ok(false);
+        }
+        let (core, stamps) = (self.core, self.stamps());
+        let (counter, seed) = core.next_batch();
+        self.attach(mark);
+        let container = self.fork.store().container().clone();
+        let begun = Instant::now();
+        let made = core.deciding.run_of(&container, || match is_careful {
+            true => self.fork.upgrade_safely(counter, stamps, seed, upgrade),
+            false => self.fork.upgrade(counter, stamps, seed, upgrade),
+        });
+        match made {
+            Ok(batch) => {
+                tracing::info!(
+                    "{} upgrades to another edition; it loaded the state in {:?}",
+                    core.me().name,
+                    begun.elapsed()
+                );
+                let told = move |proposed| {
+                    if proposed == Proposed::Applied {
+                        let _ = answer.send(Ok(()));
+                    }
+                };
+                // The upgrade may have fixed a failing `wake`.
+                *self.waking = Waking::default();
+                core.waking_notice.say(None);
+                // Compare the converted states at once.
+                core.comparison.want();
+                self.hand_in(batch, 0, told).await.map(|()| true)
+            }
+            Err(failure) => {
+                let _ = answer.send(Err(failure.to_string()));
+                Ok(false)
+            }
+        }
+    }
+
+    /// Reports which resent calls are already committed, to an origin whose own log is behind.
+    fn tell_decided(&self, key: SessionKey, calls: &Calls) {
+        let places: Vec<Option<Index>> = {
+            let store = self.local.store();
+            let Some(session) = store.sessions().get(key) else { return };
+            session.decided_from(calls.first).take(calls.calls.len()).map(|outcome| outcome.index()).collect()
+        };
+        if !places.is_empty() {
+            let decided = DecidedCalls { session: calls.session.clone(), first: calls.first, places };
+            self.core.post(&calls.session.node, kind::DECIDED, decided.encode());
+        }
+    }
+}
+
+fn number_in<C: Container>(request: &Request<C>, key: SessionKey) -> Option<CallNumber> {
+    match request {
+        Request::Call { session, number, .. } | Request::Void { session, number, .. } if *session == key => {
+            Some(*number)
+        }
+        _ => None,
+    }
+}

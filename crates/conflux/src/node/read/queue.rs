@@ -1,0 +1,106 @@
+//! The queue of reads that wait for the next round trip to the leader.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Notify, oneshot};
+
+#[derive(Default)]
+pub(crate) struct Reads {
+    waiting: Mutex<QueuedReads>,
+    wake: Notify,
+}
+
+#[derive(Default)]
+struct QueuedReads {
+    readers: Vec<oneshot::Sender<u64>>,
+    /// Set once no more rounds will run.
+    closed: bool,
+}
+
+impl Reads {
+    /// Returns a receiver for the read index of a round that begins after this call. It fails if the node is closed.
+    pub(crate) fn join(&self) -> oneshot::Receiver<u64> {
+        let (sender, receiver) = oneshot::channel();
+        let mut waiting = self.lock();
+        if !waiting.closed {
+            waiting.readers.push(sender);
+            drop(waiting);
+            self.wake.notify_one();
+        }
+        receiver
+    }
+
+    /// Fails all current and future reads.
+    pub(crate) fn close(&self) {
+        let ended = std::mem::replace(&mut *self.lock(), QueuedReads { readers: Vec::new(), closed: true });
+        // Wake the readers outside the lock, because they may read again at once.
+        drop(ended);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, QueuedReads> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for at least one reader, and returns the readers for the next round. `readers` holds those of a failed
+    /// round. Readers that have given up are dropped.
+    pub(crate) async fn next(&self, mut readers: Vec<oneshot::Sender<u64>>) -> Vec<oneshot::Sender<u64>> {
+        loop {
+            readers.append(&mut self.lock().readers);
+            readers.retain(|reader| !reader.is_closed());
+            if !readers.is_empty() {
+                return readers;
+            }
+            self.wake.notified().await;
+        }
+    }
+}
+
+pub(crate) fn answer(readers: Vec<oneshot::Sender<u64>>, index: u64) {
+    for reader in readers {
+        // The reader may have given up.
+        let _ = reader.send(index);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_that_wait_together_share_a_round_which_begins_after_them() {
+        let reads = Reads::default();
+        let first = reads.join();
+        let round = reads.next(Vec::new()).await;
+        // These arrive during the first round, whose index may predate them.
+        let others: Vec<_> = (0..100).map(|_| reads.join()).collect();
+        answer(round, 1);
+        assert_eq!(first.await, Ok(1));
+        // The second round fails, and is retried with the same readers plus one.
+        let round = reads.next(Vec::new()).await;
+        let late = reads.join();
+        let round = reads.next(round).await;
+        assert_eq!(round.len(), 101);
+        answer(round, 3);
+        for read in others.into_iter().chain([late]) {
+            assert_eq!(read.await, Ok(3));
+        }
+    }
+
+    #[tokio::test]
+    async fn who_waits_and_who_comes_is_told_that_there_are_no_rounds_any_more() {
+        let reads = Reads::default();
+        let waits = reads.join();
+        reads.close();
+        assert!(waits.await.is_err());
+        assert!(reads.join().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn nobody_is_asked_for_those_who_gave_up() {
+        let reads = Reads::default();
+        drop(reads.join());
+        assert!(reads.next(Vec::new()).now_or_never().is_none());
+    }
+}

@@ -1,0 +1,378 @@
+//! Upgrades, which switch a cluster to another edition while it serves.
+//!
+//! The leader asks every member whether its program can run the edition, and has the sequencer run `migrate` on the
+//! provisional state. It proposes the upgrade only if both succeed.
+
+pub(crate) mod level;
+pub(crate) mod request;
+pub(crate) mod rollback_window;
+pub(crate) mod rolling;
+pub(crate) mod schema;
+pub(crate) mod schema_mismatch;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::level::FORMAT_LEVEL_MIN;
+use conflux_core::{Edition, FORMAT_LEVEL, NodeName, Upgrade};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::base::process;
+use crate::member::Member;
+use crate::message::{Message, Source};
+use crate::node::core::Core;
+use crate::node::membership::reconfigure::{LeaderReply, MemberError};
+use crate::node::propose::marks::Mark;
+use crate::node::read::ReadError;
+use crate::node::upgrade::request::{Offer, ReadyUpgrade, UpgradeWanted};
+use crate::raft::View;
+use crate::replica::any::AnyReplica;
+use crate::wire::{Arrival, Head, kind};
+
+/// The time allowed for loading a new edition and converting the state, excluding message delays.
+const TAKE_UP_TIME: Duration = Duration::from_secs(20);
+
+/// How many refused requests a leader remembers.
+const REFUSALS_MAX: usize = 64;
+
+/// An error from an upgrade that failed or is not complete yet.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpgradeError {
+    /// The upgrade is impossible, for example because the code does not load or `migrate` throws. Nothing has changed.
+    #[error("{0}")]
+    Refused(String),
+    /// No leader with a majority completed the upgrade before the deadline. It may still take effect.
+    #[error("the cluster did not upgrade within {0:?}: {1}")]
+    Deadline(Duration, String),
+    /// The node is closed.
+    #[error("the node is closed")]
+    Closed,
+}
+
+impl From<MemberError> for UpgradeError {
+    fn from(error: MemberError) -> Self {
+        match error {
+            MemberError::Refused(why) => UpgradeError::Refused(why),
+            MemberError::Deadline(patience, why) | MemberError::Pending(patience, why) => {
+                UpgradeError::Deadline(patience, why)
+            }
+            MemberError::Closed => UpgradeError::Closed,
+        }
+    }
+}
+
+/// The other members with their answers. The answer is `None` if the member is down or does not support editions.
+pub(super) type Offers = Vec<(Member, Option<Offer>)>;
+
+/// Why a leader upgrades.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Command,
+    /// All voters were started with the new code.
+    Deploy,
+}
+
+fn is_of(edition: &Edition, source: Source) -> bool {
+    (edition.version, edition.code) == (source.version, source.code)
+}
+
+fn not_done() -> LeaderReply {
+    LeaderReply::NotLeading("the leader could not commit the upgrade".into())
+}
+
+/// Does the part of an upgrade that can run without blocking calls.
+fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
+    replica.load(&upgrade)?;
+    if !is_careful {
+        return Ok(upgrade);
+    }
+    let ignored = replica.rehearse(&upgrade)?;
+    if let Some((kind, count)) = ignored.kinds.first() {
+        return Err(format!(
+            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does \
+             the reducer throw? If this is intended, upgrade with `conflux upgrade APP.js`"
+        ));
+    }
+    if let Some((kind, count)) = ignored.untried.first() {
+        return Err(format!(
+            "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on \
+             the state before them. If the new code knows that type, upgrade with `conflux upgrade APP.js`"
+        ));
+    }
+    Ok(upgrade)
+}
+
+/// Returns the members that are down or run an earlier release.
+fn behind(offers: &Offers) -> Vec<&str> {
+    let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < FORMAT_LEVEL));
+    behind.map(|(member, _)| &*member.name).collect()
+}
+
+impl Core {
+    /// Returns the source that the cluster runs, as far as this node knows. Without a cluster, returns the startup
+    /// source.
+    pub(crate) fn source(&self) -> Source {
+        if self.cluster() == 0 { self.started_with.source } else { self.published.running().source }
+    }
+
+    /// Upgrades the cluster to another edition, and waits until this node runs it.
+    pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
+        let patience = self.options.deadline + TAKE_UP_TIME;
+        let deadline = Instant::now() + patience;
+        let to = wanted.to;
+        self.ask_leader(kind::UPGRADE, wanted.encode(), deadline, patience, TAKE_UP_TIME).await?;
+        match self.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
+            Ok(()) => {}
+            Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.waiting_for())),
+            Err(ReadError::Closed) => return Err(UpgradeError::Closed),
+        }
+        // Another upgrade may have followed this one.
+        let editions = self.published.running().editions.clone();
+        let edition = editions.iter().rev().find(|edition| is_of(edition, to)).or(editions.last());
+        edition.cloned().ok_or_else(|| UpgradeError::Refused("the history contains no edition".into()))
+    }
+
+    /// Handles an [`UpgradeWanted`] request as the leader.
+    pub(super) async fn answer_upgrade(&self, body: &[u8]) -> LeaderReply {
+        let wanted = match UpgradeWanted::decode(body) {
+            Ok(wanted) => wanted,
+            Err(error) => return LeaderReply::Refused(error.to_string()),
+        };
+        let asked = self.lead_upgrade(&wanted, Cause::Command).await;
+        if !matches!(asked, LeaderReply::Refused(_)) {
+            return asked;
+        }
+        // A refusal promises that nothing has changed. This node may be a deposed leader whose successor did the
+        // upgrade.
+        match self.read_barrier(self.options.timing.election_timeout_max * 4).await {
+            Ok(()) if self.has_upgraded(&wanted) => LeaderReply::Done,
+            Ok(()) => asked,
+            Err(error) => LeaderReply::NotLeading(error.to_string()),
+        }
+    }
+
+    fn has_upgraded(&self, wanted: &UpgradeWanted) -> bool {
+        let running = self.published.running();
+        // A rolled-back upgrade counts too: a repeated request must not undo the rollback.
+        let is_it = |edition: &Edition| edition.index > wanted.since && is_of(edition, wanted.to);
+        running.source == wanted.to && running.carried.is_some() || running.editions.iter().any(is_it)
+    }
+
+    /// Runs an upgrade as the leader. Calls wait only during the last step, which the sequencer runs.
+    pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
+        let Some(term) = self.engine.leading() else { return not_done() };
+        let mut refused = self.upgrading.alone.lock().await;
+        // A channel may deliver a request twice. The duplicate must not succeed after the caller got a refusal.
+        if let Some((_, why)) = refused.iter().find(|(id, _)| *id == wanted.id) {
+            return LeaderReply::Refused(why.clone());
+        }
+        let asked = self.upgrade_in_term(term, wanted, cause).await;
+        if let LeaderReply::Refused(why) = &asked {
+            refused.push_front((wanted.id, why.clone()));
+            refused.truncate(REFUSALS_MAX);
+        }
+        asked
+    }
+
+    async fn upgrade_in_term(&self, term: u64, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
+        if self.has_upgraded(wanted) {
+            // The answer to the first request was lost.
+            return LeaderReply::Done;
+        }
+        let (from, since, running) = (wanted.from, wanted.since, self.published.running());
+        if running.source != from || running.since() > since {
+            let running = format!("{} since index {}", running.source, running.since());
+            return LeaderReply::Refused(format!(
+                "the cluster no longer runs the edition that this upgrade was made for ({running}, instead of \
+                 {from}): check `conflux upgrade --list`, and try again"
+            ));
+        }
+        if let Err(why) = self.check_without(&wanted.without) {
+            return LeaderReply::Refused(why);
+        }
+        // A Rust program with two versions was written to convert the state.
+        let is_careful = cause == Cause::Deploy && self.started_with.follows;
+        let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
+        let replica = self.replica.clone();
+        let upgrade = match process::off_task(move || prepared(&*replica, upgrade, is_careful)).await {
+            Ok(Ok(upgrade)) => upgrade,
+            Ok(Err(why)) => return LeaderReply::Refused(why),
+            Err(_) => return not_done(),
+        };
+        let last_steps = async {
+            let _voters_stay = self.upgrading.voters.lock().await;
+            let offers = self.offers(&wanted.without).await;
+            match (self.can_all_follow(wanted.to, &offers), cause) {
+                (Err(why), Cause::Command) => return LeaderReply::Refused(why),
+                (Err(why), Cause::Deploy) => return LeaderReply::NotLeading(why),
+                (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
+                (Ok(()), _) => {}
+            }
+            let (answer, answered) = oneshot::channel();
+            let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
+            let mark = Mark {
+                raises_level: cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty(),
+                settled: others.chain([self.own_code]).filter(|_| cause == Cause::Command).collect(),
+            };
+            self.upgrading.put(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
+            let mut watcher = self.engine.watch();
+            let deposed = async { while self.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
+            tokio::select! {
+                biased;
+                answer = answered => match answer {
+                    Ok(Ok(())) => LeaderReply::Done,
+                    Ok(Err(why)) => LeaderReply::Refused(why),
+                    Err(_) => not_done(),
+                },
+                () = deposed => not_done(),
+            }
+        };
+        timeout(TAKE_UP_TIME, last_steps).await.unwrap_or_else(|_| not_done())
+    }
+
+    /// Returns why the members would make a leader refuse the upgrade, as far as this node can tell.
+    pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
+        let offers = self.offers(without).await;
+        self.check_without(without).and_then(|()| self.can_all_follow(to, &offers)).err()
+    }
+
+    fn check_without(&self, without: &[NodeName]) -> Result<(), String> {
+        let View { voters, learners, .. } = self.engine.view();
+        let members: Vec<&str> = voters.iter().chain(&learners).map(|member| &*member.name).collect();
+        match without.iter().find(|name| !members.contains(&&***name)) {
+            Some(name) => {
+                Err(format!("--without names {name:?}, which is not a member; the members are {}", members.join(", ")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Asks the other members what they were started with.
+    pub(super) async fn offers(&self, without: &[NodeName]) -> Offers {
+        self.offers_within(without, self.options.timing.election_timeout_max).await
+    }
+
+    pub(super) async fn offers_within(&self, without: &[NodeName], patience: Duration) -> Offers {
+        let View { voters, learners, .. } = self.engine.view();
+        let members = voters.into_iter().chain(learners);
+        let members = members.filter(|member| member != self.me() && !without.contains(&member.name));
+        // Send all requests before awaiting the first answer.
+        let ask = |member: Member| {
+            let answer = self.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL]));
+            (member, answer)
+        };
+        let asked: Vec<_> = members.map(ask).collect();
+        let until = Instant::now() + patience;
+        let mut started = Vec::new();
+        for (member, answer) in asked {
+            let answer = timeout_at(until, answer).await;
+            started.push((member, answer.ok().and_then(Result::ok).and_then(|body| Offer::decode(&body).ok())));
+        }
+        started
+    }
+
+    /// Returns the other voters that have not been started with this node's code since the last upgrade.
+    pub(super) fn missing<'a>(&self, offers: &'a Offers) -> Vec<&'a str> {
+        let voters = self.engine.view().voters;
+        let has_it = |offer: &Offer| offer.is_fresh && offer.source == self.own_source();
+        let missing =
+            offers.iter().filter(|(member, offer)| voters.contains(member) && !offer.as_ref().is_some_and(has_it));
+        missing.map(|(member, _)| &*member.name).collect()
+    }
+
+    /// Returns this node's startup source, with the digest that this release computes.
+    pub(super) fn own_source(&self) -> Source {
+        Source { code: self.own_code, ..self.started_with.source }
+    }
+
+    /// Returns whether this node's start counts as part of a deploy. Files from before the last upgrade must not
+    /// replace that upgrade.
+    pub(super) fn is_fresh(&self) -> bool {
+        !self.started_with.follows || self.upgrading.started_after.get() == Some(&self.published.running().since())
+    }
+
+    /// Checks that every member's program can run the edition. A member that cannot would stop.
+    pub(super) fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
+        let view = self.engine.view();
+        let mut silent = Vec::new();
+        for (member, started) in offers {
+            match started {
+                Some(started) if started.follows || started.source == to => {}
+                Some(started) if self.started_with.follows => {
+                    return Err(format!(
+                        "{} can only run its own code ({}): start it with `conflux node`",
+                        member.name, started.source
+                    ));
+                }
+                Some(started) => {
+                    return Err(format!(
+                        "{} was started with {}: start it with the new program",
+                        member.name, started.source
+                    ));
+                }
+                // An absent learner does not block the upgrade. If it cannot run the edition, it reports that when it
+                // returns.
+                None if !view.voters.contains(member) && !self.is_heard(member) => {}
+                None => silent.push(&*member.name),
+            }
+        }
+        let others = offers.iter().filter(|(member, offer)| offer.is_some() && view.voters.contains(member)).count();
+        let (able, voters) = (others + usize::from(view.voters.contains(self.me())), view.voters.len());
+        if silent.is_empty() && 2 * able <= voters {
+            return Err(format!(
+                "only {able} of {voters} voters are known to be able to run the new edition, so the cluster could \
+                 stop: --without has to leave a majority"
+            ));
+        }
+        if silent.is_empty() {
+            return Ok(());
+        }
+        let names = |between| silent.join(between);
+        Err(format!(
+            "{}: no answer. A node that is down, or runs a release of conflux without upgrade support, could not \
+             continue after the upgrade. Start it with this release, or upgrade without it (--without {}): then it \
+             needs this release when it comes back",
+            names(", "),
+            names(",")
+        ))
+    }
+
+    /// Answers another node's query for this node's startup code.
+    pub(super) fn answer_edition(&self, arrival: Arrival) {
+        if let Some(reply) = arrival.reply {
+            let (running, follows) = (self.published.running(), self.started_with.follows);
+            let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
+            let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
+            reply
+                .send(Offer { source: self.own_source(), follows, is_fresh: self.is_fresh(), methods, level }.encode());
+        }
+    }
+
+    /// Checks whether this node may join a cluster that runs different code, which the node would then run too. Code
+    /// with no method in common counts as a different application.
+    pub(super) async fn is_same_application(&self, cluster: u64, leader: &NodeName) -> Result<(), String> {
+        let head = Head { kind: kind::EDITION, group: 0, cluster };
+        let answer = self.wire.request(leader, head, Bytes::new());
+        let patience = self.options.timing.election_timeout_max;
+        let theirs = match timeout(patience, answer).await {
+            Ok(Ok(body)) => Offer::decode(&body).map_err(|error| error.to_string())?,
+            Ok(Err(error)) => return Err(error.to_string()),
+            Err(_) => return Err(format!("{leader} runs different code from this node, and does not report which")),
+        };
+        let mine = &self.started_with;
+        if mine.methods.iter().any(|method| theirs.methods.contains(method)) {
+            return Ok(());
+        }
+        let why = match theirs.methods.is_empty() {
+            true => "the cluster's data do not contain its script",
+            false => "they have no method in common",
+        };
+        Err(format!(
+            "refused: {leader} runs {} of the container, {} was started with {}, and {why}; start both with the same source",
+            theirs.source,
+            self.me().name,
+            mine.source
+        ))
+    }
+}

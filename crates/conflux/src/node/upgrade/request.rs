@@ -1,0 +1,254 @@
+//! The upgrade messages, and the state that passes a requested upgrade to the sequencer.
+
+use std::collections::VecDeque;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use bytes::Bytes;
+use conflux_core::codec::{CodecError, Reader, Writer};
+use conflux_core::edition::NOTE_BYTES_MAX;
+use conflux_core::level::FORMAT_LEVEL_MIN;
+use conflux_core::{Index, NodeName, Upgrade};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use crate::base::notice::Notice;
+use crate::message::{Message, Source};
+use crate::node::propose::marks::Mark;
+
+/// Maximum number of methods in an offer, and of members that an upgrade excludes.
+const NAMES_MAX: usize = 1024;
+
+/// Longer method names are truncated in an offer.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Maximum length of the text in deploy news.
+const NEWS_BYTES_MAX: usize = 4096;
+
+/// The container that this node was started with.
+pub(crate) struct StartedWith {
+    pub(crate) source: Source,
+    /// Whether the container runs whichever code the history carries.
+    pub(crate) follows: bool,
+    pub(crate) methods: Vec<String>,
+}
+
+/// The answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases without editions do not answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Offer {
+    /// The source that the node was started with.
+    pub(crate) source: Source,
+    /// Whether the node runs whichever code the history carries.
+    pub(crate) follows: bool,
+    /// Whether the node's start counts as part of a deploy.
+    pub(crate) is_fresh: bool,
+    /// The methods of the script that the node's history carries; empty if it carries none.
+    pub(crate) methods: Vec<String>,
+    /// The highest format level that both nodes support. The lowest level is not sent, because earlier releases would
+    /// reject the field.
+    pub(crate) level: u8,
+}
+
+/// The progress of a deploy, for the status of nodes that are not part of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DeployNews {
+    /// The news is valid while the cluster runs this source.
+    pub(crate) running: Source,
+    pub(crate) text: String,
+}
+
+/// Asks the leader to upgrade the cluster to an edition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct UpgradeWanted {
+    /// Identical in all copies of a request.
+    pub(crate) id: u64,
+    /// The source that the upgrade was tested on.
+    pub(crate) from: Source,
+    /// The index since which the cluster has run `from`. The same code may run again later, after `--back`.
+    pub(crate) since: Index,
+    /// The version and digest of `code`.
+    pub(crate) to: Source,
+    pub(crate) code: Bytes,
+    pub(crate) by: String,
+    pub(crate) note: String,
+    /// The members that need not be able to run the new edition.
+    pub(crate) without: Vec<NodeName>,
+}
+
+impl Message for DeployNews {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        self.running.write(bytes);
+        bytes.put_bytes(cut(&self.text, NEWS_BYTES_MAX));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        Ok(DeployNews { running: Source::read(reader)?, text: reader.text("news of a deploy", NEWS_BYTES_MAX)?.into() })
+    }
+}
+
+fn cut(text: &str, bytes_max: usize) -> &[u8] {
+    &text.as_bytes()[..text.floor_char_boundary(bytes_max)]
+}
+
+impl Message for Offer {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        self.source.write(bytes);
+        bytes.put_u8(u8::from(self.follows));
+        bytes.put_u8(u8::from(self.is_fresh));
+        bytes.put_varint(self.methods.len().min(NAMES_MAX) as u64);
+        for method in self.methods.iter().take(NAMES_MAX) {
+            bytes.put_bytes(cut(method, NAME_BYTES_MAX));
+        }
+        if self.level > FORMAT_LEVEL_MIN {
+            bytes.put_u8(self.level);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let (source, follows) = (Source::read(reader)?, reader.flag("whether it follows the history")?);
+        let is_fresh = reader.flag("whether its start counts")?;
+        let count = reader.count("the methods of a node", 1)?;
+        if count > NAMES_MAX {
+            return Err(CodecError::invalid("the methods of a node", count));
+        }
+        let method = |_| reader.text("a method's name", NAME_BYTES_MAX).map(str::to_owned);
+        let methods = (0..count).map(method).collect::<Result<_, _>>()?;
+        let level = if reader.left() == 0 { FORMAT_LEVEL_MIN } else { reader.u8("a format level")? };
+        Ok(Offer { source, follows, is_fresh, methods, level })
+    }
+}
+
+impl Message for UpgradeWanted {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u64(self.id);
+        bytes.put_u64(self.since.0);
+        self.from.write(bytes);
+        self.to.write(bytes);
+        bytes.put_bytes(&self.code);
+        bytes.put_bytes(self.by.as_bytes());
+        bytes.put_bytes(self.note.as_bytes());
+        bytes.put_varint(self.without.len() as u64);
+        for name in &self.without {
+            bytes.put_bytes(name.as_bytes());
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let id = reader.u64("the id of an upgrade")?;
+        let since = Index(reader.u64("the index of an edition")?);
+        let (from, to) = (Source::read(reader)?, Source::read(reader)?);
+        let code = Bytes::copy_from_slice(reader.bytes("an edition")?);
+        let by = reader.text("the author of an upgrade", NOTE_BYTES_MAX)?.to_owned();
+        let note = reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.to_owned();
+        let count = reader.count("the members that an upgrade goes without", 2)?;
+        if count > NAMES_MAX {
+            return Err(CodecError::invalid("the members that an upgrade goes without", count));
+        }
+        let without = (0..count).map(|_| reader.node_name()).collect::<Result<_, _>>()?;
+        Ok(UpgradeWanted { id, from, since, to, code, by, note, without })
+    }
+}
+
+/// An upgrade that may be proposed if the fork still runs the code that it was tested on.
+pub(crate) struct ReadyUpgrade {
+    /// The term in which the members were asked.
+    pub(crate) term: u64,
+    pub(crate) from: Source,
+    pub(crate) since: Index,
+    pub(crate) upgrade: Upgrade,
+    /// Whether to apply the extra checks of `Fork::upgrade_safely`, so that nothing is lost.
+    pub(crate) is_careful: bool,
+    pub(crate) mark: Mark,
+    /// Receives `Ok` once the upgrade is applied, or the reason for a refusal. Dropped if the leadership ends first.
+    pub(crate) answer: oneshot::Sender<Result<(), String>>,
+}
+
+pub(crate) struct Upgrading {
+    /// Serializes upgrades, so that each sees the result of the previous one. Holds recently refused request ids with
+    /// their reasons.
+    pub(crate) alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
+    /// Held while the voters change, and from asking the members until an upgrade is applied. This ensures that every
+    /// voter is asked.
+    pub(crate) voters: tokio::sync::Mutex<()>,
+    /// The index of the last upgrade before this node's start, once it has caught up.
+    pub(crate) started_after: OnceLock<Index>,
+    /// The latest deploy news from another node, and when it arrived.
+    pub(crate) heard: Mutex<Option<(DeployNews, Instant)>>,
+    /// This node wrote the first batch below the highest format level, only because a member did not answer.
+    pub(crate) is_level_overdue: AtomicBool,
+    ready: Mutex<Option<ReadyUpgrade>>,
+    wake: Arc<Notify>,
+    /// The notice about a deploy in progress.
+    pub(crate) notice: Notice,
+}
+
+impl Upgrading {
+    pub(crate) fn new(wake: Arc<Notify>) -> Upgrading {
+        Upgrading {
+            alone: tokio::sync::Mutex::default(),
+            voters: tokio::sync::Mutex::default(),
+            started_after: OnceLock::new(),
+            heard: Mutex::default(),
+            is_level_overdue: AtomicBool::new(false),
+            ready: Mutex::default(),
+            wake,
+            notice: Notice::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<ReadyUpgrade>> {
+        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn put(&self, ready: ReadyUpgrade) {
+        *self.lock() = Some(ready);
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn take(&self) -> Option<ReadyUpgrade> {
+        self.lock().take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conflux_core::Digest;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn messages_are_read_back() {
+        let source = Source { version: 2, code: Digest(9) };
+        let long = "ä".repeat(NAME_BYTES_MAX);
+        let mut offer =
+            Offer { source, follows: true, is_fresh: false, methods: vec!["add".to_owned(), long], level: 3 };
+        let bytes = offer.encode();
+        offer.methods[1].truncate(NAME_BYTES_MAX);
+        assert_eq!(Offer::decode(&bytes), Ok(offer));
+        let news = DeployNews { running: source, text: "c is missing".into() };
+        assert_eq!(DeployNews::decode(&news.encode()), Ok(news));
+        let (from, to) = (Source { version: 1, ..source }, source);
+        let code = Bytes::from_static(b"code");
+        let wanted = UpgradeWanted {
+            id: 7,
+            from,
+            since: Index(3),
+            to,
+            code,
+            by: "ops".into(),
+            note: "why".into(),
+            without: vec!["c".into()],
+        };
+        assert_eq!(UpgradeWanted::decode(&wanted.encode()), Ok(wanted));
+    }
+
+    proptest! {
+        #[test]
+        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+            let _ = Offer::decode(&bytes);
+            let _ = DeployNews::decode(&bytes);
+            let _ = UpgradeWanted::decode(&bytes);
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! The trait that users implement, and the types in its signatures.
+
+pub mod container;
+pub mod reject;
+pub mod shared;
+pub mod wake;

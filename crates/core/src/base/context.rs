@@ -1,0 +1,147 @@
+//! The deterministic inputs of methods and reducers: index, time, origin and randomness.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use crate::base::ids::{CallNumber, Incarnation, Index, NodeName, SessionId};
+pub use crate::base::random::Random;
+use crate::base::random::Seed;
+
+/// The two clocks of a batch, fixed before its methods run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamps {
+    /// Milliseconds since 1970 on the leader's wall clock, never less than in the previous batch. Intended for display.
+    pub time_ms: u64,
+    /// How long this history has been served, measured by the leaders' monotonic clocks. Only this clock may be used
+    /// for expiry, so that a wall clock set a year ahead expires nothing.
+    pub elapsed: Duration,
+}
+
+/// The source of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The session of the node on which the method was performed.
+    pub session: SessionId,
+    /// The call's number in that session.
+    pub number: CallNumber,
+}
+
+impl Origin {
+    /// The node on which the method was performed.
+    #[must_use]
+    pub fn node(&self) -> &NodeName {
+        &self.session.node
+    }
+}
+
+/// The context passed to every method and reducer. Neither may use any other clock or source of randomness.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    index: Index,
+    stamps: Stamps,
+    session: &'a SessionId,
+    number: CallNumber,
+    seed: Seed,
+}
+
+impl Context<'static> {
+    /// Returns a context for unit tests of a container: index 1, node `a`, and both clocks at zero.
+    ///
+    /// ```
+    /// # use conflux_core::Context;
+    /// use std::time::Duration;
+    ///
+    /// let later = Context::for_tests().with_elapsed(Duration::from_secs(60));
+    /// assert_eq!((later.index().0, later.elapsed().as_secs(), &**later.node()), (1, 60, "a"));
+    /// ```
+    #[must_use]
+    pub fn for_tests() -> Self {
+        static SESSION: LazyLock<SessionId> =
+            LazyLock::new(|| SessionId { node: "a".into(), incarnation: Incarnation(1), number: 1 });
+        Context::of(Index(1), Stamps::default(), (&SESSION, CallNumber::FIRST), Seed::Plain(0))
+    }
+}
+
+impl<'a> Context<'a> {
+    /// Creates a context from its parts, as a store or fork does. In tests, [`for_tests`](Context::for_tests) is
+    /// shorter.
+    #[must_use]
+    pub fn new(index: Index, stamps: Stamps, origin: &'a Origin, seed: u64) -> Self {
+        Context::of(index, stamps, (&origin.session, origin.number), Seed::Plain(seed))
+    }
+
+    pub(crate) fn of(index: Index, stamps: Stamps, (session, number): (&'a SessionId, CallNumber), seed: Seed) -> Self {
+        Context { index, stamps, session, number, seed }
+    }
+
+    /// Returns this context with a different index.
+    #[must_use]
+    pub fn with_index(self, index: Index) -> Self {
+        Context { index, ..self }
+    }
+
+    /// Returns this context with a different [`time_ms`](Context::time_ms).
+    #[must_use]
+    pub fn with_time_ms(self, time_ms: u64) -> Self {
+        Context { stamps: Stamps { time_ms, ..self.stamps }, ..self }
+    }
+
+    /// Returns this context with a different [`elapsed`](Context::elapsed).
+    #[must_use]
+    pub fn with_elapsed(self, elapsed: Duration) -> Self {
+        Context { stamps: Stamps { elapsed, ..self.stamps }, ..self }
+    }
+
+    /// Returns this context with a different seed for its [randomness](Context::random).
+    #[must_use]
+    pub fn with_seed(self, seed: u64) -> Self {
+        Context { seed: Seed::Plain(seed), ..self }
+    }
+
+    /// Returns the index that this call's action will have, if it produces one. In a reducer, returns the action's
+    /// index.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    /// Returns milliseconds since 1970, identical on every node. Use it for display; for expiry, use
+    /// [`elapsed`](Self::elapsed).
+    #[must_use]
+    pub fn time_ms(&self) -> u64 {
+        self.stamps.time_ms
+    }
+
+    /// Returns how long this history has been served. It is monotonic and independent of wall clocks, so use it for
+    /// leases.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        self.stamps.elapsed
+    }
+
+    /// The node on which the method was performed.
+    #[must_use]
+    pub fn node(&self) -> &'a NodeName {
+        &self.session.node
+    }
+
+    /// Returns the session and number of the call.
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        Origin { session: self.session.clone(), number: self.number }
+    }
+
+    /// Returns a random stream that is identical on every node. Each call to this function restarts the same stream; a
+    /// method and its reducer get different streams. From [format level](crate::log::level) 3 on, its values reveal nothing
+    /// about other values.
+    #[must_use]
+    pub fn random(&self) -> Random {
+        self.seed.stream()
+    }
+
+    /// Returns the first [UUID](Random::uuid) of this call's stream. For several, keep the stream of [`random`](Self::random).
+    #[must_use]
+    pub fn uuid(&self) -> String {
+        self.random().uuid()
+    }
+}

@@ -1,0 +1,207 @@
+//! Identifiers and counters for nodes, actions, batches, sessions and requests.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// A node's name: any non-empty string of at most [`NODE_NAME_BYTES_MAX`] bytes.
+pub type NodeName = Arc<str>;
+
+/// The longest node name, in bytes.
+pub const NODE_NAME_BYTES_MAX: usize = 256;
+
+/// The position of an action in the container's history: 1, 2, 3 and so on, without gaps. The initial state has index
+/// 0.
+///
+/// Every index that users see is of this type. It differs from the Raft log index, because the log also has blank and
+/// membership entries, and all calls of a batch share one entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Index(pub u64);
+
+impl Index {
+    /// Returns the index of the next action.
+    #[must_use]
+    pub fn next(self) -> Index {
+        self.plus(1)
+    }
+
+    /// Returns the index `count` actions later.
+    #[must_use]
+    pub fn plus(self, count: u64) -> Index {
+        Index(self.0.checked_add(count).expect("2^64 actions cannot have happened"))
+    }
+}
+
+impl fmt::Display for Index {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A random identifier of one lifetime of a node's data. A node gets a new one whenever it has lost its data.
+///
+/// A node without a disk gets a new one at each start, so it never votes under an identity whose earlier votes it has
+/// forgotten.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Incarnation(pub u64);
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}", self.0)
+    }
+}
+
+/// The unique identifier of a batch. It is never reused, even if the batch was refused.
+///
+/// Otherwise a delayed successor of the refused batch could match the new batch and be applied to a state it never saw.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BatchId {
+    /// The Raft term of the leader that created the batch.
+    pub term: u64,
+    /// The incarnation of that leader.
+    pub incarnation: Incarnation,
+    /// A counter of that process's batches, never reset while the process runs.
+    pub counter: u64,
+}
+
+impl BatchId {
+    /// The predecessor of the first batch of a history.
+    pub const ROOT: BatchId = BatchId { term: 0, incarnation: Incarnation(0), counter: 0 };
+}
+
+impl fmt::Display for BatchId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.term, self.incarnation, self.counter)
+    }
+}
+
+/// The identifier of a session, which is one node's ordered stream of calls. When a session expires, the node opens one
+/// with the next number.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SessionId {
+    /// The node that makes the calls.
+    pub node: NodeName,
+    /// That node's incarnation.
+    pub incarnation: Incarnation,
+    /// 1 for the first session of that incarnation.
+    pub number: u64,
+}
+
+impl fmt::Display for SessionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.node, self.incarnation, self.number)
+    }
+}
+
+/// The compact identifier of an open session inside batches. The nth session ever opened has key n.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SessionKey(pub u64);
+
+/// The sequence number of a call in its session. Numbers start at 1 and have no gaps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CallNumber(pub u64);
+
+impl CallNumber {
+    /// The first number of a session.
+    pub const FIRST: CallNumber = CallNumber(1);
+
+    /// The number after this one.
+    #[must_use]
+    pub fn next(self) -> CallNumber {
+        CallNumber(self.0 + 1)
+    }
+}
+
+/// The longest request id that a user may choose, in bytes.
+pub const REQUEST_ID_BYTES_MAX: usize = 256;
+
+/// The identifier with which a call can be retried or looked up.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum RequestId {
+    /// Derived from the call's session and number. Formatted as `node/incarnation/session/number`.
+    Call(SessionId, CallNumber),
+    /// Chosen by the user: any string that does not have the form of a `Call` id.
+    Chosen(Arc<str>),
+}
+
+impl RequestId {
+    /// Parses the output of [`Display`](fmt::Display). Any other string is a chosen id.
+    #[must_use]
+    pub fn parse(text: &str) -> RequestId {
+        // Only the canonical spelling identifies a call. Variants such as "+1" or "01" are chosen ids.
+        let call = Self::parse_call(text).filter(|call| call.to_string() == text);
+        call.unwrap_or_else(|| RequestId::Chosen(text.into()))
+    }
+
+    fn parse_call(text: &str) -> Option<RequestId> {
+        let mut parts = text.rsplitn(4, '/');
+        let number = parts.next()?.parse().ok()?;
+        let session = parts.next()?.parse().ok()?;
+        let incarnation = u64::from_str_radix(parts.next()?, 16).ok()?;
+        let node = parts.next().filter(|node| !node.is_empty())?;
+        let id = SessionId { node: node.into(), incarnation: Incarnation(incarnation), number: session };
+        Some(RequestId::Call(id, CallNumber(number)))
+    }
+}
+
+impl fmt::Display for RequestId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RequestId::Call(session, number) => write!(f, "{session}/{}", number.0),
+            RequestId::Chosen(text) => f.write_str(text),
+        }
+    }
+}
+
+/// The request id of a call that its client has numbered: `client:`, 32 hex digits for the client, `:`, and 16 for the number.
+///
+/// A client has one call in flight, and uses a higher number only once that call is decided. From
+/// [format level](crate::log::level) 3 on, a cluster remembers only a client's last call, and never performs one with a
+/// lower number. Below that level it is an ordinary id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NumberedCall {
+    /// A random client identifier. Concurrent calls need different ones.
+    pub client: u128,
+    /// The number of the call.
+    pub number: u64,
+}
+
+impl NumberedCall {
+    /// Returns the prefix shared by all ids of the same client, or `None` for an id of another form.
+    pub(crate) fn prefix(id: &str) -> Option<&str> {
+        let is_hex =
+            |text: &str, len| text.len() == len && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+        let (client, number) = id.strip_prefix("client:")?.split_once(':')?;
+        (is_hex(client, 32) && is_hex(number, 16)).then(|| &id[..id.len() - number.len()])
+    }
+}
+
+impl fmt::Display for NumberedCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client:{:032x}:{:016x}", self.client, self.number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_ids_are_read_back() {
+        let session = SessionId { node: "a/b".into(), incarnation: Incarnation(0xfe), number: 3 };
+        let id = RequestId::Call(session, CallNumber(12));
+        assert_eq!(id.to_string(), "a/b/fe/3/12");
+        assert_eq!(RequestId::parse(&id.to_string()), id);
+        for text in ["order-17", "", "a/b", "/1/1/1", "x/zz/1/1", "a/1/1/+1", "a/1/01/1", "a/FE/1/1"] {
+            assert_eq!(RequestId::parse(text), RequestId::Chosen(text.into()));
+        }
+    }
+
+    #[test]
+    fn a_batch_is_named_in_messages() {
+        let id = BatchId { term: 3, incarnation: Incarnation(0xfe), counter: 12 };
+        assert_eq!(crate::Corrupt::OwnPredecessor(id).to_string(), "batch 3.fe.12 names itself as its predecessor");
+    }
+}

@@ -1,0 +1,15 @@
+//! Identifiers, codecs and text helpers that all other folders use.
+
+#[doc(hidden)]
+pub mod bugs;
+pub mod codec;
+pub mod context;
+pub mod digest;
+pub mod digits;
+pub(crate) mod failure;
+pub mod ids;
+pub mod long;
+pub mod panics;
+pub(crate) mod payload_error;
+pub(crate) mod random;
+pub mod text;

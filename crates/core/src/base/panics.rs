@@ -1,0 +1,44 @@
+//! Catches panics in container code and converts them to failures.
+//!
+//! Only a panic hook learns the location of a panic, and the hook is global, so this module does not install one. A
+//! program that wants locations in its failures calls [`note`] from its own hook.
+
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
+
+use crate::base::failure::Failure;
+
+thread_local! {
+    /// Whether this thread is running container code whose panics are caught.
+    static CATCHING: Cell<bool> = const { Cell::new(false) };
+    /// The location of the last such panic, until it is reported.
+    static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Records the location of a panic in container code. Call this from a panic hook. Returns `false` for all other
+/// panics, which the hook must print itself.
+pub fn note(info: &PanicHookInfo<'_>) -> bool {
+    if !CATCHING.get() {
+        return false;
+    }
+    let place = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
+    PLACE.replace(place);
+    true
+}
+
+/// Runs container code and converts a panic to a failure. The failure includes the location if a hook [noted](note) it.
+///
+/// # Errors
+/// Fails if `run` panics.
+pub fn caught<T>(what: &str, run: impl FnOnce() -> T) -> Result<T, Failure> {
+    let before = CATCHING.replace(true);
+    let ended = catch_unwind(AssertUnwindSafe(run));
+    CATCHING.set(before);
+    ended.map_err(|panic| {
+        let place = PLACE.take();
+        // A container with an external runtime panics with a `Failure` that has its own location.
+        panic
+            .downcast()
+            .map_or_else(|panic| Failure { at: place, ..Failure::of_panic(what, &*panic) }, |failure| *failure)
+    })
+}

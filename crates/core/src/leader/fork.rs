@@ -1,0 +1,446 @@
+//! The leader's provisional copy of the store, on which it runs methods and builds batches.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::container::{BatchContext, Call, Container, Decided, Decision};
+use crate::api::wake::Wake;
+use crate::base::context::{Origin, Stamps};
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::ids::{
+    BatchId, CallNumber, Incarnation, NODE_NAME_BYTES_MAX, NodeName, REQUEST_ID_BYTES_MAX, SessionId, SessionKey,
+};
+use crate::base::random;
+use crate::leader::depth_guard::{LEVELS_MAX, Nesting};
+use crate::log::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Verdict};
+use crate::log::level::Addendum;
+use crate::log::roster::{Roster, RosterChange};
+use crate::log::shared_action::{SharedAction, Together};
+use crate::state::request_ids::is_same_call;
+use crate::state::session::{Found, Session};
+use crate::state::store::{Halt, Store};
+use crate::value::stack::deep;
+
+/// A request from a node to the leader.
+#[derive(Debug)]
+pub enum Request<C: Container> {
+    /// Opens a session. See [`Fork::batch`] for how `as_of` is used.
+    Open {
+        /// The session.
+        id: SessionId,
+        /// The elapsed time of the requesting node's store when it sent the request.
+        as_of: Duration,
+    },
+    /// Runs a method.
+    Call {
+        /// The session, which must be open.
+        session: SessionKey,
+        /// The call's number in that session.
+        number: CallNumber,
+        /// The calling node has received the outcomes of all calls below this number.
+        floor: CallNumber,
+        /// The request id, if the user chose one.
+        chosen: Option<Box<ChosenId>>,
+        /// The encoded method, if it should be kept in the log.
+        audit: Option<Audit>,
+        /// The method.
+        method: C::Method,
+    },
+    /// Ensures that a call never takes effect.
+    Void {
+        /// The session, which must be open.
+        session: SessionKey,
+        /// The call's number in that session.
+        number: CallNumber,
+        /// As in `Call`.
+        floor: CallNumber,
+    },
+    /// Changes the intended voters. Ignored if it changes nothing, or would leave no voters or too many.
+    Roster {
+        /// The requested change.
+        change: RosterChange,
+        /// The current voters, according to the Raft engine.
+        voters: BTreeSet<NodeName>,
+    },
+}
+
+impl<C: Container> Request<C> {
+    /// Returns whether every replica could decode the record for this request. An undecodable record would halt the
+    /// whole cluster, so requests from peers and programs are not trusted.
+    fn is_sound(&self) -> bool {
+        match self {
+            Request::Open { id, .. } => (1..=NODE_NAME_BYTES_MAX).contains(&id.node.len()),
+            Request::Void { number, floor, .. } => floor <= number,
+            Request::Roster { change, voters } => {
+                let named = voters.iter().chain([change.name()]);
+                named.into_iter().all(|name| (1..=NODE_NAME_BYTES_MAX).contains(&name.len()))
+            }
+            Request::Call { number, floor, chosen, .. } => {
+                floor <= number && chosen.as_ref().is_none_or(|chosen| chosen.id.len() <= REQUEST_ID_BYTES_MAX)
+            }
+        }
+    }
+}
+
+/// The elapsed time at which each call with a chosen id was first tried: see [`Fork::batch_of_tries`].
+pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
+
+/// Retention limits for sessions and request ids. Only the leader's limits apply, because expiry is recorded in the
+/// log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// How long a session lives without a call.
+    pub session: Duration,
+    /// How long a chosen request id is remembered.
+    pub chosen_id: Duration,
+    /// The maximum number of remembered chosen request ids. Ids are never evicted early; while the table is full, calls
+    /// with new ids are not accepted. The leader enforces this before proposing.
+    pub chosen_ids_max: usize,
+}
+
+impl Default for Retention {
+    /// Keeps sessions for an hour, and up to 1,048,576 chosen ids for five minutes (a sustained 3,500 or so per
+    /// second).
+    fn default() -> Self {
+        Retention { session: Duration::from_secs(3600), chosen_id: Duration::from_secs(300), chosen_ids_max: 1 << 20 }
+    }
+}
+
+/// The provisional state of one leadership. Each batch is decided on the state that the previous batch produced.
+pub struct Fork<C: Container> {
+    pub(crate) store: Store<C>,
+    pub(crate) term: u64,
+    pub(crate) incarnation: Incarnation,
+    /// The elapsed time of the state that was forked.
+    elapsed_at_fork: Duration,
+    retention: Retention,
+    damaged: bool,
+    nesting: Nesting,
+    /// The addendum of the next batch.
+    addendum: Option<Addendum>,
+    /// See [`next_wake`](Self::next_wake).
+    pub(crate) next_wake: Result<Option<Wake<C::Method>>, Failure>,
+}
+
+impl<C: Container> Fork<C> {
+    /// Forks a store. The store must have applied everything up to the first entry of `term`, and this node must be the
+    /// leader of that term.
+    #[must_use]
+    pub fn new(store: Store<C>, term: u64, incarnation: Incarnation, retention: Retention) -> Self {
+        let (elapsed_at_fork, nesting) = (store.stamps.elapsed, Nesting::of::<C>(&store.state));
+        Fork {
+            store,
+            term,
+            incarnation,
+            elapsed_at_fork,
+            retention,
+            damaged: false,
+            nesting,
+            addendum: None,
+            next_wake: Ok(None),
+        }
+    }
+
+    /// Sets the addendum of the next batch. A history at [level](crate::log::level) 3 needs a new one for each batch.
+    pub fn attach(&mut self, addendum: Option<Addendum>) {
+        self.addendum = addendum;
+    }
+
+    pub(crate) fn complete(&mut self, header: Header, mut records: Vec<Record<C>>) -> Batch<C> {
+        records.extend(self.addendum.take().map(|addendum| Record::Roster(Roster::of_addendum(addendum))));
+        Batch { header, records: Arc::new(records) }
+    }
+
+    /// Replaces the provisional store after a change of edition.
+    pub(crate) fn go_on_with(&mut self, store: Store<C>) {
+        self.nesting = Nesting::of::<C>(&store.state);
+        self.store = store;
+    }
+
+    /// Starts with small batches to identify the call that nested the state too deeply, if there was one. Call this on
+    /// a fork that replaces a [damaged](Self::is_damaged) one.
+    pub fn find_out(&mut self) {
+        self.nesting.find_out();
+    }
+
+    /// Returns the term for which the fork was created.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// The provisional store.
+    #[must_use]
+    pub fn store(&self) -> &Store<C> {
+        &self.store
+    }
+
+    /// Returns whether a failed call left the provisional state unusable. If so, wait until the fork's batches are
+    /// applied, then create a new fork.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.damaged
+    }
+
+    /// Returns the state after the last batch, for use with [`Store::apply_made`]. Returns `None` if the fork is
+    /// damaged, or unless cloning the state [takes constant time](Container::copies_at_once).
+    #[must_use]
+    pub fn made(&self) -> Option<Arc<C::State>> {
+        (!self.damaged && self.store.container.copies_at_once()).then(|| self.store.state.clone())
+    }
+
+    /// Returns the next call number that a session expects, or `None` if it is not open.
+    #[must_use]
+    pub fn next(&self, session: SessionKey) -> Option<CallNumber> {
+        self.store.sessions.get(session).map(Session::next)
+    }
+
+    /// Returns the timestamps for the next batch, given the leader's wall clock and its monotonic time since the fork.
+    #[must_use]
+    pub fn stamps(&self, wall_ms: u64, since_fork: Duration) -> Stamps {
+        let last = self.store.stamps;
+        let elapsed = self.elapsed_at_fork.saturating_add(since_fork).max(last.elapsed);
+        Stamps { time_ms: wall_ms.max(last.time_ms), elapsed: elapsed.min(ELAPSED_MAX) }
+    }
+
+    /// Returns whether a session or request id is due to expire, in which case even an idle leader should create a
+    /// batch.
+    #[must_use]
+    pub fn is_due(&mut self, elapsed: Duration) -> bool {
+        let Retention { session, chosen_id, .. } = self.retention;
+        self.store.sessions.sweep::<C>(elapsed, session, chosen_id).is_some()
+    }
+
+    /// Builds the next batch from the admissible requests, in order. Returns `None` if there is nothing to log.
+    ///
+    /// A call is omitted if its session is not open or it is not the session's next call; the calling node resends it
+    /// when it sees no outcome. A request that replicas could not decode is also omitted. If the table of chosen ids is
+    /// full, a call with a new id becomes a void: its number is consumed and it never takes effect.
+    ///
+    /// An `Open` is refused if its `as_of` precedes the cutoff of the latest session sweep. Otherwise a delayed
+    /// duplicate could revive an expired session, and with it calls that were already decided. The cutoff is
+    /// replicated, so leaders with different retention settings agree on it. It never exceeds the time of the last
+    /// batch, so a node that has caught up is never refused, however long the cluster was idle.
+    ///
+    /// # Errors
+    /// Fails if the batch is inconsistent with the fork's own store.
+    pub fn batch(
+        &mut self,
+        counter: u64,
+        stamps: Stamps,
+        seed: u64,
+        requests: Vec<Request<C>>,
+        compare: bool,
+    ) -> Result<Option<Batch<C>>, Halt> {
+        self.batch_of_tries(counter, stamps, seed, requests, &FirstTries::new(), compare)
+    }
+
+    /// Like `batch`, with the time at which some calls were first tried. Each time is an elapsed time that some replica
+    /// had reached before the first try. A call with an unknown id becomes a void if the id may have been decided and
+    /// expired since then: see [`Sessions::chosen_forgotten`](crate::Sessions::chosen_forgotten).
+    ///
+    /// # Errors
+    /// As [`batch`](Self::batch).
+    pub fn batch_of_tries(
+        &mut self,
+        counter: u64,
+        mut stamps: Stamps,
+        seed: u64,
+        requests: Vec<Request<C>>,
+        first_tries: &FirstTries,
+        compare: bool,
+    ) -> Result<Option<Batch<C>>, Halt> {
+        if !first_tries.is_empty() {
+            // This batch must be strictly later than any time that a caller can have observed.
+            let later = self.store.stamps.elapsed.saturating_add(Duration::from_nanos(1));
+            stamps.elapsed = stamps.elapsed.max(later).min(ELAPSED_MAX);
+        }
+        assert!(!self.damaged, "a damaged fork is thrown away");
+        let sweep = self.store.sessions.sweep(stamps.elapsed, self.retention.session, self.retention.chosen_id);
+        if let Some(sweep) = &sweep {
+            // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
+            self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
+        }
+        let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries);
+        let context = BatchContext { base: self.store.index, stamps, seed };
+        if !calls.is_empty() {
+            let key = self.addendum.as_ref().map(|addendum| addendum.key);
+            let decided = random::scope(seed, key, || self.decide(&context, calls));
+            if let Some(first) = open.get(decided.decisions.len()) {
+                // The container stopped before this call.
+                records.truncate(*first);
+            }
+            decide(&mut records, &open, decided.decisions);
+        }
+        let first = sweep.into_iter().chain(roster.map(Record::Roster)).chain(opens.into_iter().map(Record::Open));
+        records.splice(0..0, first);
+        if records.is_empty() && !compare {
+            return Ok(None);
+        }
+
+        let batch = self.complete(self.header(counter, stamps, seed, compare), records);
+        self.store.advance(&batch, |_, _, _, _| {})?;
+        Ok(Some(batch))
+    }
+
+    /// Returns the header of the next batch.
+    pub(crate) fn header(&self, counter: u64, stamps: Stamps, seed: u64, compare: bool) -> Header {
+        let store = &self.store;
+        Header {
+            id: BatchId { term: self.term, incarnation: self.incarnation, counter },
+            prev: store.head,
+            base: store.index,
+            version: store.container.version(),
+            code: store.code,
+            stamps,
+            seed,
+            compare,
+        }
+    }
+
+    /// Runs the calls, or a prefix of them, on the provisional state.
+    fn decide(&mut self, context: &BatchContext, mut calls: Vec<Call<C::Method>>) -> Decided<C> {
+        // The remaining calls will be resent.
+        calls.truncate(self.nesting.calls_max());
+        let is_one = calls.len() == 1;
+        let state = Arc::make_mut(&mut self.store.state);
+        let mut decided = C::decide_batch(&self.store.container, state, context, calls);
+        if !decided.damaged && self.nesting.is_too_deep::<C>(state, &decided.decisions) {
+            decided = self.give_up_state(is_one);
+        }
+        self.damaged = decided.damaged;
+        decided
+    }
+
+    /// Discards a state that the batch nested too deeply, because the change cannot be undone. A single call fails. Of
+    /// several calls none is decided, and the next fork [identifies](Self::find_out) the culprit.
+    #[cold]
+    fn give_up_state(&mut self, is_one: bool) -> Decided<C> {
+        let initial = Arc::new(self.store.container.initial());
+        let state = std::mem::replace(&mut self.store.state, initial);
+        // Dropping it on the normal stack could overflow.
+        deep(|| drop(state));
+        let mut decided = Decided { decisions: Vec::new(), damaged: true };
+        if is_one {
+            let message = format!("the state would nest deeper than {LEVELS_MAX} levels");
+            decided.decisions.push(Decision::Failed(Failure { message, at: None }));
+        }
+        decided
+    }
+
+    /// Selects the requests that may go into the next batch.
+    fn admit(&self, requests: Vec<Request<C>>, first_tries: &FirstTries) -> Admitted<C> {
+        let sessions = &self.store.sessions;
+        let most = requests.len();
+        let mut admitted = Admitted {
+            roster: None,
+            opens: Vec::new(),
+            calls: Vec::with_capacity(most),
+            open: Vec::with_capacity(most),
+            // One more for the addendum.
+            records: Vec::with_capacity(most + 1),
+        };
+        // Track each session's next call number and the ids chosen in this batch. A session's calls are usually
+        // adjacent, so `last` caches the most recent session.
+        let mut nexts: BTreeMap<SessionKey, CallNumber> = BTreeMap::new();
+        let mut last: Option<(&Session<C>, SessionKey, CallNumber)> = None;
+        let mut chosen_here: BTreeMap<Arc<str>, Digest> = BTreeMap::new();
+        let mut take = |key: SessionKey, number: CallNumber| {
+            let (session, next) = match last {
+                Some((session, last, next)) if last == key => (session, next),
+                _ => {
+                    if let Some((_, last, next)) = last {
+                        nexts.insert(last, next);
+                    }
+                    let session = sessions.get(key).filter(|known| !known.is_full())?;
+                    (session, nexts.get(&key).copied().unwrap_or_else(|| session.next()))
+                }
+            };
+            let fits = next == number;
+            last = Some((session, key, if fits { next.next() } else { next }));
+            fits.then_some(session)
+        };
+        for request in requests.into_iter().filter(Request::is_sound) {
+            match request {
+                Request::Open { id, as_of } => {
+                    let fresh = as_of >= sessions.swept_before();
+                    if fresh && sessions.key(&id).is_none() && !admitted.opens.contains(&id) {
+                        admitted.opens.push(id);
+                    }
+                }
+                Request::Roster { change, voters } => {
+                    let roster = admitted.roster.as_ref().unwrap_or(&self.store.roster);
+                    if let Some(next) = roster.after(&change, &voters).ok().filter(|next| next != roster) {
+                        admitted.roster = Some(next);
+                    }
+                }
+                Request::Void { session, number, floor } => {
+                    if take(session, number).is_some() {
+                        admitted.records.push(Record::Void { session, number, floor });
+                    }
+                }
+                Request::Call { session, number, floor, chosen, audit, method } => {
+                    let Some(by) = take(session, number) else { continue };
+                    let known = chosen.as_ref().and_then(|chosen| {
+                        let known = sessions.chosen.call_after(&chosen_here, &chosen.id);
+                        Some(if is_same_call(known?, chosen.call) { Verdict::Repeated } else { Verdict::Conflict })
+                    });
+                    if known.is_none() {
+                        if let Some(chosen) = &chosen {
+                            let first_try = first_tries.get(&(session, number));
+                            let is_forgotten =
+                                first_try.is_some_and(|first_try| *first_try < sessions.chosen_forgotten());
+                            let remembered = sessions.chosen_count() + chosen_here.len();
+                            let is_full = remembered >= self.retention.chosen_ids_max;
+                            if is_forgotten || (is_full && !sessions.chosen.replaces_one(&chosen.id)) {
+                                admitted.records.push(Record::Void { session, number, floor });
+                                continue;
+                            }
+                            chosen_here.insert(chosen.id.clone(), chosen.call);
+                        }
+                        admitted.calls.push(Call { method, origin: Origin { session: by.id().clone(), number } });
+                        admitted.open.push(admitted.records.len());
+                    }
+                    // `Nothing` is a placeholder until `decide` fills in the verdict.
+                    let verdict = known.unwrap_or(Verdict::Nothing);
+                    admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
+                }
+            }
+        }
+        admitted
+    }
+
+    /// Looks up a call in the provisional session table.
+    #[must_use]
+    pub fn find(&self, id: &SessionId, number: CallNumber) -> Found<C> {
+        self.store.sessions.find(id, number)
+    }
+}
+
+struct Admitted<C: Container> {
+    roster: Option<Roster>,
+    opens: Vec<SessionId>,
+    calls: Vec<Call<C::Method>>,
+    /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
+    open: Vec<usize>,
+    records: Vec<Record<C>>,
+}
+
+/// Writes the decisions into the records at the positions in `open`.
+fn decide<C: Container>(records: &mut [Record<C>], open: &[usize], decisions: Vec<Decision<C::Action, C::Rejection>>) {
+    let mut actions = Together::with_capacity(decisions.len());
+    for (at, decision) in open.iter().zip(decisions) {
+        let Record::Call { verdict, chosen, .. } = &mut records[*at] else { unreachable!("only calls are open") };
+        *verdict = match decision {
+            // A chosen id is retained for a long time, and must not keep the whole batch alive.
+            Decision::Action(action) if chosen.is_some() => Verdict::Action(SharedAction::new(action)),
+            Decision::Action(action) => Verdict::Action(actions.hold(action)),
+            Decision::Nothing => Verdict::Nothing,
+            Decision::Rejected(rejection) => Verdict::Rejected(Arc::new(rejection)),
+            Decision::Failed(failure) => Verdict::Failed(Arc::new(failure)),
+        };
+    }
+    actions.end();
+}

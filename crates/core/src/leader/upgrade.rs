@@ -1,0 +1,238 @@
+//! Upgrades: switching a history to another edition of its code.
+//!
+//! An upgrade is a separate batch and consumes one index. The leader's fork and every store apply it with the same
+//! function, so the history alone determines which code runs at each index.
+
+use std::sync::Arc;
+
+use crate::api::container::{Container, holds};
+use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::context::Stamps;
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::ids::Index;
+use crate::leader::fork::Fork;
+use crate::log::batch::{Batch, Record};
+use crate::log::edition::{self, Edition, Editions, Upgrade};
+use crate::log::roster::Roster;
+use crate::state::store::{Changes, Halt, Store};
+
+impl<C: Container> Batch<C> {
+    /// Returns the upgrade in this batch, if it is an upgrade batch.
+    #[must_use]
+    pub fn upgrade(&self) -> Option<&Upgrade> {
+        match &**self.records {
+            [Record::Roster(roster)] => roster.upgrade(),
+            [Record::Roster(roster), last] if last.addendum().is_some() => roster.upgrade(),
+            _ => None,
+        }
+    }
+}
+
+impl<C: Container> Store<C> {
+    /// Returns the history's editions, with the current one last. Only the latest 1,024 are remembered.
+    #[must_use]
+    pub fn editions(&self) -> Vec<Edition> {
+        if self.editions.ran.is_empty() { vec![self.first_edition()] } else { self.editions.ran.to_vec() }
+    }
+
+    /// Describes the current edition, assuming that there has been no upgrade.
+    fn first_edition(&self) -> Edition {
+        let (by, note) = (Arc::from(""), Arc::from(""));
+        Edition {
+            code: self.code,
+            version: self.container.version(),
+            index: Index(0),
+            time_ms: 0,
+            by,
+            note,
+            has_converted: false,
+        }
+    }
+
+    /// Returns the code of the previous edition.
+    #[must_use]
+    pub fn former_edition(&self) -> Option<&Arc<[u8]>> {
+        self.editions.former.as_ref()
+    }
+
+    /// Returns the digest that identifies the running code in this history.
+    #[must_use]
+    pub fn code(&self) -> Digest {
+        self.code
+    }
+
+    /// Returns the code to include in snapshots.
+    ///
+    /// Returns `None` if the code is compiled into the program, or if the history identifies it by an
+    /// [earlier digest](Container::earlier_codes). In the latter case a release without support for editions may read
+    /// the snapshot; such a release halts at an upgrade.
+    #[must_use]
+    pub fn carried(&self) -> Option<Arc<[u8]>> {
+        (self.code == self.container.code()).then(|| self.container.edition()).flatten()
+    }
+
+    /// Creates the initial store of a history with the given version and code digest.
+    ///
+    /// # Errors
+    /// Fails if neither `container` nor its other version matches.
+    pub fn beginning(container: Arc<C>, version: u32, code: Digest) -> Result<Store<C>, Halt> {
+        let container = Halt::maker(&*container, version, code)?.map_or(container, Arc::new);
+        Ok(Store { code, ..Store::new(container) })
+    }
+
+    /// Returns whether `next` is the current edition or an older one, which would receive the state without running
+    /// `migrate`.
+    #[must_use]
+    pub fn goes_back_to(&self, next: &C) -> bool {
+        self.returns_to(next).is_some()
+    }
+
+    /// Returns the upgrades since `next` last ran, if it is the current edition or an older one.
+    fn returns_to(&self, next: &C) -> Option<Vec<Edition>> {
+        let mut ran = self.editions();
+        let is = |container: &C, edition: &Edition| Halt::check_code(container, edition.version, edition.code).is_ok();
+        let first = |container| ran.iter().position(|edition| is(container, edition));
+        let is_older = first(next)? <= first(&self.container)?;
+        let last = ran.iter().rposition(|edition| is(next, edition))?;
+        is_older.then(|| ran.split_off(last + 1))
+    }
+
+    /// Returns the state with which the edition `next` would continue. An older edition receives the state unchanged,
+    /// because its `migrate` expects even older states. For `is_trial`, see [`Container::take_over`].
+    ///
+    /// # Errors
+    /// Fails if `migrate` fails. A trial also fails if `next` is an older edition or version and the state has been
+    /// converted since.
+    pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
+        let Some(since) = self.returns_to(next) else {
+            let (is, comes) = (self.container.version(), next.version());
+            if is_trial && comes < is && self.editions.ran.iter().any(|edition| edition.has_converted) {
+                let message = format!(
+                    "the new code has version {comes}, and the state was converted for version {is}: is it from an \
+                     old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
+                     it; if it converts the state, give it a higher version"
+                );
+                return Err(Failure { message, at: None });
+            }
+            let mut state = C::State::clone(&self.state);
+            next.take_over(&self.container, &mut state, is_trial)?;
+            return Ok(Arc::new(state));
+        };
+        let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) else {
+            return Ok(self.state.clone());
+        };
+        let message = format!(
+            "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
+             that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
+            self.container.version().saturating_add(1)
+        );
+        Err(Failure { message, at: None })
+    }
+
+    /// Applies an upgrade batch. `made` is the resulting state, if already known.
+    pub(crate) fn go_on_by(
+        &mut self,
+        batch: &Batch<C>,
+        upgrade: &Upgrade,
+        made: Option<Arc<C::State>>,
+        is_trial: bool,
+    ) -> Result<Changes<C>, Halt> {
+        let base = self.index;
+        let failed = |failure| Halt::Reducer { index: base, failure };
+        let container =
+            upgrade.container(&*self.container).map_err(|message| match edition::version(upgrade.code()) {
+                Some(came) => Halt::Version { came, is: self.container.version() },
+                None => failed(Failure { message, at: None }),
+            })?;
+        let state = match made {
+            Some(made) => made,
+            None => self.taken_up_by(&container, is_trial).map_err(failed)?,
+        };
+        self.advance(batch, |_, _, _, _| {})?;
+        if self.editions.ran.is_empty() {
+            self.editions.add(self.first_edition(), None);
+        }
+        // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
+        let has_new_shape = container.migrates() && container.version() != self.container.version();
+        let edition = Edition {
+            code: container.code(),
+            version: container.version(),
+            index: self.index,
+            time_ms: self.stamps.time_ms,
+            by: upgrade.by().clone(),
+            note: upgrade.note().clone(),
+            has_converted: !self.goes_back_to(&container) && (has_new_shape || !container.extends(&self.state, &state)),
+        };
+        self.editions.add(edition, self.container.edition());
+        self.code = container.code();
+        (self.container, self.state) = (container, state);
+        // The new edition may encode the same call differently.
+        self.sessions.chosen.trust_ids();
+        Ok(Changes::of_upgrade(batch.records.clone(), base, self.index))
+    }
+
+    /// Appends the editions section of a snapshot.
+    pub(crate) fn write_editions(&self, code: &[u8], table: &mut Vec<u8>) {
+        table.put_bytes(code);
+        self.editions.encode(table);
+    }
+
+    pub(crate) fn read_editions(reader: &mut Reader<'_>) -> Result<(Arc<[u8]>, Editions), CodecError> {
+        Ok((reader.bytes("an edition")?.into(), Editions::decode(reader)?))
+    }
+}
+
+impl<C: Container> Fork<C> {
+    /// Creates an upgrade batch and switches the fork to the new edition. On error, the provisional store is unchanged.
+    ///
+    /// # Errors
+    /// Fails if the code cannot be loaded or cannot convert the state.
+    pub fn upgrade(&mut self, counter: u64, stamps: Stamps, seed: u64, upgrade: Upgrade) -> Result<Batch<C>, Failure> {
+        let header = self.header(counter, stamps, seed, false);
+        let batch = self.complete(header, vec![Record::Roster(Roster::of_upgrade(upgrade))]);
+        let mut next = self.store.clone();
+        let upgrade = batch.upgrade().expect("it was put in");
+        next.go_on_by(&batch, upgrade, None, true).map_err(|halt| match halt {
+            Halt::Reducer { failure, .. } => failure,
+            halt => Failure { message: halt.to_string(), at: None },
+        })?;
+        self.go_on_with(next);
+        Ok(batch)
+    }
+
+    /// Like `upgrade`, but only if no method is removed, the state loses nothing, a rollback stays possible and the
+    /// invariant holds.
+    ///
+    /// # Errors
+    /// As [`upgrade`](Self::upgrade), or if one of these conditions is violated.
+    pub fn upgrade_safely(
+        &mut self,
+        counter: u64,
+        stamps: Stamps,
+        seed: u64,
+        upgrade: Upgrade,
+    ) -> Result<Batch<C>, Failure> {
+        let before = self.store.clone();
+        let batch = self.upgrade(counter, stamps, seed, upgrade)?;
+        let now = self.store.container.clone();
+        let methods = now.methods();
+        let gone: Vec<String> = before.container.methods().into_iter().filter(|name| !methods.contains(name)).collect();
+        let lost = match gone.is_empty() {
+            false => format!("these methods would be removed: {}", gone.join(", ")),
+            true if !now.extends(&before.state, &self.store.state) => "`migrate` changes what is in the state".into(),
+            true if self.store.editions.ran.last().is_some_and(|edition| edition.has_converted) => {
+                "there is no way back after a `migrate` for a new `version`".into()
+            }
+            true => match holds(&*now, &self.store.state) {
+                Ok(()) => return Ok(batch),
+                Err(broken) => format!("the invariant would not hold: {broken}"),
+            },
+        };
+        self.go_on_with(before);
+        Err(Failure {
+            message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"),
+            at: None,
+        })
+    }
+}

@@ -1,0 +1,546 @@
+//! Batches, the unit of the Raft log: an ordered list of records, linked to a predecessor batch.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::container::{BatchContext, Container};
+use crate::base::codec::{CodecError, Reader, Writer, put_sized, put_varints, take_sized};
+use crate::base::context::Stamps;
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::ids::{BatchId, CallNumber, Index, REQUEST_ID_BYTES_MAX, SessionId, SessionKey};
+use crate::base::payload_error::PayloadError;
+use crate::base::random::{self, RandomKey};
+use crate::log::edition::Upgrade;
+use crate::log::level::Addendum;
+use crate::log::roster::Roster;
+use crate::log::shared_action::{SharedAction, Together};
+use crate::value::payload::Payload;
+
+/// The version of the batch layout. Layout 2 has no `NEXT` records.
+const LAYOUT: u8 = 3;
+
+/// Like `LAYOUT`, with an [`Addendum`] as the last record.
+const WITH_ADDENDUM: u8 = 4;
+
+/// The metadata that precedes a batch's records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Header {
+    /// The batch's identifier.
+    pub id: BatchId,
+    /// The batch after which this one was decided. A store applies this batch only directly after that one.
+    pub prev: BatchId,
+    /// The index at the end of the predecessor. The batch's first action has the next index.
+    pub base: Index,
+    /// The container's version.
+    pub version: u32,
+    /// The digest of the container's code, if it has one.
+    pub code: Digest,
+    /// The timestamps, fixed before the batch's methods ran.
+    pub stamps: Stamps,
+    /// The seed of the calls' random streams.
+    pub seed: u64,
+    /// Whether replicas compare the states to which they apply this batch, to detect divergence.
+    pub compare: bool,
+}
+
+impl Header {
+    /// Returns the batch's context without the random key: see [`Batch::with_context`].
+    #[must_use]
+    pub fn context(&self) -> BatchContext {
+        BatchContext { base: self.base, stamps: self.stamps, seed: self.seed }
+    }
+}
+
+/// The logged result of a call. Every decided call has one, so that no call is decided twice.
+#[derive(Debug)]
+pub enum Verdict<C: Container> {
+    /// The method returned this action.
+    Action(SharedAction<C::Action>),
+    /// The method accepted the call without an action.
+    Nothing,
+    /// The method rejected the call.
+    Rejected(Arc<C::Rejection>),
+    /// The method or reducer failed.
+    Failed(Arc<Failure>),
+    /// The request id was already used for the same call, whose outcome applies.
+    Repeated,
+    /// The request id was already used for a different call.
+    Conflict,
+}
+
+impl<C: Container> Clone for Verdict<C> {
+    fn clone(&self) -> Self {
+        match self {
+            Verdict::Action(action) => Verdict::Action(action.clone()),
+            Verdict::Nothing => Verdict::Nothing,
+            Verdict::Rejected(rejection) => Verdict::Rejected(rejection.clone()),
+            Verdict::Failed(failure) => Verdict::Failed(failure.clone()),
+            Verdict::Repeated => Verdict::Repeated,
+            Verdict::Conflict => Verdict::Conflict,
+        }
+    }
+}
+
+/// A request id chosen by the user, with a fingerprint of its call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChosenId {
+    /// The id.
+    pub id: Arc<str>,
+    /// The digest of the encoded method. Reusing the id for a different call is an error.
+    pub call: Digest,
+}
+
+/// A call's encoded method, kept in the log if the audit option is enabled.
+pub type Audit = Arc<[u8]>;
+
+/// One operation in a batch. Every change to replicated state is a record.
+#[derive(Debug)]
+pub enum Record<C: Container> {
+    /// A node opens a session.
+    Open(SessionId),
+    /// A call was decided.
+    Call {
+        /// The call's session.
+        session: SessionKey,
+        /// The call's number, which must be the session's next.
+        number: CallNumber,
+        /// The calling node has received the outcomes of all calls below this number, so they can be dropped.
+        floor: CallNumber,
+        /// The request id, if the user chose one.
+        chosen: Option<Box<ChosenId>>,
+        /// The encoded method, if kept.
+        audit: Option<Audit>,
+        /// The result of the call.
+        verdict: Verdict<C>,
+    },
+    /// A call was abandoned before it was decided, and will never take effect.
+    Void {
+        /// The call's session.
+        session: SessionKey,
+        /// The call's number in that session.
+        number: CallNumber,
+        /// As in `Call`.
+        floor: CallNumber,
+    },
+    /// Expires idle sessions and old chosen request ids.
+    Sweep {
+        /// Sessions last seen before this instant expire.
+        sessions_before: Duration,
+        /// Chosen ids decided before this instant are forgotten.
+        ids_before: Duration,
+    },
+    /// Sets the intended voters. May instead carry an [upgrade](Batch::upgrade) or an [addendum](Batch::addendum).
+    Roster(Roster),
+}
+
+impl<C: Container> Clone for Record<C> {
+    fn clone(&self) -> Self {
+        match self {
+            Record::Open(id) => Record::Open(id.clone()),
+            Record::Call { session, number, floor, chosen, audit, verdict } => Record::Call {
+                session: *session,
+                number: *number,
+                floor: *floor,
+                chosen: chosen.clone(),
+                audit: audit.clone(),
+                verdict: verdict.clone(),
+            },
+            Record::Void { session, number, floor } => {
+                Record::Void { session: *session, number: *number, floor: *floor }
+            }
+            Record::Sweep { sessions_before, ids_before } => {
+                Record::Sweep { sessions_before: *sessions_before, ids_before: *ids_before }
+            }
+            Record::Roster(roster) => Record::Roster(roster.clone()),
+        }
+    }
+}
+
+/// An ordered list of records, decided on exactly the state after `header.prev`.
+#[derive(Debug)]
+pub struct Batch<C: Container> {
+    /// The batch's metadata.
+    pub header: Header,
+    /// The records, which sessions and histories also share.
+    pub records: Arc<Vec<Record<C>>>,
+}
+
+impl<C: Container> Clone for Batch<C> {
+    fn clone(&self) -> Self {
+        Batch { header: self.header.clone(), records: self.records.clone() }
+    }
+}
+
+/// An error from decoding a batch.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BatchError {
+    /// The bytes do not follow the batch layout.
+    #[error("a batch is not in the layout of version {LAYOUT}: {0}")]
+    Layout(#[from] CodecError),
+    /// A value in the batch does not match this container's types.
+    #[error(
+        "a batch holds {what} that this container cannot read: {error}. If a newer program wrote it, start that \
+         program: the data is unchanged"
+    )]
+    Payload {
+        /// The kind of value.
+        what: &'static str,
+        /// The decoding error.
+        error: PayloadError,
+    },
+}
+
+const CALL: u8 = 0;
+const OPEN: u8 = 1;
+const VOID: u8 = 2;
+const SWEEP: u8 = 3;
+const ROSTER: u8 = 4;
+/// The common case: a call with the previous call's session and floor, and the next number.
+const NEXT: u8 = 5;
+/// An upgrade to another edition. Releases without support for editions halt at this record.
+const UPGRADE: u8 = 6;
+const ADDENDUM: u8 = 7;
+
+const ACTION: u8 = 0;
+const NOTHING: u8 = 1;
+const REJECTED: u8 = 2;
+const FAILED: u8 = 3;
+const REPEATED: u8 = 4;
+const CONFLICT: u8 = 5;
+/// Flags stored in the same byte as the verdict's tag.
+const HAS_ID: u8 = 0x40;
+const HAS_AUDIT: u8 = 0x80;
+
+impl<C: Container> Batch<C> {
+    /// Encodes the batch.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be serialized.
+    pub fn encode(&self) -> Result<Vec<u8>, PayloadError> {
+        let mut bytes = Vec::with_capacity(160 + self.records.len() * 48);
+        let Header { id, prev, base, version, code, stamps, seed, compare } = &self.header;
+        bytes.put_u8(if self.addendum().is_some() { WITH_ADDENDUM } else { LAYOUT });
+        bytes.put_batch_id(*id);
+        bytes.put_batch_id(*prev);
+        bytes.put_u64(base.0);
+        bytes.put_u32(*version);
+        bytes.put_digest(*code);
+        bytes.put_u64(stamps.time_ms);
+        put_elapsed(&mut bytes, stamps.elapsed);
+        bytes.put_u64(*seed);
+        bytes.put_u8(u8::from(*compare));
+        bytes.put_varint(self.records.len() as u64);
+        let mut last = None;
+        for record in self.records.iter() {
+            record.encode(&mut bytes, &mut last)?;
+        }
+        Ok(bytes)
+    }
+
+    /// Decodes the output of [`encode`](Self::encode).
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a valid batch for this container.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
+        let mut reader = Reader::new(bytes);
+        let header = decode_header(&mut reader)?;
+        let count = reader.count("the records of a batch", 2)?;
+        // A record is larger in memory than encoded, so limit the allocation that an untrusted count can cause.
+        let room = count.min(RECORDS_AT_ONCE);
+        let (mut records, mut actions) = (Vec::with_capacity(room), Together::with_capacity(room));
+        let mut last = None;
+        for left in (0..count).rev() {
+            let record = Record::decode(&mut reader, &mut last, &mut actions)?;
+            if record.addendum().is_some() != (left == 0 && bytes[0] == WITH_ADDENDUM) {
+                return Err(CodecError::invalid("a batch", "its addendum is missing or misplaced").into());
+            }
+            records.push(record);
+        }
+        actions.end();
+        reader.end()?;
+        Ok(Batch { header, records: Arc::new(records) })
+    }
+
+    /// Decodes only the header of a batch.
+    ///
+    /// # Errors
+    /// Fails if the bytes are too short or have an unknown layout.
+    pub fn peek(bytes: &[u8]) -> Result<Header, BatchError> {
+        Ok(decode_header(&mut Reader::new(bytes))?)
+    }
+
+    /// Returns the addendum, which batches have from [format level](crate::log::level) 3 on.
+    #[must_use]
+    pub fn addendum(&self) -> Option<&Addendum> {
+        self.records.last()?.addendum()
+    }
+
+    pub(crate) fn key(&self) -> Option<RandomKey> {
+        self.addendum().map(|addendum| addendum.key)
+    }
+
+    /// Runs `work` with the context of this batch, including its random key.
+    pub fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
+        random::scope(self.header.seed, self.key(), || work(&self.header.context()))
+    }
+
+    /// Returns the size of the records in memory, excluding the data they point to.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        self.records.len() * size_of::<Record<C>>()
+    }
+
+    /// Returns the number of actions in the batch.
+    #[must_use]
+    pub fn actions(&self) -> u64 {
+        self.records.iter().filter(|record| record.is_action()).count() as u64
+    }
+}
+
+/// The maximum number of records for which decoding preallocates.
+const RECORDS_AT_ONCE: usize = 4096;
+
+fn decode_header(reader: &mut Reader<'_>) -> Result<Header, CodecError> {
+    match reader.u8("the layout of a batch")? {
+        2 | LAYOUT | WITH_ADDENDUM => {}
+        other => return Err(CodecError::invalid("the layout of a batch", other)),
+    }
+    Ok(Header {
+        id: reader.batch_id()?,
+        prev: reader.batch_id()?,
+        base: Index(reader.u64("the base of a batch")?),
+        version: reader.u32("the container's version")?,
+        code: reader.digest("the container's code")?,
+        stamps: Stamps { time_ms: reader.u64("the time of a batch")?, elapsed: elapsed(reader)? },
+        seed: reader.u64("the seed of a batch")?,
+        compare: reader.flag("whether states are compared")?,
+    })
+}
+
+/// The largest elapsed time that can be encoded: 64 bits of nanoseconds, or 584 years.
+pub(crate) const ELAPSED_MAX: Duration = Duration::from_nanos(u64::MAX);
+
+pub(crate) fn put_elapsed(bytes: &mut Vec<u8>, elapsed: Duration) {
+    bytes.put_u64(u64::try_from(elapsed.as_nanos()).expect("no cluster is served for 584 years"));
+}
+
+pub(crate) fn elapsed(reader: &mut Reader<'_>) -> Result<Duration, CodecError> {
+    Ok(Duration::from_nanos(reader.u64("an elapsed time")?))
+}
+
+impl<C: Container> Record<C> {
+    pub(crate) fn addendum(&self) -> Option<&Addendum> {
+        if let Record::Roster(roster) = self { roster.addendum() } else { None }
+    }
+
+    /// Returns whether the record contains an action.
+    pub(crate) fn is_action(&self) -> bool {
+        matches!(self, Record::Call { verdict: Verdict::Action(_), .. })
+    }
+
+    /// Returns the position of a call whose outcome follows from this record alone. Returns `None` if the record
+    /// involves the table of chosen request ids, or is neither a call nor a void.
+    #[inline]
+    pub(crate) fn plain(&self) -> Option<Position> {
+        match *self {
+            Record::Call { chosen: None, verdict: Verdict::Repeated | Verdict::Conflict, .. } => None,
+            Record::Call { session, number, floor, chosen: None, .. } | Record::Void { session, number, floor } => {
+                Some(Position { session, number, floor })
+            }
+            _ => None,
+        }
+    }
+
+    /// `last` is the position of the previous call in the batch.
+    fn encode(&self, bytes: &mut Vec<u8>, last: &mut Option<Position>) -> Result<(), PayloadError> {
+        match self {
+            Record::Open(id) => {
+                bytes.put_u8(OPEN);
+                bytes.put_session_id(id);
+            }
+            Record::Void { session, number, floor } => {
+                bytes.put_u8(VOID);
+                Position { session: *session, number: *number, floor: *floor }.encode(bytes);
+            }
+            Record::Sweep { sessions_before, ids_before } => {
+                bytes.put_u8(SWEEP);
+                put_elapsed(bytes, *sessions_before);
+                put_elapsed(bytes, *ids_before);
+            }
+            Record::Roster(roster) => match (roster.upgrade(), roster.addendum()) {
+                (Some(upgrade), _) => {
+                    bytes.put_u8(UPGRADE);
+                    upgrade.encode(bytes);
+                }
+                (_, Some(addendum)) => {
+                    bytes.put_u8(ADDENDUM);
+                    addendum.encode(bytes);
+                }
+                (None, None) => {
+                    bytes.put_u8(ROSTER);
+                    roster.encode(bytes);
+                }
+            },
+            Record::Call { session, number, floor, chosen, audit, verdict } => {
+                let position = Position { session: *session, number: *number, floor: *floor };
+                if last.and_then(Position::next) == Some(position) {
+                    bytes.put_u8(NEXT);
+                } else {
+                    bytes.put_u8(CALL);
+                    position.encode(bytes);
+                }
+                *last = Some(position);
+                let mut tag = verdict.tag();
+                tag |= if chosen.is_some() { HAS_ID } else { 0 };
+                tag |= if audit.is_some() { HAS_AUDIT } else { 0 };
+                bytes.put_u8(tag);
+                if let Some(chosen) = chosen {
+                    bytes.put_bytes(chosen.id.as_bytes());
+                    bytes.put_digest(chosen.call);
+                }
+                if let Some(audit) = audit {
+                    bytes.put_bytes(audit);
+                }
+                verdict.encode(bytes)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn decode(
+        reader: &mut Reader<'_>,
+        last: &mut Option<Position>,
+        actions: &mut Together<C::Action>,
+    ) -> Result<Self, BatchError> {
+        Ok(match reader.u8("the kind of a record")? {
+            OPEN => Record::Open(reader.session_id()?),
+            VOID => {
+                let Position { session, number, floor } = Position::decode(reader)?;
+                Record::Void { session, number, floor }
+            }
+            SWEEP => Record::Sweep { sessions_before: elapsed(reader)?, ids_before: elapsed(reader)? },
+            ROSTER => Record::Roster(Roster::decode(reader)?),
+            UPGRADE => Record::Roster(Roster::of_upgrade(Upgrade::decode(reader)?)),
+            ADDENDUM => Record::Roster(Roster::of_addendum(Addendum::decode(reader)?)),
+            kind @ (CALL | NEXT) => {
+                let position = match last.filter(|_| kind == NEXT).and_then(Position::next) {
+                    Some(next) => next,
+                    None if kind == NEXT => {
+                        return Err(CodecError::invalid("a batch", "a call that follows none").into());
+                    }
+                    None => Position::decode(reader)?,
+                };
+                *last = Some(position);
+                let Position { session, number, floor } = position;
+                let tag = reader.u8("the verdict of a call")?;
+                let chosen = if tag & HAS_ID == 0 { None } else { Some(Box::new(chosen_id(reader)?)) };
+                let audit = if tag & HAS_AUDIT == 0 { None } else { Some(reader.bytes("a call's method")?.into()) };
+                let hold = |action| if chosen.is_some() { SharedAction::new(action) } else { actions.hold(action) };
+                let verdict = Verdict::decode(tag & !(HAS_ID | HAS_AUDIT), reader, hold)?;
+                Record::Call { session, number, floor, chosen, audit, verdict }
+            }
+            other => return Err(CodecError::invalid("the kind of a record", other).into()),
+        })
+    }
+}
+
+pub(crate) fn chosen_id(reader: &mut Reader<'_>) -> Result<ChosenId, CodecError> {
+    let id = reader.text("a request id", REQUEST_ID_BYTES_MAX)?.into();
+    Ok(ChosenId { id, call: reader.digest("the call of a request id")? })
+}
+
+/// A call's position in its session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) session: SessionKey,
+    pub(crate) number: CallNumber,
+    pub(crate) floor: CallNumber,
+}
+
+impl Position {
+    /// Returns the position of the following call.
+    fn next(self) -> Option<Position> {
+        Some(Position { number: CallNumber(self.number.0.checked_add(1)?), ..self })
+    }
+
+    fn encode(self, bytes: &mut Vec<u8>) {
+        // The floor is close to the number, so their difference makes a short varint.
+        let below = self.number.0.checked_sub(self.floor.0).expect("a floor is never above the call that carries it");
+        put_varints(bytes, [self.session.0, self.number.0, below]);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Position, CodecError> {
+        let session = SessionKey(reader.varint("a session's key")?);
+        let number = reader.varint("a call's number")?;
+        let below = reader.varint("a session's floor")?;
+        let floor = number.checked_sub(below).ok_or_else(|| CodecError::invalid("a session's floor", below))?;
+        Ok(Position { session, number: CallNumber(number), floor: CallNumber(floor) })
+    }
+}
+
+impl<C: Container> Verdict<C> {
+    /// Encodes the verdict on its own.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be serialized.
+    pub fn to_bytes(&self) -> Result<Vec<u8>, PayloadError> {
+        let mut bytes = vec![self.tag()];
+        self.encode(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Decodes the output of [`to_bytes`](Self::to_bytes).
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a valid verdict for this container.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BatchError> {
+        let mut reader = Reader::new(bytes);
+        let tag = reader.u8("the verdict of a call")?;
+        let verdict = Verdict::decode(tag, &mut reader, SharedAction::new)?;
+        reader.end()?;
+        Ok(verdict)
+    }
+
+    pub(crate) fn tag(&self) -> u8 {
+        match self {
+            Verdict::Action(_) => ACTION,
+            Verdict::Nothing => NOTHING,
+            Verdict::Rejected(_) => REJECTED,
+            Verdict::Failed(_) => FAILED,
+            Verdict::Repeated => REPEATED,
+            Verdict::Conflict => CONFLICT,
+        }
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        match self {
+            Verdict::Action(action) => put_sized(bytes, |bytes| action.encode(bytes)),
+            Verdict::Rejected(rejection) => put_sized(bytes, |bytes| rejection.encode(bytes)),
+            Verdict::Failed(failure) => put_sized(bytes, |bytes| failure.encode(bytes)),
+            Verdict::Nothing | Verdict::Repeated | Verdict::Conflict => Ok(()),
+        }
+    }
+
+    /// `hold` chooses where a decoded action is stored.
+    pub(crate) fn decode(
+        tag: u8,
+        reader: &mut Reader<'_>,
+        hold: impl FnOnce(C::Action) -> SharedAction<C::Action>,
+    ) -> Result<Self, BatchError> {
+        Ok(match tag {
+            ACTION => Verdict::Action(hold(payload(reader, "an action")?)),
+            NOTHING => Verdict::Nothing,
+            REJECTED => Verdict::Rejected(Arc::new(payload(reader, "a rejection")?)),
+            FAILED => Verdict::Failed(Arc::new(payload(reader, "a failure")?)),
+            REPEATED => Verdict::Repeated,
+            CONFLICT => Verdict::Conflict,
+            other => return Err(CodecError::invalid("the verdict of a call", other).into()),
+        })
+    }
+}
+
+fn payload<T: Payload>(reader: &mut Reader<'_>, what: &'static str) -> Result<T, BatchError> {
+    let bytes = take_sized(reader, what)?;
+    T::decode(bytes).map_err(|error| BatchError::Payload { what, error })
+}

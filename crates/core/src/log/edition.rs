@@ -1,0 +1,235 @@
+//! Editions: complete copies of a container's code, stored in the replicated history.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use crate::api::container::{ACTION_BYTES_MAX, Container};
+use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::digest::Digest;
+use crate::base::ids::Index;
+
+/// The maximum size of an edition, which has to fit in one log entry.
+pub const EDITION_BYTES_MAX: usize = ACTION_BYTES_MAX;
+
+/// The maximum size of an upgrade's note, and of its author's name.
+pub const NOTE_BYTES_MAX: usize = 1024;
+
+/// The maximum number of editions that a history remembers. The oldest are forgotten first.
+const EDITIONS_MAX: usize = 1024;
+
+/// Returns the edition of a container that is compiled into the program. It contains only the version.
+pub(crate) fn of_version(version: u32) -> Arc<[u8]> {
+    format!(r#"{{"version":{version}}}"#).into_bytes().into()
+}
+
+/// Parses the output of [`of_version`].
+pub(crate) fn version(edition: &[u8]) -> Option<u32> {
+    let digits = std::str::from_utf8(edition).ok()?.strip_prefix(r#"{"version":"#)?.strip_suffix('}')?;
+    digits.parse().ok()
+}
+
+/// A change of the code that a cluster runs. From the upgrade's index on, the history uses this edition.
+#[derive(Clone)]
+pub struct Upgrade {
+    /// The code, as returned by [`Container::edition`].
+    code: Arc<[u8]>,
+    by: Arc<str>,
+    note: Arc<str>,
+    /// The cached container for `code`, so that the leader's store reuses the one its fork loaded.
+    made: OnceLock<Arc<dyn Any + Send + Sync>>,
+}
+
+impl Upgrade {
+    /// Creates an upgrade to `code`. `by` and `note` record who requested it and why; each is truncated to
+    /// `NOTE_BYTES_MAX`.
+    #[must_use]
+    pub fn new(code: Arc<[u8]>, by: &str, note: &str) -> Upgrade {
+        let cut = |text: &str| Arc::from(&text[..text.floor_char_boundary(NOTE_BYTES_MAX)]);
+        Upgrade { code, by: cut(by), note: cut(note), made: OnceLock::new() }
+    }
+
+    /// The code.
+    #[must_use]
+    pub fn code(&self) -> &Arc<[u8]> {
+        &self.code
+    }
+
+    pub(crate) fn by(&self) -> &Arc<str> {
+        &self.by
+    }
+
+    pub(crate) fn note(&self) -> &Arc<str> {
+        &self.note
+    }
+
+    /// Returns the container for this code. It is loaded through `before` on first use and then cached.
+    ///
+    /// # Errors
+    /// Returns the reason the code cannot be loaded.
+    pub fn container<C: Container>(&self, before: &C) -> Result<Arc<C>, String> {
+        if let Some(Ok(made)) = self.made.get().cloned().map(Arc::downcast::<C>) {
+            return Ok(made);
+        }
+        let made = Arc::new(before.of_edition(&self.code)?);
+        let _ = self.made.set(made.clone());
+        Ok(made)
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_bytes(&self.code);
+        bytes.put_bytes(self.by.as_bytes());
+        bytes.put_bytes(self.note.as_bytes());
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Upgrade, CodecError> {
+        let code = reader.bytes("an edition")?.into();
+        let by = reader.text("who upgraded", NOTE_BYTES_MAX)?.into();
+        let note = reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.into();
+        Ok(Upgrade { code, by, note, made: OnceLock::new() })
+    }
+}
+
+// The `OnceLock` holds a container, which is shared between threads anyway.
+impl std::panic::UnwindSafe for Upgrade {}
+impl std::panic::RefUnwindSafe for Upgrade {}
+
+impl fmt::Debug for Upgrade {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut upgrade = f.debug_struct("Upgrade");
+        upgrade.field("bytes", &self.code.len()).field("by", &self.by).field("note", &self.note).finish_non_exhaustive()
+    }
+}
+
+impl PartialEq for Upgrade {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.code, &self.by, &self.note) == (&other.code, &other.by, &other.note)
+    }
+}
+
+impl Eq for Upgrade {}
+
+/// A past or current edition of a history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Edition {
+    /// The digest of its code.
+    pub code: Digest,
+    /// The version that the code declares.
+    pub version: u32,
+    /// The index from which the edition applies; 0 for the initial edition.
+    pub index: Index,
+    /// The time of the upgrade in milliseconds since 1970; 0 for the initial edition.
+    pub time_ms: u64,
+    /// The author of the upgrade.
+    pub by: Arc<str>,
+    /// The author's note, which may be empty.
+    pub note: Arc<str>,
+    /// Whether the upgrade did more than add to the state, or ran `migrate` for another version. If so, the cluster
+    /// cannot roll back to earlier editions.
+    pub has_converted: bool,
+}
+
+/// The editions that a history remembers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Editions {
+    /// All editions, with the current one last. Empty until the first upgrade.
+    pub(crate) ran: Arc<Vec<Edition>>,
+    /// The code of the previous edition.
+    pub(crate) former: Option<Arc<[u8]>>,
+}
+
+impl Editions {
+    pub(crate) fn add(&mut self, edition: Edition, former: Option<Arc<[u8]>>) {
+        let ran = Arc::make_mut(&mut self.ran);
+        ran.push(edition);
+        ran.drain(..ran.len().saturating_sub(EDITIONS_MAX));
+        self.former = former;
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u8(u8::from(self.former.is_some()));
+        if let Some(former) = &self.former {
+            bytes.put_bytes(former);
+        }
+        bytes.put_varint(self.ran.len() as u64);
+        for Edition { code, version, index, time_ms, by, note, .. } in self.ran.iter() {
+            bytes.put_digest(*code);
+            bytes.put_u32(*version);
+            bytes.put_u64(index.0);
+            bytes.put_u64(*time_ms);
+            bytes.put_bytes(by.as_bytes());
+            bytes.put_bytes(note.as_bytes());
+        }
+        bytes.extend(self.ran.iter().map(|edition| u8::from(edition.has_converted)));
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Editions, CodecError> {
+        let former = reader.flag("the edition before")?.then(|| reader.bytes("the edition before")).transpose()?;
+        let count = reader.count("the editions of a history", 38)?;
+        if count > EDITIONS_MAX {
+            return Err(CodecError::invalid("the editions of a history", count));
+        }
+        let edition = |_| {
+            Ok(Edition {
+                code: reader.digest("an edition's code")?,
+                version: reader.u32("an edition's version")?,
+                index: Index(reader.u64("an edition's index")?),
+                time_ms: reader.u64("an edition's time")?,
+                by: reader.text("who upgraded", NOTE_BYTES_MAX)?.into(),
+                note: reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.into(),
+                has_converted: true,
+            })
+        };
+        let mut ran: Vec<Edition> = (0..count).map(edition).collect::<Result<_, CodecError>>()?;
+        // The flags are optional. Without them, assume that every upgrade converted the state.
+        if reader.left() > 0 {
+            for edition in &mut ran {
+                edition.has_converted = reader.flag("whether an upgrade converted the state")?;
+            }
+        }
+        Ok(Editions { former: former.map(Arc::from), ran: ran.into() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn bytes_are_read_back_and_the_first_are_forgotten() {
+        let upgrade = Upgrade::new([1, 2].into(), "ops", &"ä".repeat(NOTE_BYTES_MAX));
+        assert_eq!(upgrade.note.len(), NOTE_BYTES_MAX);
+        let mut bytes = Vec::new();
+        upgrade.encode(&mut bytes);
+        assert_eq!(Upgrade::decode(&mut Reader::new(&bytes)), Ok(upgrade));
+        let mut editions = Editions::default();
+        for index in 0..EDITIONS_MAX as u64 + 2 {
+            let (by, note) = ("ops".into(), "".into());
+            let edition = Edition {
+                code: Digest(7),
+                version: 1,
+                index: Index(index),
+                time_ms: index,
+                by,
+                note,
+                has_converted: index == 7,
+            };
+            editions.add(edition, (index > 0).then(|| [3].into()));
+        }
+        assert_eq!((editions.ran.len(), editions.ran[0].index), (EDITIONS_MAX, Index(2)));
+        let mut bytes = Vec::new();
+        editions.encode(&mut bytes);
+        assert_eq!(Editions::decode(&mut Reader::new(&bytes)), Ok(editions));
+    }
+
+    proptest! {
+        #[test]
+        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+            let _ = Upgrade::decode(&mut Reader::new(&bytes));
+            let _ = Editions::decode(&mut Reader::new(&bytes));
+        }
+    }
+}

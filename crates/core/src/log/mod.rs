@@ -1,0 +1,7 @@
+//! The contents of log entries.
+
+pub mod batch;
+pub mod edition;
+pub mod level;
+pub mod roster;
+pub mod shared_action;

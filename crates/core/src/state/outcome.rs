@@ -1,0 +1,243 @@
+//! The outcomes of calls, and their compact storage in sessions.
+
+use std::sync::{Arc, LazyLock};
+
+use crate::api::container::Container;
+use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::failure::Failure;
+use crate::base::ids::{CallNumber, Index};
+use crate::base::payload_error::PayloadError;
+use crate::log::batch::{BatchError, Record, Verdict};
+use crate::log::shared_action::SharedAction;
+
+static FORGOTTEN: LazyLock<Arc<Failure>> = LazyLock::new(|| {
+    let message = "the outcome of this request id is no longer remembered".into();
+    Arc::new(Failure { message, at: Some("the table of request ids".into()) })
+});
+
+/// The final result of a call.
+#[derive(Debug)]
+pub enum Outcome<C: Container> {
+    /// The call took effect.
+    Committed {
+        /// The index of its action.
+        index: Index,
+        /// The action.
+        action: SharedAction<C::Action>,
+    },
+    /// The method accepted the call without an action.
+    Nothing {
+        /// The index at which the call was decided.
+        index: Index,
+    },
+    /// The method rejected the call.
+    Rejected {
+        /// The index at which the call was decided.
+        index: Index,
+        /// The reason.
+        rejection: Arc<C::Rejection>,
+    },
+    /// The method or reducer failed.
+    Failed {
+        /// The index at which the call was decided.
+        index: Index,
+        /// The failure.
+        failure: Arc<Failure>,
+    },
+    /// The call was abandoned before it was decided, and will never take effect.
+    Void,
+    /// The request id was already used for a different call.
+    Conflict,
+}
+
+impl<C: Container> Clone for Outcome<C> {
+    fn clone(&self) -> Self {
+        match self {
+            Outcome::Committed { index, action } => Outcome::Committed { index: *index, action: action.clone() },
+            Outcome::Nothing { index } => Outcome::Nothing { index: *index },
+            Outcome::Rejected { index, rejection } => Outcome::Rejected { index: *index, rejection: rejection.clone() },
+            Outcome::Failed { index, failure } => Outcome::Failed { index: *index, failure: failure.clone() },
+            Outcome::Void => Outcome::Void,
+            Outcome::Conflict => Outcome::Conflict,
+        }
+    }
+}
+
+impl<C: Container> Outcome<C> {
+    /// Returns the placeholder for an outcome that is no longer remembered. This enum cannot gain a variant for it.
+    pub(crate) fn forgotten() -> Self {
+        Outcome::Failed { index: Index(0), failure: FORGOTTEN.clone() }
+    }
+
+    /// Returns whether this is a placeholder for the dropped outcome of a repeated call. That call either took effect
+    /// or never will.
+    #[must_use]
+    pub fn is_forgotten(&self) -> bool {
+        matches!(self, Outcome::Failed { index: Index(0), failure } if *failure == *FORGOTTEN)
+    }
+
+    /// Converts a verdict to an outcome. `index` is the index after the call.
+    pub(crate) fn of(verdict: &Verdict<C>, index: Index) -> Self {
+        match verdict {
+            Verdict::Action(action) => Outcome::Committed { index, action: action.clone() },
+            Verdict::Nothing => Outcome::Nothing { index },
+            Verdict::Rejected(rejection) => Outcome::Rejected { index, rejection: rejection.clone() },
+            Verdict::Failed(failure) => Outcome::Failed { index, failure: failure.clone() },
+            Verdict::Repeated => unreachable!("the outcome of a repeated call is that of the one before"),
+            Verdict::Conflict => Outcome::Conflict,
+        }
+    }
+
+    /// Returns the index of the action or, without one, the index at which the call was decided. Returns `None` for
+    /// `Void` and `Conflict`.
+    #[must_use]
+    pub fn index(&self) -> Option<Index> {
+        match self {
+            Outcome::Committed { index, .. }
+            | Outcome::Nothing { index }
+            | Outcome::Rejected { index, .. }
+            | Outcome::Failed { index, .. } => Some(*index),
+            Outcome::Void | Outcome::Conflict => None,
+        }
+    }
+}
+
+/// Consecutive calls of one session, with their outcomes.
+#[derive(Debug)]
+pub(crate) struct Run<C: Container> {
+    pub(crate) first: CallNumber,
+    of: Of<C>,
+}
+
+#[derive(Debug)]
+enum Of<C: Container> {
+    /// A range of one batch's records. Outcomes are built on demand, because most calls arrive in runs and most
+    /// outcomes are never requested.
+    Records {
+        all: Arc<Vec<Record<C>>>,
+        from: usize,
+        count: usize,
+        /// The index before the first record.
+        index: Index,
+    },
+    /// A single outcome.
+    One(Outcome<C>),
+}
+
+impl<C: Container> Clone for Run<C> {
+    fn clone(&self) -> Self {
+        let of = match &self.of {
+            Of::Records { all, from, count, index } => {
+                Of::Records { all: all.clone(), from: *from, count: *count, index: *index }
+            }
+            Of::One(outcome) => Of::One(outcome.clone()),
+        };
+        Run { first: self.first, of }
+    }
+}
+
+impl<C: Container> Run<C> {
+    pub(crate) fn one(number: CallNumber, outcome: Outcome<C>) -> Self {
+        Run { first: number, of: Of::One(outcome) }
+    }
+
+    /// Creates a run of `count` [plain](Record::plain) records starting at `from`. `index` is the index before them.
+    pub(crate) fn records(
+        first: CallNumber,
+        all: Arc<Vec<Record<C>>>,
+        from: usize,
+        count: usize,
+        index: Index,
+    ) -> Self {
+        Run { first, of: Of::Records { all, from, count, index } }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        match &self.of {
+            Of::Records { count, .. } => *count,
+            Of::One(_) => 1,
+        }
+    }
+
+    /// Returns the call number after the last one in the run.
+    pub(crate) fn end(&self) -> CallNumber {
+        CallNumber(self.first.0 + self.len() as u64)
+    }
+
+    /// Returns the outcome of a call in the run.
+    pub(crate) fn find(&self, number: CallNumber) -> Outcome<C> {
+        match &self.of {
+            Of::One(outcome) => outcome.clone(),
+            Of::Records { all, from, index, .. } => {
+                let at = from + (number.0 - self.first.0) as usize;
+                let actions = all[*from..=at].iter().filter(|record| record.is_action()).count();
+                outcome(&all[at], Index(index.0 + actions as u64))
+            }
+        }
+    }
+
+    /// Iterates over the call numbers and outcomes in order.
+    pub(crate) fn outcomes(&self) -> impl Iterator<Item = (CallNumber, Outcome<C>)> {
+        let (one, records, mut index) = match &self.of {
+            Of::One(outcome) => (Some(outcome.clone()), &[][..], Index::default()),
+            Of::Records { all, from, count, index } => (None, &all[*from..from + count], *index),
+        };
+        let records = records.iter().map(move |record| {
+            if record.is_action() {
+                index = index.next();
+            }
+            outcome(record, index)
+        });
+        (self.first.0..).map(CallNumber).zip(one.into_iter().chain(records))
+    }
+}
+
+/// Returns the outcome of a plain record. `index` is the index after it.
+fn outcome<C: Container>(record: &Record<C>, index: Index) -> Outcome<C> {
+    match record {
+        Record::Call { verdict, .. } => Outcome::of(verdict, index),
+        _ => Outcome::Void,
+    }
+}
+
+const VOID: u8 = 0x10;
+
+impl<C: Container> Outcome<C> {
+    /// Returns the verdict and index of this outcome, or `None` for a void.
+    fn verdict(&self) -> Option<(Verdict<C>, Index)> {
+        Some(match self {
+            Outcome::Committed { index, action } => (Verdict::Action(action.clone()), *index),
+            Outcome::Nothing { index } => (Verdict::Nothing, *index),
+            Outcome::Rejected { index, rejection } => (Verdict::Rejected(rejection.clone()), *index),
+            Outcome::Failed { index, failure } => (Verdict::Failed(failure.clone()), *index),
+            Outcome::Conflict => (Verdict::Conflict, Index(0)),
+            Outcome::Void => return None,
+        })
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let Some((verdict, index)) = self.verdict() else {
+            bytes.put_u8(VOID);
+            return Ok(());
+        };
+        bytes.put_u8(verdict.tag());
+        bytes.put_varint(index.0);
+        verdict.encode(bytes)
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, BatchError> {
+        let tag = reader.u8("the kind of an outcome")?;
+        if tag == VOID {
+            return Ok(Outcome::Void);
+        }
+        let index = Index(reader.varint("the index of an outcome")?);
+        Ok(match Verdict::<C>::decode(tag, reader, SharedAction::new)? {
+            Verdict::Action(action) => Outcome::Committed { index, action },
+            Verdict::Nothing => Outcome::Nothing { index },
+            Verdict::Rejected(rejection) => Outcome::Rejected { index, rejection },
+            Verdict::Failed(failure) => Outcome::Failed { index, failure },
+            Verdict::Conflict => Outcome::Conflict,
+            Verdict::Repeated => return Err(CodecError::invalid("the kind of an outcome", tag).into()),
+        })
+    }
+}

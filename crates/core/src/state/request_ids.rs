@@ -1,0 +1,197 @@
+//! The table of request ids that callers chose, with the outcomes of their calls.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::container::Container;
+use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::digest::Digest;
+use crate::base::ids::NumberedCall;
+use crate::base::payload_error::PayloadError;
+use crate::log::batch::{BatchError, ChosenId, chosen_id, elapsed, put_elapsed};
+use crate::state::outcome::Outcome;
+
+/// The fingerprint that matches every call.
+const ANY_CALL: Digest = Digest(0);
+
+/// Outcomes up to this size are kept for as long as their ids. The number of ids is limited.
+const SMALL_BYTES_MAX: usize = 128;
+
+/// The maximum total size of remembered outcomes over 128 bytes. Beyond it, the oldest are dropped. Their ids are kept,
+/// so their calls never run again.
+pub const OUTCOME_BYTES_MAX: usize = 32 << 20;
+
+/// Returns whether a call is the one that an id was remembered for.
+pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
+    known == ANY_CALL || known == call
+}
+
+#[derive(Debug)]
+struct Entry<C: Container> {
+    call: Digest,
+    outcome: Outcome<C>,
+    /// Its key in `order` and `large`.
+    position: u64,
+}
+
+impl<C: Container> Clone for Entry<C> {
+    fn clone(&self) -> Self {
+        Entry { outcome: self.outcome.clone(), ..*self }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct ChosenIds<C: Container> {
+    entries: BTreeMap<Arc<str>, Entry<C>>,
+    /// The ids in decision order, each with the time of its decision.
+    order: BTreeMap<u64, (Duration, Arc<str>)>,
+    /// The sizes of the outcomes above [`SMALL_BYTES_MAX`], and their sum.
+    large: BTreeMap<u64, usize>,
+    large_bytes: usize,
+    /// No id that was decided later than this has expired.
+    pub(crate) forgotten: Duration,
+    /// Whether the rules of format level 3 apply: numbered calls, and [`OUTCOME_BYTES_MAX`].
+    pub(crate) is_bounded: bool,
+}
+
+impl<C: Container> Clone for ChosenIds<C> {
+    fn clone(&self) -> Self {
+        ChosenIds { entries: self.entries.clone(), order: self.order.clone(), large: self.large.clone(), ..*self }
+    }
+}
+
+impl<C: Container> Default for ChosenIds<C> {
+    fn default() -> Self {
+        let (entries, order, large) = Default::default();
+        ChosenIds { entries, order, large, large_bytes: 0, forgotten: Duration::ZERO, is_bounded: false }
+    }
+}
+
+impl<C: Container> ChosenIds<C> {
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns when the oldest id was decided.
+    pub(crate) fn oldest(&self) -> Option<Duration> {
+        self.order.first_key_value().map(|(_, (decided, _))| *decided)
+    }
+
+    /// Returns the fingerprint and outcome of an id. A numbered call counts as decided once its client has made a later
+    /// one.
+    pub(crate) fn find(&self, id: &str) -> Option<(Digest, Outcome<C>)> {
+        match self.entries.get(id) {
+            Some(entry) => Some((entry.call, entry.outcome.clone())),
+            None => self.has_later(&self.entries, id).then(|| (ANY_CALL, Outcome::forgotten())),
+        }
+    }
+
+    /// Returns the fingerprint that [`find`](Self::find) will return once the ids in `added` are inserted.
+    pub(crate) fn call_after(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> Option<Digest> {
+        if self.has_later(added, id) {
+            return Some(ANY_CALL);
+        }
+        if let Some(call) = added.get(id) {
+            return Some(*call);
+        }
+        self.find(id).map(|(call, _)| call)
+    }
+
+    fn prefix<'a>(&self, id: &'a str) -> Option<&'a str> {
+        NumberedCall::prefix(id).filter(|_| self.is_bounded)
+    }
+
+    /// Returns whether `ids` has a higher number of the same client.
+    fn has_later<V>(&self, ids: &BTreeMap<Arc<str>, V>, id: &str) -> bool {
+        self.prefix(id).is_some_and(|prefix| {
+            let later = ids.range::<str, _>((Excluded(id), Unbounded)).map(|(later, _)| later);
+            later.take_while(|later| later.starts_with(prefix)).any(|later| NumberedCall::prefix(later).is_some())
+        })
+    }
+
+    /// Returns a remembered id with a lower number of the same client.
+    fn earlier(&self, id: &str) -> Option<&Arc<str>> {
+        let mut earlier = self.entries.range::<str, _>((Included(self.prefix(id)?), Excluded(id))).map(|(id, _)| id);
+        earlier.find(|earlier| NumberedCall::prefix(earlier).is_some())
+    }
+
+    /// Returns whether this id would replace an entry instead of growing the table.
+    pub(crate) fn replaces_one(&self, id: &str) -> bool {
+        self.earlier(id).is_some()
+    }
+
+    /// Remembers an id that [`find`](Self::find) does not know.
+    pub(crate) fn insert(&mut self, chosen: &ChosenId, outcome: Outcome<C>, now: Duration) {
+        while let Some(earlier) = self.earlier(&chosen.id).cloned() {
+            self.remove(&earlier);
+        }
+        let mut bytes = Vec::new();
+        // An outcome that cannot be serialized stops the leader before its batch is proposed.
+        let _ = outcome.encode(&mut bytes);
+        self.push(chosen, outcome, bytes.len(), now);
+        while self.is_bounded
+            && self.large_bytes > OUTCOME_BYTES_MAX
+            && let Some((position, bytes)) = self.large.pop_first()
+        {
+            self.large_bytes -= bytes;
+            self.entries.get_mut(&self.order[&position].1).expect("each ordered id has an entry").outcome =
+                Outcome::forgotten();
+        }
+    }
+
+    fn push(&mut self, ChosenId { id, call }: &ChosenId, outcome: Outcome<C>, bytes: usize, decided: Duration) {
+        let position = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.order.insert(position, (decided, id.clone()));
+        self.entries.insert(id.clone(), Entry { call: *call, outcome, position });
+        if bytes > SMALL_BYTES_MAX {
+            self.large.insert(position, bytes);
+            self.large_bytes += bytes;
+        }
+    }
+
+    fn remove(&mut self, id: &str) {
+        let Entry { position, .. } = self.entries.remove(id).expect("each ordered id has an entry");
+        self.order.remove(&position);
+        self.large_bytes -= self.large.remove(&position).unwrap_or(0);
+    }
+
+    /// Forgets the ids that were decided before this time.
+    pub(crate) fn expire(&mut self, before: Duration) {
+        while let Some((decided, id)) = self.order.values().next().filter(|(decided, _)| *decided < before).cloned() {
+            self.forgotten = self.forgotten.max(decided);
+            self.remove(&id);
+        }
+    }
+
+    /// Makes each remembered id match every call, because another edition may encode the same call differently.
+    pub(crate) fn trust_ids(&mut self) {
+        self.entries.values_mut().for_each(|entry| entry.call = ANY_CALL);
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        bytes.put_varint(self.order.len() as u64);
+        for (decided, id) in self.order.values() {
+            let Entry { call, outcome, .. } = &self.entries[id];
+            bytes.put_bytes(id.as_bytes());
+            bytes.put_digest(*call);
+            put_elapsed(bytes, *decided);
+            outcome.encode(bytes)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, BatchError> {
+        let mut ids = ChosenIds::default();
+        for _ in 0..reader.count("the chosen request ids", 8)? {
+            let (chosen, decided, left) = (chosen_id(reader)?, elapsed(reader)?, reader.left());
+            if ids.entries.contains_key(&chosen.id) {
+                return Err(CodecError::invalid("the chosen request ids", format!("{:?} twice", chosen.id)).into());
+            }
+            let outcome = Outcome::decode(reader)?;
+            ids.push(&chosen, outcome, left - reader.left(), decided);
+        }
+        Ok(ids)
+    }
+}

@@ -1,0 +1,332 @@
+//! The snapshot format: saving and restoring a store.
+//!
+//! ```text
+//! layout u8  version u32  code u128  generation u64  index u64     what it says of itself
+//! length u64  head  time u64  elapsed u64  sessions  roster        the table, of so many bytes; in layouts 5 and 7 it ends with
+//!   code  editions                                                what the history runs, and ran
+//!   level u8  forgotten u64  settled files                         and in layouts 6 and 7 with these
+//! state                                                            as the container writes it, up to
+//! digest u128                                                      that of the state
+//! ```
+//!
+//! The state comes last, followed only by its digest, so that it can be written and read as a stream.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::container::Container;
+use crate::base::bugs::{self, Bug};
+use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::context::Stamps;
+use crate::base::digest::Digest;
+use crate::base::ids::Index;
+use crate::base::panics;
+use crate::base::payload_error::PayloadError;
+use crate::log::batch::BatchError;
+use crate::log::edition::Editions;
+use crate::log::level::{FORMAT_LEVEL_MIN, SettledFiles, read_level};
+use crate::log::roster::Roster;
+use crate::state::session::Sessions;
+use crate::state::store::{Code, GENERATION_MAX, Halt, Store};
+use crate::value::message_pack::Outline;
+use crate::value::payload::Payload;
+
+/// The version of the layout. Layout 3 has no list of expired sessions.
+const LAYOUT: u8 = 4;
+
+/// Layout 4 with the code that the history runs. Releases without support for editions reject it.
+const WITH_CODE: u8 = 5;
+
+/// Layouts 4 and 5 with a format level.
+const WITH_LEVEL: u8 = 6;
+const WITH_CODE_AND_LEVEL: u8 = 7;
+
+/// The size of the header, including the length of the table.
+const BEGIN_BYTES: usize = 1 + 4 + DIGEST_BYTES + 8 + 8 + 8;
+
+const DIGEST_BYTES: usize = 16;
+
+/// The metadata in a snapshot's header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origins {
+    /// The version of the container that wrote the snapshot.
+    pub version: u32,
+    /// The digest of that container's code.
+    pub code: Digest,
+    /// The index of the saved state.
+    pub index: Index,
+}
+
+/// An error from restoring a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// Reading the input failed.
+    #[error("a snapshot cannot be read: {0}")]
+    Input(String),
+    /// The bytes do not follow a known layout.
+    #[error("a snapshot has an unknown layout: {0}")]
+    Layout(#[from] CodecError),
+    /// A value in the snapshot cannot be decoded.
+    #[error("a snapshot cannot be read: {0}")]
+    Payload(#[from] BatchError),
+    /// The snapshot belongs to a different container, or the restored state differs from the saved one.
+    #[error("a snapshot cannot be used: {0}")]
+    Halt(#[from] Halt),
+}
+
+impl<C: Container> Store<C> {
+    /// Encodes the whole store as a snapshot. This includes the head, without which a restored node would skip all
+    /// later batches.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be serialized.
+    pub fn save(&self) -> Result<Vec<u8>, PayloadError> {
+        let mut bytes = Vec::new();
+        self.save_to(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Like `save`, but streams the snapshot to `output`.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be serialized or writing to `output` fails.
+    pub fn save_to(&self, output: &mut dyn Write) -> Result<(), PayloadError> {
+        let mut table = Vec::new();
+        table.put_batch_id(self.head);
+        table.put_u64(self.stamps.time_ms);
+        crate::log::batch::put_elapsed(&mut table, self.stamps.elapsed);
+        let lost = bugs::is(Bug::SessionsLostInSnapshot).then(Sessions::default);
+        lost.as_ref().unwrap_or(&self.sessions).encode(&mut table)?;
+        self.roster.encode(&mut table);
+        let carried = self.carried();
+        // If the code is compiled into the program, the snapshot lists the editions but carries no code.
+        let has_editions = carried.is_some() || !self.editions.ran.is_empty();
+        if has_editions {
+            self.write_editions(carried.as_deref().unwrap_or_default(), &mut table);
+        }
+        let has_level = self.level > FORMAT_LEVEL_MIN;
+        if has_level {
+            table.put_u8(self.level);
+            crate::log::batch::put_elapsed(&mut table, self.sessions.chosen.forgotten);
+            self.settled.encode(&mut table);
+        }
+        let mut begin = Vec::with_capacity(BEGIN_BYTES);
+        begin.put_u8(match (has_editions, has_level) {
+            (false, false) => LAYOUT,
+            (true, false) => WITH_CODE,
+            (false, true) => WITH_LEVEL,
+            (true, true) => WITH_CODE_AND_LEVEL,
+        });
+        begin.put_u32(self.container.version());
+        begin.put_digest(self.code);
+        begin.put_u64(self.generation);
+        begin.put_u64(self.index.0);
+        begin.put_u64(table.len() as u64);
+        output.write_all(&begin).and_then(|()| output.write_all(&table)).map_err(PayloadError::new)?;
+        drop(table);
+        let digest = self.container.save(&self.state, output)?;
+        output.write_all(&digest.0.to_le_bytes()).map_err(PayloadError::new)
+    }
+
+    /// Restores a store from the output of [`save`](Self::save).
+    ///
+    /// # Errors
+    /// Fails if the bytes are damaged, have another layout or version, or do not reproduce the saved state.
+    pub fn restore(container: Arc<C>, bytes: &[u8]) -> Result<Self, RestoreError> {
+        Self::restore_by(container, bytes, Code::Same)
+    }
+
+    /// Like `restore`, for a snapshot that other code may have saved. With `Code::Changed` the digest is not compared,
+    /// because the same state has a different digest in a different shape. The caller must then ensure the integrity of
+    /// the bytes.
+    ///
+    /// # Errors
+    /// Fails if the bytes are damaged, have another layout, or contain values that this container cannot decode.
+    pub fn restore_by(container: Arc<C>, mut bytes: &[u8], code: Code) -> Result<Self, RestoreError> {
+        let length = bytes.len() as u64;
+        Self::restore_from(container, &mut bytes, length, code)
+    }
+
+    /// Like `restore_by`, but reads from a stream of `length` bytes in total.
+    ///
+    /// # Errors
+    /// As [`restore_by`](Self::restore_by), or when `input` cannot be read.
+    pub fn restore_from(
+        container: Arc<C>,
+        input: &mut dyn Read,
+        length: u64,
+        code: Code,
+    ) -> Result<Self, RestoreError> {
+        let begin = read(input, (BEGIN_BYTES as u64).min(length))?;
+        let mut reader = Reader::new(&begin);
+        let (layout, Origins { version, code: came, index }, generation) = origins(&mut reader)?;
+        let check = |container: &C| Halt::check_code(container, version, came);
+        let maker = match Halt::maker(&*container, version, came) {
+            Ok(earlier) => Ok(earlier.map_or_else(|| container.clone(), Arc::new)),
+            Err(halt) if code == Code::Same && !carries_code(&begin) => return Err(halt.into()),
+            Err(halt) => Err(halt),
+        };
+        let table_length = reader.u64("the length of a table")?;
+        let behind = length - BEGIN_BYTES as u64;
+        let state_length = behind.checked_sub(table_length).and_then(|left| left.checked_sub(DIGEST_BYTES as u64));
+        let state_length = state_length.ok_or_else(|| CodecError::invalid("the length of a table", table_length))?;
+
+        let table = read(input, table_length)?;
+        let mut reader = Reader::new(&table);
+        let head = reader.batch_id()?;
+        let time_ms = reader.u64("the time of a snapshot")?;
+        let elapsed: Duration = crate::log::batch::elapsed(&mut reader)?;
+        let sessions = Sessions::decode(&mut reader, elapsed, layout >= LAYOUT);
+        // Another version may have other action types, so report the mismatch instead of the decoding error.
+        let mut sessions = sessions.map_err(|error| match &maker {
+            Err(halt) if code == Code::Same => RestoreError::Halt(halt.clone()),
+            _ => error.into(),
+        })?;
+        let roster = Roster::decode(&mut reader)?;
+        let (carried, editions) = match carries_code(&begin) {
+            true => Store::<C>::read_editions(&mut reader)?,
+            false => ([].into(), Editions::default()),
+        };
+        let (mut level, mut settled) = (FORMAT_LEVEL_MIN, SettledFiles::default());
+        if layout >= WITH_LEVEL {
+            level = read_level(&mut reader)?;
+            sessions.chosen.forgotten = crate::log::batch::elapsed(&mut reader)?;
+            settled = SettledFiles::decode(&mut reader)?;
+        }
+        reader.end()?;
+        drop(table);
+        let maker = match maker {
+            Ok(maker) => maker,
+            Err(_) if code == Code::Changed => container.clone(),
+            Err(halt) if carried.is_empty() => return Err(halt.into()),
+            // Use the code in the snapshot, regardless of the code this node was started with.
+            Err(halt) => match C::of_edition(&container, &carried) {
+                Ok(made) => Arc::new(made),
+                Err(_) if container.edition().is_none() => return Err(halt.into()),
+                Err(why) => {
+                    return Err(BatchError::Payload { what: "an edition", error: PayloadError::new(why) }.into());
+                }
+            },
+        };
+        if code == Code::Same {
+            check(&maker)?;
+        }
+
+        let mut state =
+            Digested { input: Read::take(&mut *input, state_length), outline: Outline::default(), failed: false };
+        let restored = maker.restore(&mut state);
+        let (unread, saved) = (state.input.limit(), state.digest());
+        let unreadable = |error| BatchError::Payload { what: "a state", error };
+        let mut restored = restored.map_err(unreadable)?;
+        if unread > 0 {
+            return Err(CodecError::invalid("bytes that follow the state of a snapshot", unread).into());
+        }
+        let came_with = Reader::new(&read(input, DIGEST_BYTES as u64)?).digest("the digest of a snapshot")?;
+        let container = if code == Code::Same { maker } else { container };
+        let known_by = if code == Code::Same { came } else { container.code() };
+        if check(&container).is_err() {
+            let migrated = panics::caught("migrate", || container.migrate(version, &mut restored));
+            migrated.map_err(|failure| unreadable(PayloadError::new(failure)))?;
+        }
+        let stamps = Stamps { time_ms, elapsed };
+        let mut store = Store {
+            container,
+            state: Arc::new(restored),
+            index,
+            head,
+            stamps,
+            sessions,
+            roster,
+            generation,
+            code: known_by,
+            reshaped: false,
+            editions: if code == Code::Same { editions } else { Editions::default() },
+            level,
+            settled,
+        };
+        store.raise(level);
+        let is = store.digest()?;
+        if code == Code::Same && is != came_with {
+            // Accept the mismatch only if the bytes are intact and the new digest is stable. The state was then merely
+            // read into a different shape.
+            if saved != Some(came_with) || store.digest_read_back()? != is {
+                return Err(RestoreError::Halt(Halt::Diverged { index, came: came_with, is }));
+            }
+            store.reshaped = true;
+        }
+        Ok(store)
+    }
+
+    /// Returns the digest of the state after a round trip through `save` and `restore`.
+    fn digest_read_back(&self) -> Result<Digest, RestoreError> {
+        let mut bytes = Vec::new();
+        let again = self.container.save(&self.state, &mut bytes).and_then(|_| self.container.restore(&mut &*bytes));
+        let digest = again.and_then(|state| state.digest());
+        digest.map_err(|error| Halt::Digest { index: self.index, error }.into())
+    }
+}
+
+impl Origins {
+    /// Decodes only the header of a snapshot.
+    ///
+    /// # Errors
+    /// Fails if the bytes are too short or have an unknown layout.
+    pub fn of_snapshot(bytes: &[u8]) -> Result<Origins, RestoreError> {
+        Ok(origins(&mut Reader::new(bytes))?.1)
+    }
+}
+
+/// Returns whether a snapshot's layout includes the container's code.
+#[must_use]
+pub fn carries_code(bytes: &[u8]) -> bool {
+    matches!(bytes.first(), Some(&(WITH_CODE | WITH_CODE_AND_LEVEL)))
+}
+
+/// A reader that computes the digest of a state's bytes as they are read.
+struct Digested<R> {
+    input: R,
+    outline: Outline,
+    /// The bytes are not MessagePack, because the container uses its own format.
+    failed: bool,
+}
+
+impl<R> Digested<R> {
+    fn digest(&self) -> Option<Digest> {
+        self.outline.end().ok().filter(|_| !self.failed)
+    }
+}
+
+impl<R: Read> Read for Digested<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read = self.input.read(into)?;
+        self.failed = self.failed || self.outline.follow(&into[..read]).is_err();
+        Ok(read)
+    }
+}
+
+/// Reads `length` bytes, or fewer if the input ends first.
+fn read(input: &mut dyn Read, length: u64) -> Result<Vec<u8>, RestoreError> {
+    let mut bytes = Vec::new();
+    let failed = |error: io::Error| RestoreError::Input(error.to_string());
+    Read::take(input, length).read_to_end(&mut bytes).map_err(failed)?;
+    Ok(bytes)
+}
+
+/// Decodes a snapshot's layout, metadata and generation.
+fn origins(reader: &mut Reader<'_>) -> Result<(u8, Origins, u64), CodecError> {
+    let layout = match reader.u8("the layout of a snapshot")? {
+        layout @ 3..=WITH_CODE_AND_LEVEL => layout,
+        other => return Err(CodecError::invalid("the layout of a snapshot", other)),
+    };
+    let (version, code) = (reader.u32("the container's version")?, reader.digest("the container's code")?);
+    let generation = match reader.u64("the generation of a snapshot")? {
+        generation if generation <= GENERATION_MAX => generation,
+        generation => return Err(CodecError::invalid("the generation of a snapshot", generation)),
+    };
+    let index = match reader.u64("the index of a snapshot")? {
+        index if index >> 63 == 0 => Index(index),
+        index => return Err(CodecError::invalid("the index of a snapshot", index)),
+    };
+    Ok((layout, Origins { version, code, index }, generation))
+}

@@ -1,0 +1,716 @@
+//! The committed state that every node holds, and the application of batches to it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::api::container::{BatchContext, Container, Reduction};
+use crate::base::bugs::{self, Bug};
+use crate::base::context::{Origin, Stamps};
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::ids::{BatchId, CallNumber, Index, NodeName, SessionId, SessionKey};
+use crate::base::payload_error::PayloadError;
+use crate::base::random::{self, RandomKey};
+use crate::log::batch::{Batch, Record, Verdict};
+use crate::log::edition::Editions;
+use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, SettledFiles};
+use crate::log::roster::Roster;
+use crate::log::shared_action::SharedAction;
+use crate::state::outcome::{Outcome, Run};
+use crate::state::session::{Corrupt, Sessions};
+use crate::value::payload::Payload;
+
+/// The largest generation: the largest integer that is safe in every language, including JavaScript.
+pub const GENERATION_MAX: u64 = (1 << 53) - 1;
+
+/// One in this many batches is reduced even though its result is known: see [`Store::apply_made`].
+const REDUCED_AGAIN: u64 = 16;
+
+/// Specifies which code may have produced the batches and snapshots that a store accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Code {
+    /// Accept only the container's own version and code, as a running cluster does.
+    #[default]
+    Same,
+    /// Accept any code, in order to continue with a different container. The saved state is loaded and later actions
+    /// are reduced by the new code, even if the results differ from the original ones. Use this only to start a new
+    /// history: within a cluster, it would make nodes diverge.
+    Changed,
+}
+
+/// The committed state, its index, and the session table.
+pub struct Store<C: Container> {
+    pub(crate) container: Arc<C>,
+    pub(crate) state: Arc<C::State>,
+    pub(crate) index: Index,
+    /// The last applied batch. Only a batch that names it as its predecessor can be applied next.
+    pub(crate) head: BatchId,
+    pub(crate) stamps: Stamps,
+    pub(crate) sessions: Sessions<C>,
+    pub(crate) roster: Roster,
+    /// See [`Store::generation`].
+    pub(crate) generation: u64,
+    /// The digest that identifies the container's code in this history: the current one or an
+    /// [earlier one](Container::earlier_codes). Nodes of the release that wrote the history know no other, so new
+    /// batches and snapshots keep using it.
+    pub(crate) code: Digest,
+    /// See [`Store::is_reshaped`].
+    pub(crate) reshaped: bool,
+    /// See [`Store::editions`].
+    pub(crate) editions: Editions,
+    pub(crate) level: u8,
+    pub(crate) settled: SettledFiles,
+}
+
+impl<C: Container> Clone for Store<C> {
+    fn clone(&self) -> Self {
+        Store {
+            container: self.container.clone(),
+            state: self.state.clone(),
+            sessions: self.sessions.clone(),
+            roster: self.roster.clone(),
+            editions: self.editions.clone(),
+            settled: self.settled.clone(),
+            ..*self
+        }
+    }
+}
+
+/// A committed action, with everything needed to reduce it again.
+#[derive(Debug)]
+pub struct Committed<C: Container> {
+    /// The action's index.
+    pub index: Index,
+    /// The action.
+    pub action: SharedAction<C::Action>,
+    number: CallNumber,
+    nth: usize,
+    shared: Arc<Shared>,
+}
+
+/// Data shared by one session's actions in a batch.
+#[derive(Debug)]
+struct Shared {
+    session: SessionId,
+    batch: BatchContext,
+    key: Option<RandomKey>,
+}
+
+impl Shared {
+    fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
+        random::scope(self.batch.seed, self.key, || work(&self.batch))
+    }
+}
+
+impl<C: Container> Clone for Committed<C> {
+    fn clone(&self) -> Self {
+        Committed { action: self.action.clone(), shared: self.shared.clone(), ..*self }
+    }
+}
+
+impl<C: Container> Committed<C> {
+    /// Returns the session and number of the call.
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        Origin { session: self.shared.session.clone(), number: self.number }
+    }
+
+    /// The node on which its method was performed.
+    #[must_use]
+    pub fn node(&self) -> &NodeName {
+        &self.shared.session.node
+    }
+
+    /// Returns the timestamps of the action's batch.
+    #[must_use]
+    pub fn stamps(&self) -> Stamps {
+        self.shared.batch.stamps
+    }
+
+    /// Applies the action to a state, as the store did.
+    ///
+    /// # Errors
+    /// Fails if the reducer fails. It succeeded in the store, so it is not deterministic.
+    pub fn reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
+        self.shared.with_context(|batch| container.reduce_batch(state, batch, &[self.reduction()]))
+    }
+
+    /// Applies the action using different code than produced it: see [`Container::try_reduce`].
+    ///
+    /// # Errors
+    /// Fails if that reducer fails or reaches a limit.
+    pub fn try_reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
+        self.shared.with_context(|batch| container.try_reduce(state, batch, &self.reduction()))
+    }
+
+    fn reduction(&self) -> Reduction<'_, C::Action> {
+        let Committed { index, action, number, nth, shared } = self;
+        Reduction { action: &**action, index: *index, nth: *nth, session: &shared.session, number: *number }
+    }
+}
+
+/// The result of applying a batch.
+#[derive(Debug)]
+pub enum Applied<C: Container> {
+    /// The batch was decided on a different state, so every node skips it entirely.
+    Skipped,
+    /// The batch took effect.
+    Changes(Changes<C>),
+}
+
+/// An error that forces a node to stop. These errors are never skipped.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Halt {
+    /// The batch comes from a different version of the container.
+    #[error(
+        "got a batch of version {came} of the container, but this node has version {is}: start it with the version \
+         that the cluster runs"
+    )]
+    Version {
+        /// The batch's version.
+        came: u32,
+        /// This node's version.
+        is: u32,
+    },
+    /// The batch was produced by different code.
+    #[error("got a batch made by code {came}, but this node runs code {is}: start it with the same source")]
+    Code {
+        /// The batch's code digest.
+        came: Digest,
+        /// This node's code digest.
+        is: Digest,
+    },
+    /// The state's digest differs from the expected one.
+    #[error(
+        "at index {index} the state here has digest {is}, but it should be {came}: a reducer is not deterministic, or \
+         memory is damaged"
+    )]
+    Diverged {
+        /// The index of the state.
+        index: Index,
+        /// The expected digest: the majority's, or the one stored in a snapshot.
+        came: Digest,
+        /// This node's digest.
+        is: Digest,
+    },
+    /// The voters' states differ, and none has a majority.
+    #[error(
+        "at index {index} the state here has digest {is}, the other voters' digests differ, and no digest has a \
+         majority: a reducer is not deterministic, or there is a HashSet in the state. Start a new cluster from the \
+         correct state (recover)"
+    )]
+    Divided {
+        /// The index of the state.
+        index: Index,
+        /// This node's digest.
+        is: Digest,
+    },
+    /// The reducer failed on an action that succeeded on the leader.
+    #[error(
+        "the reducer failed after index {index} on actions that passed on the leader, so it is not deterministic: {failure}"
+    )]
+    Reducer {
+        /// The index before the batch.
+        index: Index,
+        /// The reducer's failure.
+        failure: Failure,
+    },
+    /// The batch contradicts the session table.
+    #[error(transparent)]
+    Corrupt(#[from] Corrupt),
+    /// The state's digest could not be computed.
+    #[error("the state at index {index} cannot be written, so it has no digest: {error}")]
+    Digest {
+        /// The index of the state.
+        index: Index,
+        /// The serialization error.
+        error: PayloadError,
+    },
+}
+
+impl Halt {
+    /// Returns whether the error is a version or code mismatch, which means that the container was changed.
+    #[must_use]
+    pub fn is_other_code(&self) -> bool {
+        matches!(self, Halt::Version { .. } | Halt::Code { .. })
+    }
+
+    /// Checks that a version and code digest match the container's.
+    ///
+    /// # Errors
+    /// Returns `Halt::Version` or `Halt::Code` on a mismatch.
+    pub fn check_code<C: Container>(container: &C, version: u32, code: Digest) -> Result<(), Halt> {
+        let (is, came) = (container.version(), version);
+        if is != came {
+            return Err(Halt::Version { came, is });
+        }
+        let (is, came) = (container.code(), code);
+        if is == came || container.earlier_codes().contains(&came) {
+            return Ok(());
+        }
+        Err(Halt::Code { came, is })
+    }
+
+    /// Finds the container with this version and code. Returns `None` for `container` itself, or the program's
+    /// [other version](Container::other_version).
+    ///
+    /// # Errors
+    /// As [`check_code`](Self::check_code), if neither matches.
+    pub fn maker<C: Container>(container: &C, version: u32, code: Digest) -> Result<Option<C>, Halt> {
+        match container.for_history(version, code) {
+            Some(other) => Ok(Some(other)),
+            None => Halt::check_code(container, version, code).map(|()| None),
+        }
+    }
+}
+
+/// The actions of an applied batch. They are extracted lazily from its records, because usually no subscriber needs
+/// them.
+#[derive(Debug)]
+pub struct Changes<C: Container> {
+    records: Arc<Vec<Record<C>>>,
+    /// The index before the first action.
+    base: Index,
+    /// The index of the last action.
+    last: Index,
+    /// The shared data of each session that has an action in the batch.
+    shared: BTreeMap<SessionKey, Arc<Shared>>,
+}
+
+/// An action borrowed from its record.
+struct Change<'a, C: Container> {
+    action: &'a SharedAction<C::Action>,
+    index: Index,
+    nth: usize,
+    number: CallNumber,
+    shared: &'a Arc<Shared>,
+}
+
+impl<'a, C: Container> Change<'a, C> {
+    fn reduction(self) -> Reduction<'a, C::Action> {
+        let Change { action, index, nth, number, shared } = self;
+        Reduction { action, index, nth, session: &shared.session, number }
+    }
+
+    fn committed(self) -> Committed<C> {
+        let Change { action, index, nth, number, shared } = self;
+        Committed { index, action: action.clone(), number, nth, shared: shared.clone() }
+    }
+}
+
+impl<C: Container> Changes<C> {
+    pub(crate) fn of_upgrade(records: Arc<Vec<Record<C>>>, base: Index, last: Index) -> Self {
+        Changes { records, base, last, shared: BTreeMap::new() }
+    }
+
+    /// Returns whether the batch was an upgrade to another edition. No action leads from the old state to the new one.
+    #[must_use]
+    pub fn is_upgrade(&self) -> bool {
+        self.shared.is_empty() && !self.is_empty()
+    }
+
+    /// Returns the number of actions.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        (self.last.0 - self.base.0) as usize
+    }
+
+    /// Returns whether there are no actions.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.last == self.base
+    }
+
+    /// Returns the index of the last action, or the index before the batch if there are none.
+    #[must_use]
+    pub fn last(&self) -> Index {
+        self.last
+    }
+
+    /// Iterates over the actions in order.
+    pub fn iter(&self) -> impl Iterator<Item = Committed<C>> {
+        self.after(self.base)
+    }
+
+    /// Iterates over the actions with an index greater than `last`.
+    pub fn after(&self, last: Index) -> impl Iterator<Item = Committed<C>> {
+        let skipped = last.0.saturating_sub(self.base.0) as usize;
+        self.changes().skip(skipped).map(Change::committed)
+    }
+
+    fn changes(&self) -> impl Iterator<Item = Change<'_, C>> {
+        let (mut index, mut nth) = (self.base, 0);
+        // Cache the lookup: consecutive actions usually belong to the same session.
+        let mut of: Option<(SessionKey, &Arc<Shared>)> = None;
+        self.records.iter().filter_map(move |record| {
+            let Record::Call { session, number, verdict, .. } = record else { return None };
+            let this = nth;
+            nth += usize::from(!matches!(verdict, Verdict::Repeated | Verdict::Conflict));
+            let Verdict::Action(action) = verdict else { return None };
+            index = index.next();
+            let shared = match of {
+                Some((last, shared)) if last == *session => shared,
+                _ => &self.shared[session],
+            };
+            of = Some((*session, shared));
+            Some(Change { action, index, nth: this, number: *number, shared })
+        })
+    }
+}
+
+impl<C: Container> Store<C> {
+    /// Creates a store with the initial state, at index 0.
+    #[must_use]
+    pub fn new(container: Arc<C>) -> Self {
+        let state = Arc::new(container.initial());
+        Store {
+            code: container.code(),
+            container,
+            state,
+            index: Index::default(),
+            head: BatchId::ROOT,
+            stamps: Stamps::default(),
+            sessions: Sessions::default(),
+            roster: Roster::default(),
+            generation: 0,
+            reshaped: false,
+            editions: Editions::default(),
+            level: FORMAT_LEVEL_MIN,
+            settled: SettledFiles::default(),
+        }
+    }
+
+    /// The container.
+    #[must_use]
+    pub fn container(&self) -> &Arc<C> {
+        &self.container
+    }
+
+    /// Returns the state. While a clone of the `Arc` is held, the next batch has to copy the state.
+    #[must_use]
+    pub fn state(&self) -> &Arc<C::State> {
+        &self.state
+    }
+
+    /// Returns the index of the state.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    /// The last batch that was applied.
+    #[must_use]
+    pub fn head(&self) -> BatchId {
+        self.head
+    }
+
+    /// Returns the timestamps of the last applied batch.
+    #[must_use]
+    pub fn stamps(&self) -> Stamps {
+        self.stamps
+    }
+
+    /// The session table.
+    #[must_use]
+    pub fn sessions(&self) -> &Sessions<C> {
+        &self.sessions
+    }
+
+    /// Returns the generation of the history. It is 0 for a newly founded cluster, and changes when the cluster is
+    /// restored from a backup or recovered from one node after losing its majority.
+    ///
+    /// Different generations may have different actions at the same index, so store the generation along with any
+    /// index.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Returns whether the state was loaded from a snapshot of a different shape, such as one written before a field
+    /// was added. If so, the actions after that snapshot may have produced a different state than on a node whose
+    /// snapshot is at another index.
+    #[must_use]
+    pub fn is_reshaped(&self) -> bool {
+        self.reshaped
+    }
+
+    /// Starts a new generation from this store, with a randomly chosen `generation` and the given intended voters.
+    #[must_use]
+    pub fn reborn(mut self, generation: u64, roster: Roster) -> Self {
+        self.generation = generation.clamp(1, GENERATION_MAX);
+        self.roster = roster;
+        self.code = self.container.code();
+        self.reshaped = false;
+        self
+    }
+
+    /// The [format level](crate::log::level) of the history.
+    #[must_use]
+    pub fn level(&self) -> u8 {
+        self.level
+    }
+
+    /// The files to which no restart may upgrade the cluster.
+    #[must_use]
+    pub fn settled_files(&self) -> &SettledFiles {
+        &self.settled
+    }
+
+    /// Prepares the store of a restored or recovered cluster. It gets the highest format level, and the files that its
+    /// first leader starts with do not count as a deploy.
+    #[must_use]
+    pub fn for_new_cluster(mut self) -> Self {
+        self.raise(FORMAT_LEVEL);
+        self.settled.await_leader();
+        self
+    }
+
+    pub(crate) fn raise(&mut self, level: u8) {
+        self.level = self.level.max(level);
+        self.sessions.chosen.is_bounded = self.level > FORMAT_LEVEL_MIN;
+    }
+
+    /// Caps the store's wall-clock time at `time_ms` (milliseconds since 1970). Used when starting a new history,
+    /// because a clock may have run ahead in the previous one.
+    #[must_use]
+    pub fn time_at_most(mut self, time_ms: u64) -> Self {
+        self.stamps.time_ms = self.stamps.time_ms.min(time_ms);
+        self
+    }
+
+    /// Returns the intended voters.
+    #[must_use]
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// The digest of the state.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be serialized.
+    pub fn digest(&self) -> Result<Digest, Halt> {
+        self.state.digest().map_err(|error| Halt::Digest { index: self.index, error })
+    }
+
+    /// Applies a batch if it was decided on exactly this state, and skips it otherwise. Once the whole batch has taken
+    /// effect, `decided` is called with the outcome of each call.
+    ///
+    /// # Errors
+    /// After an error the store must not be used, and the node stops.
+    pub fn apply(
+        &mut self,
+        batch: &Batch<C>,
+        decided: impl FnMut(SessionKey, CallNumber, &Outcome<C>),
+    ) -> Result<Applied<C>, Halt> {
+        self.apply_by(batch, Code::Same, decided)
+    }
+
+    /// Like `apply`, but appends only the outcomes of one session's calls to `decided`.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply). On error, `decided` is unchanged.
+    pub fn apply_for(
+        &mut self,
+        batch: &Batch<C>,
+        session: Option<SessionKey>,
+        decided: &mut Vec<(CallNumber, Outcome<C>)>,
+    ) -> Result<Applied<C>, Halt> {
+        self.take_for(batch, None, session, decided)
+    }
+
+    /// Like `apply_for`, for a batch created on this node. The store adopts `made`, the
+    /// [state that the batch produced](crate::Fork::made).
+    ///
+    /// One batch in 16 is reduced anyway. A reducer that keeps data outside the state then diverges from nodes that
+    /// reduced the batch only once, and state comparison detects it.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply). On error, `decided` is unchanged.
+    pub fn apply_made(
+        &mut self,
+        batch: &Batch<C>,
+        made: Arc<C::State>,
+        session: Option<SessionKey>,
+        decided: &mut Vec<(CallNumber, Outcome<C>)>,
+    ) -> Result<Applied<C>, Halt> {
+        self.take_for(batch, Some(made), session, decided)
+    }
+
+    fn take_for(
+        &mut self,
+        batch: &Batch<C>,
+        made: Option<Arc<C::State>>,
+        session: Option<SessionKey>,
+        decided: &mut Vec<(CallNumber, Outcome<C>)>,
+    ) -> Result<Applied<C>, Halt> {
+        let before = decided.len();
+        let taken = self.take(batch, Code::Same, made, |key, run| {
+            if Some(key) == session {
+                decided.extend(run.outcomes());
+            }
+        });
+        if taken.is_err() {
+            decided.truncate(before);
+        }
+        taken
+    }
+
+    /// Like `apply`, for a batch that other code may have produced. Its predecessor, sessions and timestamps are still
+    /// checked.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply). The reducer may also fail because it differs from the one that accepted the actions.
+    pub fn apply_by(
+        &mut self,
+        batch: &Batch<C>,
+        code: Code,
+        mut decided: impl FnMut(SessionKey, CallNumber, &Outcome<C>),
+    ) -> Result<Applied<C>, Halt> {
+        let mut outcomes = Vec::new();
+        let applied = self.take(batch, code, None, |session, run| {
+            outcomes.extend(run.outcomes().map(|(number, outcome)| (session, number, outcome)));
+        })?;
+        outcomes.iter().for_each(|(session, number, outcome)| decided(*session, *number, outcome));
+        Ok(applied)
+    }
+
+    /// Applies a batch. `decided` is called before the reducer runs, so the batch may still fail afterwards.
+    fn take(
+        &mut self,
+        batch: &Batch<C>,
+        code: Code,
+        made: Option<Arc<C::State>>,
+        decided: impl FnMut(SessionKey, &Run<C>),
+    ) -> Result<Applied<C>, Halt> {
+        let header = &batch.header;
+        if header.prev != self.head && !bugs::is(Bug::NoChainCheck) {
+            return Ok(Applied::Skipped);
+        }
+        if code == Code::Same {
+            Halt::check_code(&*self.container, header.version, header.code)?;
+            self.code = header.code;
+        }
+        if header.base != self.index && !bugs::is(Bug::NoChainCheck) {
+            return Err(Corrupt::Place { came: header.base, is: self.index }.into());
+        }
+        if let Some(upgrade) = batch.upgrade() {
+            if code == Code::Changed {
+                // With changed code, the caller has already converted the state.
+                return Ok(Applied::Changes(self.changes(batch, decided)?));
+            }
+            return self.go_on_by(batch, upgrade, made, false).map(Applied::Changes);
+        }
+        let changes = self.changes(batch, decided)?;
+        if made.is_none() || header.id.counter.is_multiple_of(REDUCED_AGAIN) {
+            let mut reductions = Vec::with_capacity(changes.len());
+            reductions.extend(changes.changes().map(Change::reduction));
+            if !reductions.is_empty() {
+                let state = Arc::make_mut(&mut self.state);
+                batch
+                    .with_context(|context| self.container.reduce_batch(state, context, &reductions))
+                    .map_err(|failure| Halt::Reducer { index: header.base, failure })?;
+            }
+        }
+        if let Some(made) = made {
+            self.state = made;
+        }
+        Ok(Applied::Changes(changes))
+    }
+
+    /// Returns the actions that a batch would apply, in order, without applying them. The list is empty if the batch
+    /// would be skipped. Use [`Committed::reduce`] to apply them one by one, for example to find the one that fails or
+    /// to apply part of a batch.
+    ///
+    /// # Errors
+    /// Fails if the batch contradicts the session table.
+    pub fn actions_in(&self, batch: &Batch<C>) -> Result<Vec<Committed<C>>, Corrupt> {
+        if batch.header.prev != self.head {
+            return Ok(Vec::new());
+        }
+        if batch.header.base != self.index {
+            return Err(Corrupt::Place { came: batch.header.base, is: self.index });
+        }
+        Ok(self.clone().changes(batch, |_, _| {})?.iter().collect())
+    }
+
+    /// Copies the state if it is shared, as applying an action would. This lets callers time the copy separately.
+    pub fn unshare(&mut self) {
+        Arc::make_mut(&mut self.state);
+    }
+
+    /// Applies a batch to everything but the state, and returns the actions to reduce.
+    fn changes(
+        &mut self,
+        batch: &Batch<C>,
+        mut decided: impl FnMut(SessionKey, &Run<C>),
+    ) -> Result<Changes<C>, Corrupt> {
+        let (base, mut shared) = (self.index, BTreeMap::new());
+        self.advance(batch, |session, run, by, actions| {
+            decided(session, run);
+            if actions > 0 {
+                let of = || Arc::new(Shared { session: by.clone(), batch: batch.header.context(), key: batch.key() });
+                shared.entry(session).or_insert_with(of);
+            }
+        })?;
+        Ok(Changes { records: batch.records.clone(), base, last: self.index, shared })
+    }
+
+    /// Applies a batch to everything but the state; stores and forks share this step. `decided` receives each run of
+    /// calls with its session and its number of actions.
+    pub(crate) fn advance(
+        &mut self,
+        batch: &Batch<C>,
+        mut decided: impl FnMut(SessionKey, &Run<C>, &SessionId, u64),
+    ) -> Result<(), Corrupt> {
+        let Batch { header, records } = batch;
+        if header.id == header.prev {
+            return Err(Corrupt::OwnPredecessor(header.id));
+        }
+        let now = header.stamps.elapsed;
+        if now < self.stamps.elapsed {
+            return Err(Corrupt::Clock { came: now, is: self.stamps.elapsed });
+        }
+        let mut at = 0;
+        while let Some(record) = records.get(at) {
+            let (Record::Call { session, .. } | Record::Void { session, .. }) = record else {
+                if let Record::Roster(roster) = record {
+                    match (roster.upgrade(), roster.addendum()) {
+                        // An upgrade has its own index, because it can change the state.
+                        (Some(_), _) => self.index = self.index.next(),
+                        (_, Some(addendum)) => {
+                            self.raise(addendum.level);
+                            self.settled.add(&addendum.settled);
+                        }
+                        (None, None) => self.roster = roster.clone(),
+                    }
+                }
+                self.sessions.change(record, now)?;
+                at += 1;
+                continue;
+            };
+            let (run, by) = self.sessions.decide(records, at, now, self.index)?;
+            let calls = run.len();
+            let actions = records[at..at + calls].iter().filter(|record| record.is_action()).count() as u64;
+            decided(*session, run, by, actions);
+            self.index = Index(self.index.0 + actions);
+            at += calls;
+        }
+        self.stamps = header.stamps;
+        self.head = header.id;
+        Ok(())
+    }
+
+    /// Expires sessions last seen before `before` on this node only, for a planted bug.
+    #[cfg(feature = "bugs")]
+    #[doc(hidden)]
+    pub fn forget_sessions(&mut self, before: std::time::Duration) {
+        let sweep = Record::Sweep { sessions_before: before, ids_before: before };
+        self.sessions.change(&sweep, before).expect("a sweep contradicts nothing");
+    }
+
+    /// Restores an earlier state after a failed batch left the state partially modified. The store may then be read,
+    /// but must not apply further batches.
+    pub fn put_back(&mut self, index: Index, state: Arc<C::State>) {
+        (self.index, self.state) = (index, state);
+    }
+}

@@ -1,0 +1,286 @@
+//! Lists the differences between two JSON values.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::base::text::shortened;
+use crate::value::stack::deep;
+
+/// The maximum number of differences listed. Completely diverged states would otherwise flood the output.
+const LISTED_MAX: usize = 100;
+
+/// The number of characters shown of a value.
+const SHOWN_CHARS: usize = 120;
+
+/// The longest text that [`paths_in_texts`] lists as a value.
+const PARSED_BYTES_MAX: usize = 16 << 10;
+
+/// One path at which two values differ.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Difference {
+    /// The path in JavaScript notation without the root, such as `.jobs[3].owner` for `state.jobs[3].owner`. Empty for
+    /// the root itself.
+    pub path: String,
+    /// The left value at this path, or `None` if it is absent.
+    pub left: Option<Value>,
+    /// The right value at this path, or `None` if it is absent.
+    pub right: Option<Value>,
+}
+
+impl Difference {
+    /// Returns both values, formatted and truncated for display.
+    #[must_use]
+    pub fn shown(&self) -> [String; 2] {
+        [&self.left, &self.right].map(|value| match value {
+            None => "nothing".to_owned(),
+            Some(value) => shortened(&value.to_string(), SHOWN_CHARS),
+        })
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = if self.path.is_empty() { "the whole value" } else { &self.path };
+        let [left, right] = self.shown();
+        write!(f, "{path}: {left} | {right}")
+    }
+}
+
+/// Returns up to 100 paths at which two values differ, outermost first. Key order is part of a state, so objects with
+/// the same entries in a different order also differ; the result then contains both key lists.
+#[must_use]
+pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
+    let mut found = Vec::new();
+    compare(&mut String::new(), a, b, &mut found);
+    found
+}
+
+/// Like [`paths_that_differ`] for two JSON texts, using little additional memory. Large values are represented by the
+/// start of their text.
+#[must_use]
+pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
+    let mut found = Vec::new();
+    deep(|| compare_texts("", Some(a), Some(b), &mut found));
+    found
+}
+
+fn compare_texts(path: &str, a: Option<&str>, b: Option<&str>, found: &mut Vec<Difference>) {
+    if a == b || found.len() >= LISTED_MAX {
+        return;
+    }
+    if let (Some(left), Some(right)) = (a.and_then(entries), b.and_then(entries)) {
+        let common = left.iter().zip(&right).take_while(|(left, right)| left.0 == right.0).count();
+        let mut others: BTreeMap<&str, &str> = right[common..].iter().map(|(key, text)| (&**key, *text)).collect();
+        for (nth, (key, text)) in left.iter().enumerate() {
+            let other = if nth < common { Some(right[nth].1) } else { others.remove(&**key) };
+            if other != Some(text) && found.len() < LISTED_MAX {
+                compare_texts(&format!("{path}{}", member(key)), Some(text), other, found);
+            }
+        }
+        for (key, text) in right[common..].iter().filter(|(key, _)| others.contains_key(&**key)).take(LISTED_MAX) {
+            compare_texts(&format!("{path}{}", member(key)), None, Some(text), found);
+        }
+        if others.is_empty() && left.len() == right.len() && common < left.len() {
+            let keys =
+                |all: &[(Cow<'_, str>, &str)]| Some(all.iter().take(LISTED_MAX).map(|(key, _)| &**key).collect());
+            add(format!("{path} (order of keys)"), keys(&left), keys(&right), found);
+        }
+    } else if let (Some(left), Some(right)) = (a.and_then(items), b.and_then(items)) {
+        let pairs = (0..left.len().max(right.len())).map(|nth| (nth, left.get(nth).copied(), right.get(nth).copied()));
+        for (nth, a, b) in pairs.filter(|(_, a, b)| a != b).take(LISTED_MAX) {
+            compare_texts(&format!("{path}[{nth}]"), a, b, found);
+        }
+    } else {
+        let value = |text: &str| {
+            let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| serde_json::from_str(text).ok()).flatten();
+            parsed.unwrap_or_else(|| shortened(text, SHOWN_CHARS).into())
+        };
+        add(path.to_owned(), a.map(value), b.map(value), found);
+    }
+}
+
+/// Returns the paths of keys that `initial` has, and that both the initial state of the `earlier` code and `state` lack.
+#[must_use]
+pub fn missing_paths(earlier: &Value, initial: &Value, state: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    find_missing("", earlier, initial, state, &mut found);
+    found
+}
+
+fn find_missing(path: &str, earlier: &Value, initial: &Value, state: &str, found: &mut Vec<String>) {
+    let Some(wanted) = initial.as_object().filter(|_| earlier != initial) else { return };
+    let present: BTreeMap<_, _> = match entries(state) {
+        Some(entries) => entries.into_iter().filter(|(key, _)| wanted.contains_key(&**key)).collect(),
+        None => return,
+    };
+    for (key, value) in wanted {
+        let path = format!("{path}{}", member(key));
+        match (present.get(&**key), earlier.get(key)) {
+            (Some(text), earlier) => find_missing(&path, earlier.unwrap_or(&Value::Null), value, text, found),
+            (None, None) if found.len() < LISTED_MAX => found.push(path),
+            // An action deleted the key.
+            (None, _) => {}
+        }
+    }
+}
+
+/// Splits a JSON array into the texts of its items.
+pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
+    Some(serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().map(RawValue::get).collect())
+}
+
+/// Splits the text of an object into its keys and the texts of their values.
+pub(crate) fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    #[derive(Deserialize)]
+    struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+    struct Entries;
+    impl<'a> Visitor<'a> for Entries {
+        type Value = Vec<(Cow<'a, str>, &'a str)>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+            let entries = std::iter::from_fn(|| map.next_entry::<Key<'a>, &RawValue>().transpose());
+            entries.map(|entry| entry.map(|(Key(key), text)| (key, text.get()))).collect()
+        }
+    }
+    serde_json::Deserializer::from_str(text).deserialize_map(Entries).ok()
+}
+
+fn compare(path: &mut String, a: &Value, b: &Value, found: &mut Vec<Difference>) {
+    if found.len() >= LISTED_MAX {
+        return;
+    }
+    match (a, b) {
+        (Value::Object(left), Value::Object(right)) => {
+            for (key, value) in left {
+                inside(path, &member(key), Some(value), right.get(key), found);
+            }
+            for (key, value) in right.iter().filter(|(key, _)| !left.contains_key(*key)) {
+                inside(path, &member(key), None, Some(value), found);
+            }
+            let same = left.len() == right.len() && left.keys().all(|key| right.contains_key(key));
+            if same && !left.keys().eq(right.keys()) {
+                let keys = |object: &serde_json::Map<String, Value>| Some(object.keys().cloned().collect());
+                add(format!("{path} (order of keys)"), keys(left), keys(right), found);
+            }
+        }
+        (Value::Array(left), Value::Array(right)) => {
+            for nth in 0..left.len().max(right.len()) {
+                if found.len() >= LISTED_MAX {
+                    return;
+                }
+                inside(path, &format!("[{nth}]"), left.get(nth), right.get(nth), found);
+            }
+        }
+        (a, b) if a == b => {}
+        (a, b) => add(path.clone(), Some(a.clone()), Some(b.clone()), found),
+    }
+}
+
+fn inside(path: &mut String, step: &str, a: Option<&Value>, b: Option<&Value>, found: &mut Vec<Difference>) {
+    let outer = path.len();
+    path.push_str(step);
+    match (a, b) {
+        (Some(a), Some(b)) => compare(path, a, b, found),
+        (a, b) => add(path.clone(), a.cloned(), b.cloned(), found),
+    }
+    path.truncate(outer);
+}
+
+fn add(path: String, left: Option<Value>, right: Option<Value>, found: &mut Vec<Difference>) {
+    if found.len() < LISTED_MAX {
+        found.push(Difference { path, left, right });
+    }
+}
+
+fn member(key: &str) -> String {
+    let first = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_' || c == '$');
+    if first && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '$') {
+        format!(".{key}")
+    } else {
+        format!("[{}]", Value::from(key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn lines(a: &Value, b: &Value) -> Vec<String> {
+        let shown = |found: Vec<Difference>| found.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let lines = shown(paths_that_differ(a, b));
+        assert_eq!(shown(paths_in_texts(&a.to_string(), &b.to_string())), lines);
+        lines
+    }
+
+    #[test]
+    fn only_new_keys_that_the_state_lacks_are_missing() {
+        let earlier = json!({"shop": {"visits": 0, "deleted": 1}, "user": {}});
+        let initial = json!({"shop": {"visits": 0, "deleted": 1, "wishes": [], "set": 0}, "user": {"name": ""}});
+        let state = json!({"shop": {"visits": 3, "set": 1}, "user": null});
+        assert_eq!(missing_paths(&earlier, &initial, &state.to_string()), [".shop.wishes"]);
+    }
+
+    #[test]
+    fn every_kind_of_difference_has_its_path() {
+        let a = json!({"jobs": [{"owner": "a"}, 2], "n": 1, "old": true, "a b": {"x": null}});
+        let b = json!({"jobs": [{"owner": "b"}], "n": 1.5, "new": [], "a b": {"x": 0}});
+        assert_eq!(
+            lines(&a, &b),
+            [
+                ".jobs[0].owner: \"a\" | \"b\"",
+                ".jobs[1]: 2 | nothing",
+                ".n: 1 | 1.5",
+                ".old: true | nothing",
+                "[\"a b\"].x: null | 0",
+                ".new: nothing | []",
+            ]
+        );
+        assert!(lines(&a, &a).is_empty());
+        assert_eq!(lines(&json!(1), &json!([1])), ["the whole value: 1 | [1]"]);
+    }
+
+    #[test]
+    fn the_order_of_keys_counts() {
+        let parsed = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+        let (a, b) = (parsed(r#"{"x":{"a":1,"b":2}}"#), parsed(r#"{"x":{"b":2,"a":1}}"#));
+        assert_eq!(lines(&a, &b), [r#".x (order of keys): ["a","b"] | ["b","a"]"#]);
+    }
+
+    #[test]
+    fn a_key_that_is_no_name_stands_in_brackets() {
+        for name in ["a", "_a", "$a", "a1", "a_", "a$", "_", "$", "Ab9"] {
+            assert_eq!(lines(&json!({name: 1}), &json!({name: 2})), [format!(".{name}: 1 | 2")]);
+        }
+        for text in ["", "1", "1a", "a-b", "a b", "ä", "aä", "a.b"] {
+            assert_eq!(lines(&json!({text: 1}), &json!({text: 2})), [format!("[{text:?}]: 1 | 2")]);
+        }
+    }
+
+    #[test]
+    fn a_long_value_is_shortened() {
+        let differ = |text: String| lines(&Value::from(text), &json!(0)).remove(0);
+        // With its two quotes, the value has 120 characters.
+        let fits = "ä".repeat(118);
+        assert_eq!(differ(fits.clone()), format!("the whole value: \"{fits}\" | 0"));
+        assert_eq!(differ(fits.clone() + "ä"), format!("the whole value: \"{fits}ä… | 0"));
+    }
+
+    #[test]
+    fn the_list_is_bounded() {
+        let numbers = |from: u32| Value::from((from..from + 10_000).collect::<Vec<_>>());
+        assert_eq!(paths_that_differ(&numbers(0), &numbers(1)).len(), LISTED_MAX);
+        let members = |from: u32| (from..from + 80).map(|n| (format!("n{n}"), json!(n))).collect::<Value>();
+        assert_eq!(paths_that_differ(&members(0), &members(80)).len(), LISTED_MAX);
+    }
+}

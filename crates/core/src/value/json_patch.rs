@@ -1,0 +1,339 @@
+//! Differences between JSON values, as JSON patches (RFC 6902).
+//!
+//! General libraries compare arrays index by index, so removing the first item changes all others. They also ignore the order of
+//! keys, which JavaScript can observe.
+//!
+//! An `add` in front of existing keys has the extra field `"before"`, the name of the next key. A client that ignores it adds the
+//! key at the end.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::value::difference::{entries, items};
+use crate::value::stack::deep;
+
+/// Beyond this many operations, a client parses the whole value faster than it applies the patch.
+const OPERATIONS_MAX: usize = 1_000;
+
+/// The size limit of a patch.
+pub const PATCH_BYTES_MAX: usize = 1 << 20;
+
+/// The longest run of inserted or removed items that is recognized between two other changes of an array.
+const RUN_MAX: usize = 64;
+
+/// A representation of JSON that can be compared.
+pub trait Diff {
+    /// Adds the operations that lead from `self` to `after`.
+    ///
+    /// # Errors
+    /// If the patch exceeds its limits.
+    fn diff(&self, after: &Self, patch: &mut Patch) -> Result<(), TooLarge>;
+
+    /// Returns whether both have the same JSON text, including the order of keys.
+    fn has_same_json(&self, other: &Self) -> bool;
+
+    /// Appends the JSON text.
+    fn append_json(&self, json: &mut Vec<u8>);
+}
+
+/// Returns the patch as JSON, or `None` if sending the whole value is cheaper.
+pub fn patch_between<V: Diff>(before: &V, after: &V) -> Option<Vec<u8>> {
+    let mut patch = Patch { json: vec![b'['], operations: 0, path: String::new() };
+    before.diff(after, &mut patch).ok()?;
+    patch.json.push(b']');
+    Some(patch.json)
+}
+
+/// Like [`patch_between`] for two JSON texts without white space.
+#[must_use]
+pub fn patch_between_texts(before: &str, after: &str) -> Option<Vec<u8>> {
+    deep(|| patch_between(&before, &after))
+}
+
+/// A patch under construction.
+#[derive(Debug)]
+pub struct Patch {
+    json: Vec<u8>,
+    operations: usize,
+    /// The JSON pointer of the value that is being compared.
+    path: String,
+}
+
+/// The patch exceeds its limits.
+#[derive(Debug)]
+pub struct TooLarge;
+
+impl Patch {
+    /// Runs `work` with the path extended by `name`.
+    pub fn at(&mut self, name: &str, work: impl FnOnce(&mut Patch) -> Result<(), TooLarge>) -> Result<(), TooLarge> {
+        let length = self.path.len();
+        self.path.push('/');
+        if name.contains(['~', '/']) {
+            self.path.push_str(&name.replace('~', "~0").replace('/', "~1"));
+        } else {
+            self.path.push_str(name);
+        }
+        let done = work(self);
+        self.path.truncate(length);
+        done
+    }
+
+    /// Replaces the value at the current path, unless it is unchanged.
+    pub fn replace<V: Diff>(&mut self, before: &V, after: &V) -> Result<(), TooLarge> {
+        if before.has_same_json(after) { Ok(()) } else { self.push("replace", Some(after), None) }
+    }
+
+    /// Adds a key at the end of an object, or inserts an item.
+    pub fn add<V: Diff>(&mut self, name: &str, value: &V) -> Result<(), TooLarge> {
+        self.at(name, |patch| patch.push("add", Some(value), None))
+    }
+
+    /// Removes a key or an item.
+    pub fn remove(&mut self, name: &str) -> Result<(), TooLarge> {
+        self.at(name, |patch| patch.push("remove", None::<&Value>, None))
+    }
+
+    /// Compares two parts of arrays that both start at the index `start`.
+    pub fn items<V: Diff>(&mut self, start: usize, before: &[&V], after: &[&V]) -> Result<(), TooLarge> {
+        let is_same = |(one, other): &(&&V, &&V)| one.has_same_json(other);
+        let head = before.iter().zip(after).take_while(is_same).count();
+        let (before, after) = (&before[head..], &after[head..]);
+        let tail = before.iter().rev().zip(after.iter().rev()).take_while(is_same).count();
+        let (mut before, mut after) = (&before[..before.len() - tail], &after[..after.len() - tail]);
+        let mut index = start + head;
+        while !before.is_empty() || !after.is_empty() {
+            let (removed, added) = match (before.first(), after.first()) {
+                (Some(old), Some(new)) if old.has_same_json(new) => (1, 1),
+                (Some(old), Some(new)) => match shift(before, after) {
+                    Some(shift) => shift,
+                    None => self.at(&index.to_string(), |patch| old.diff(new, patch)).map(|()| (1, 1))?,
+                },
+                _ => (before.len(), after.len()),
+            };
+            if added == 0 {
+                (0..removed).try_for_each(|_| self.remove(&index.to_string()))?;
+            } else if removed == 0 {
+                (index..).zip(&after[..added]).try_for_each(|(index, item)| self.add(&index.to_string(), *item))?;
+            }
+            (before, after, index) = (&before[removed..], &after[added..], index + added);
+        }
+        Ok(())
+    }
+
+    /// Compares two objects by their entries. Replaces the object with `whole` if their common keys differ in order.
+    pub fn entries<V: Diff>(&mut self, before: &[(&str, &V)], after: &[(&str, &V)], whole: &V) -> Result<(), TooLarge> {
+        if before.iter().map(|(name, _)| name).eq(after.iter().map(|(name, _)| name)) {
+            let mut pairs = before.iter().zip(after);
+            return pairs.try_for_each(|((name, old), (_, new))| self.at(name, |patch| old.diff(new, patch)));
+        }
+        let [old, new]: [BTreeMap<&str, &V>; 2] = [before, after].map(|entries| entries.iter().copied().collect());
+        let kept = before.iter().map(|(name, _)| name).filter(|name| new.contains_key(*name));
+        if !kept.eq(after.iter().map(|(name, _)| name).filter(|name| old.contains_key(*name))) {
+            return self.push("replace", Some(whole), None);
+        }
+        before.iter().filter(|(name, _)| !new.contains_key(name)).try_for_each(|(name, _)| self.remove(name))?;
+        // In reverse, so that the key named by `before` already exists.
+        let mut next = None;
+        for (name, value) in after.iter().rev() {
+            // JavaScript sorts these in front of all other keys.
+            let is_index = is_array_index(name);
+            self.at(name, |patch| match old.get(name) {
+                Some(old) => old.diff(value, patch),
+                None => patch.push("add", Some(*value), next.filter(|_| !is_index)),
+            })?;
+            if !is_index {
+                next = Some(*name);
+            }
+        }
+        Ok(())
+    }
+
+    fn push<V: Diff>(&mut self, op: &str, value: Option<&V>, before: Option<&str>) -> Result<(), TooLarge> {
+        let json = &mut self.json;
+        let quote = |json: &mut Vec<u8>, text: &str| serde_json::to_writer(json, text).expect("it writes to memory");
+        json.extend_from_slice(if self.operations == 0 { b"{\"op\":" } else { b",{\"op\":" });
+        quote(json, op);
+        json.extend_from_slice(b",\"path\":");
+        quote(json, &self.path);
+        if let Some(value) = value {
+            json.extend_from_slice(b",\"value\":");
+            value.append_json(json);
+        }
+        if let Some(before) = before {
+            json.extend_from_slice(b",\"before\":");
+            quote(json, before);
+        }
+        json.push(b'}');
+        self.operations += 1;
+        if self.operations > OPERATIONS_MAX || json.len() > PATCH_BYTES_MAX { Err(TooLarge) } else { Ok(()) }
+    }
+}
+
+/// Finds a short run of items that were removed or added at the start, and returns both counts. One of them is 0.
+fn shift<V: Diff>(before: &[&V], after: &[&V]) -> Option<(usize, usize)> {
+    // Two items must match: in an array of flags, one would match by chance.
+    let matches =
+        |&(removed, added): &(usize, usize)| match (before.get(removed..removed + 2), after.get(added..added + 2)) {
+            (Some(old), Some(new)) => old.iter().zip(new).all(|(old, new)| old.has_same_json(new)),
+            _ => false,
+        };
+    if matches(&(1, 1)) {
+        return None;
+    }
+    (1..=RUN_MAX).flat_map(|run| [(run, 0), (0, run)]).find(matches)
+}
+
+/// Returns whether JavaScript treats a key as an array index.
+fn is_array_index(name: &str) -> bool {
+    name.parse::<u32>().is_ok_and(|index| index < u32::MAX && index.to_string() == name)
+}
+
+impl Diff for &str {
+    fn diff(&self, after: &Self, patch: &mut Patch) -> Result<(), TooLarge> {
+        if self == after {
+            Ok(())
+        } else if let (Some(old), Some(new)) = (items(self), items(after)) {
+            patch.items(0, &Vec::from_iter(&old), &Vec::from_iter(&new))
+        } else if let (Some(old), Some(new)) = (entries(self), entries(after)) {
+            let [old, new] = [&old, &new].map(|all| Vec::from_iter(all.iter().map(|(name, text)| (&**name, text))));
+            patch.entries(&old, &new, after)
+        } else {
+            patch.replace(self, after)
+        }
+    }
+
+    fn has_same_json(&self, other: &Self) -> bool {
+        self == other
+    }
+
+    fn append_json(&self, json: &mut Vec<u8>) {
+        json.extend_from_slice(self.as_bytes());
+    }
+}
+
+impl Diff for Value {
+    fn diff(&self, after: &Value, patch: &mut Patch) -> Result<(), TooLarge> {
+        match (self, after) {
+            (Value::Array(old), Value::Array(new)) => patch.items(0, &Vec::from_iter(old), &Vec::from_iter(new)),
+            (Value::Object(old), Value::Object(new)) => {
+                let [old, new] = [old, new].map(|map| Vec::from_iter(map.iter().map(|(name, value)| (&**name, value))));
+                patch.entries(&old, &new, after)
+            }
+            _ => patch.replace(self, after),
+        }
+    }
+
+    fn has_same_json(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::Array(one), Value::Array(other)) => {
+                one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one.has_same_json(other))
+            }
+            (Value::Object(one), Value::Object(other)) => {
+                let mut entries = one.iter().zip(other);
+                one.len() == other.len()
+                    && entries.all(|((name, one), (named, other))| name == named && one.has_same_json(other))
+            }
+            _ => self == other,
+        }
+    }
+
+    fn append_json(&self, json: &mut Vec<u8>) {
+        serde_json::to_writer(json, self).expect("it writes to memory");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn between(before: &Value, after: &Value) -> Value {
+        let patch = patch_between(before, after).expect("it is small");
+        serde_json::from_slice(&patch).expect("it is JSON")
+    }
+
+    #[test]
+    fn a_patch_has_what_changed_and_no_more() {
+        let long: Vec<u32> = (0..1000).collect();
+        let changed = |change: fn(&mut Vec<u32>)| {
+            let mut other = long.clone();
+            change(&mut other);
+            json!(other)
+        };
+        for (before, after, patch) in [
+            (json!(1), json!(1), json!([])),
+            (json!({"a": [1, {"b": null}]}), json!({"a": [1, {"b": null}]}), json!([])),
+            (json!(1), json!("1"), json!([{"op": "replace", "path": "", "value": "1"}])),
+            (json!({"a": 1}), json!([1]), json!([{"op": "replace", "path": "", "value": [1]}])),
+            (
+                json!({"a/b~c": {"": 1}}),
+                json!({"a/b~c": {"": null}}),
+                json!([{"op": "replace", "path": "/a~1b~0c/", "value": null}]),
+            ),
+            (
+                json!(long),
+                changed(|list| {
+                    list.remove(0);
+                }),
+                json!([{"op": "remove", "path": "/0"}]),
+            ),
+            (json!(long), changed(|list| list[500] = 7), json!([{"op": "replace", "path": "/500", "value": 7}])),
+            (json!(long), changed(|list| list.insert(3, 7)), json!([{"op": "add", "path": "/3", "value": 7}])),
+            (json!(long), changed(|list| list.push(7)), json!([{"op": "add", "path": "/1000", "value": 7}])),
+            (
+                json!(long),
+                changed(|list| {
+                    list.remove(0);
+                    list.push(7);
+                }),
+                json!([{"op": "remove", "path": "/0"}, {"op": "add", "path": "/999", "value": 7}]),
+            ),
+            (
+                json!(long),
+                changed(|list| list.truncate(998)),
+                json!([{"op": "remove", "path": "/998"}, {"op": "remove", "path": "/998"}]),
+            ),
+            (
+                json!({"a": 1, "c": 3, "d": 4}),
+                json!({"a": 1, "b": 2, "d": 5, "e": 6}),
+                json!([
+                    {"op": "remove", "path": "/c"},
+                    {"op": "add", "path": "/e", "value": 6},
+                    {"op": "replace", "path": "/d", "value": 5},
+                    {"op": "add", "path": "/b", "value": 2, "before": "d"},
+                ]),
+            ),
+            (
+                json!({"a": 1}),
+                json!({"a": 1, "b": 2, "10": 3, "07": 4}),
+                json!([
+                    {"op": "add", "path": "/07", "value": 4},
+                    {"op": "add", "path": "/10", "value": 3},
+                    {"op": "add", "path": "/b", "value": 2, "before": "07"},
+                ]),
+            ),
+            // Key order is part of a state, because JavaScript can observe it.
+            (
+                json!({"a": 1, "b": 2}),
+                json!({"b": 2, "a": 1}),
+                json!([{"op": "replace", "path": "", "value": {"b": 2, "a": 1}}]),
+            ),
+            (
+                json!([{"a": 1, "b": 2}]),
+                json!([{"b": 2, "a": 1}]),
+                json!([{"op": "replace", "path": "/0", "value": {"b": 2, "a": 1}}]),
+            ),
+        ] {
+            assert_eq!(between(&before, &after).to_string(), patch.to_string(), "{before} {after}");
+        }
+    }
+
+    #[test]
+    fn where_much_changed_there_is_no_patch() {
+        let list = |add: usize| json!((0..OPERATIONS_MAX + 1).map(|n| n + add).collect::<Vec<_>>());
+        assert!(patch_between(&list(0), &list(5_000)).is_none());
+        assert!(patch_between(&json!([]), &json!(["x".repeat(PATCH_BYTES_MAX)])).is_none());
+    }
+}

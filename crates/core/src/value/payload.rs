@@ -1,0 +1,269 @@
+//! Conversion of user values to and from bytes, and to JSON and digests.
+//!
+//! Every serde type gets these conversions automatically. A container whose values live in another language's heap
+//! implements [`Payload`] itself.
+
+use std::cell::Cell;
+use std::io::{ErrorKind, Read, Write};
+
+use rmp_serde::decode::Error;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::ser::Formatter;
+
+use crate::base::context::Random;
+use crate::base::digest::Digest;
+pub use crate::base::payload_error::PayloadError;
+use crate::reflect::call::{self, CallError};
+use crate::reflect::sample;
+use crate::reflect::shape::Shape;
+use crate::reflect::shape_probe;
+use crate::value::depth::Extent;
+use crate::value::hashing::{HashingReader, HashingWriter};
+use crate::value::message_pack::{STATE_NESTING_MAX, check_nesting, measure};
+use crate::value::nested_option::{self, Written};
+use crate::value::stack::{self, deep};
+
+/// The depth limit for `rmp_serde`. Its limit does not count enums, so it is set just above our own check, which
+/// rejects first. An empty array may be one level deeper.
+const DEPTH_MAX: usize = STATE_NESTING_MAX + 2;
+
+/// Decodes a value from an external source, catching panics in the user's `Deserialize`.
+///
+/// # Errors
+/// Fails if the bytes are not a valid `T`, or decoding panics.
+pub fn decode_foreign<T: Payload>(bytes: &[u8]) -> Result<T, PayloadError> {
+    crate::base::panics::caught("reading it", || T::decode(bytes)).map_err(PayloadError::new).flatten()
+}
+
+/// Encodes a value supplied by a caller, catching panics in the user's `Serialize`.
+///
+/// # Errors
+/// Fails if the value cannot be serialized, or encoding panics.
+pub fn encode_foreign<T: Payload>(value: &T, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+    crate::base::panics::caught("writing it", || value.encode(bytes)).map_err(PayloadError::new).flatten()
+}
+
+/// Computes a value's digest, catching panics in the user's `Serialize`.
+///
+/// # Errors
+/// Fails if the value cannot be serialized, or encoding panics.
+pub fn digest_foreign<T: Payload>(value: &T) -> Result<Digest, PayloadError> {
+    crate::base::panics::caught("writing it", || value.digest()).map_err(PayloadError::new).flatten()
+}
+
+/// A value that can be stored in the log and in snapshots, and converted to JSON.
+///
+/// Implemented for every type that serde can serialize and deserialize. The encoding is MessagePack with named fields,
+/// so fields and variants can be added later.
+pub trait Payload: Sized + Send + Sync + 'static {
+    /// Appends the encoded value to `bytes`.
+    ///
+    /// # Errors
+    /// Fails if the value cannot be serialized.
+    fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError>;
+
+    /// Writes the same bytes as [`encode`](Self::encode) and returns the value's [`digest`](Self::digest). Where
+    /// possible, implementations stream the value and compute both in one pass.
+    ///
+    /// # Errors
+    /// Fails if the value cannot be serialized or writing to `output` fails.
+    fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
+        let mut bytes = Vec::new();
+        self.encode(&mut bytes)?;
+        output.write_all(&bytes).map_err(PayloadError::new)?;
+        drop(bytes);
+        self.digest()
+    }
+
+    /// Decodes the output of [`encode`](Self::encode). The bytes may come from the network, so implementations must not
+    /// panic or allocate without bound.
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a valid value of this type.
+    fn decode(bytes: &[u8]) -> Result<Self, PayloadError>;
+
+    /// Reads a value that makes up all of `input`, streaming where possible.
+    ///
+    /// # Errors
+    /// As [`decode`](Self::decode), or when `input` cannot be read.
+    fn read(input: &mut dyn Read) -> Result<Self, PayloadError> {
+        let mut bytes = Vec::new();
+        input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
+        Self::decode(&bytes)
+    }
+
+    /// Converts the value to JSON.
+    ///
+    /// # Errors
+    /// Fails if JSON cannot represent the value, such as a map whose keys are not strings.
+    fn to_json(&self) -> Result<Value, PayloadError>;
+
+    /// Appends the text of [`to_json`](Self::to_json), without building the value if possible.
+    ///
+    /// # Errors
+    /// Fails if JSON cannot represent the value. `text` may then end with partial output.
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        serde_json::to_writer(text, &self.to_json()?).map_err(PayloadError::new)
+    }
+
+    /// A digest of the value's canonical bytes, equal on all nodes that hold an equal value.
+    ///
+    /// # Errors
+    /// Fails if the value cannot be serialized.
+    fn digest(&self) -> Result<Digest, PayloadError>;
+
+    /// The names of an enum's variants, as serde writes them; empty for other types.
+    #[must_use]
+    fn variants() -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the type's schema, which is used to detect programs with different types. It is unknown for types that
+    /// do not use serde.
+    #[must_use]
+    fn shape() -> Shape {
+        Shape::default()
+    }
+
+    /// Returns the nesting depth, capped at `levels_max + 1`, and the number of values. Returns `None` if they cannot
+    /// be measured.
+    #[doc(hidden)]
+    fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
+        let _ = levels_max;
+        None
+    }
+
+    /// Whether values share their unchanged parts, so that [`patch_from`](Self::patch_from) costs only as much as the change.
+    #[doc(hidden)]
+    #[must_use]
+    fn shares_parts() -> bool {
+        false
+    }
+
+    /// Returns the JSON patch from an earlier value to this one, or `None` if the whole value should be sent.
+    #[doc(hidden)]
+    fn patch_from(&self, earlier: &Self) -> Option<Vec<u8>> {
+        let _ = earlier;
+        None
+    }
+
+    /// Builds a value from a name and positional arguments, the form in which the CLI and HTTP receive calls.
+    ///
+    /// # Errors
+    /// The error says which name or argument is wrong, and what is allowed.
+    fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError>;
+
+    /// Generates a random value for simulations. The same random stream produces the same value. Values mostly use
+    /// small numbers and a few words, so that they collide on the same keys, with occasional edge cases.
+    ///
+    /// The default implementation fails. For serde types, values are generated through `Deserialize`. That fails for
+    /// types that accept only a small part of their inputs, such as a string that must be a date.
+    ///
+    /// # Errors
+    /// Fails if no value can be generated.
+    fn sample(random: &mut Random) -> Result<Self, PayloadError> {
+        let _ = random;
+        Err(PayloadError::new("cannot generate a value of this type; implement `sample` for the container"))
+    }
+}
+
+/// Writes an `f32` with the digits that it has in a [`Value`].
+struct AsValue;
+
+impl Formatter for AsValue {
+    fn write_f32<W: Write + ?Sized>(&mut self, writer: &mut W, value: f32) -> std::io::Result<()> {
+        self.write_f64(writer, value.into())
+    }
+}
+
+/// Reads a value from a stream.
+fn read<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, PayloadError> {
+    let last = Cell::new(0);
+    let mut reader = HashingReader::new(input, &last);
+    let mut deserializer = rmp_serde::Deserializer::new(&mut reader);
+    deserializer.set_max_depth(DEPTH_MAX);
+    let value = nested_option::read(&mut deserializer, &last);
+    reader.end(value)
+}
+
+impl<T> Payload for T
+where
+    T: Serialize + DeserializeOwned + Send + Sync + 'static,
+{
+    fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let from = bytes.len();
+        let mut serializer = rmp_serde::Serializer::new(&mut *bytes).with_struct_map();
+        Written::new(self).serialize(&mut serializer).map_err(PayloadError::new)?;
+        check_nesting(&bytes[from..])
+    }
+
+    fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
+        stack::through(self, || {
+            let mut writer = HashingWriter::new(output);
+            let written = Written::new(self).serialize(&mut rmp_serde::Serializer::new(&mut writer).with_struct_map());
+            writer.end(written)
+        })?
+    }
+
+    fn read(input: &mut dyn Read) -> Result<Self, PayloadError> {
+        deep(|| read(input))
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
+        check_nesting(bytes)?;
+        // Decoding in place is twice as fast as streaming.
+        let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
+        deserializer.set_max_depth(DEPTH_MAX);
+        let value = match T::deserialize(&mut deserializer) {
+            Ok(value) => value,
+            // The reader that handles nested options is slower and rarely needed.
+            Err(_) if nested_option::may_be_in(bytes) => return read(&mut &*bytes),
+            Err(error) => return Err(PayloadError::new(error)),
+        };
+        // This deserializer does not expose its position, so detect trailing bytes by reading one more value. `()`
+        // never descends into a list or map, whose truncation would cause the same error as the end of input.
+        match <()>::deserialize(&mut deserializer) {
+            Err(Error::InvalidMarkerRead(end)) if end.kind() == ErrorKind::UnexpectedEof => Ok(value),
+            _ => {
+                let left = bytes.len() - measure(bytes)?.unwrap_or_default();
+                Err(PayloadError(format!("{left} bytes are left over after the value")))
+            }
+        }
+    }
+
+    fn to_json(&self) -> Result<Value, PayloadError> {
+        stack::through(self, || serde_json::to_value(self))?.map_err(PayloadError::new)
+    }
+
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let write = || self.serialize(&mut serde_json::Serializer::with_formatter(text, AsValue));
+        stack::through(self, write)?.map_err(PayloadError::new)
+    }
+
+    fn digest(&self) -> Result<Digest, PayloadError> {
+        self.write(&mut std::io::sink())
+    }
+
+    fn variants() -> Vec<String> {
+        call::variants::<T>()
+    }
+
+    fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
+        let Extent { levels, values } = stack::extent(self, levels_max);
+        Some((levels, values))
+    }
+
+    fn shape() -> Shape {
+        shape_probe::shape::<T>()
+    }
+
+    fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
+        call::from_call(name, arguments)
+    }
+
+    fn sample(random: &mut Random) -> Result<Self, PayloadError> {
+        sample::sample(random)
+    }
+}

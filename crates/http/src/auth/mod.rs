@@ -1,0 +1,3 @@
+//! Checks the token, host and origin of a request.
+
+pub(crate) mod guard;

@@ -1,0 +1,109 @@
+//! Tracks the state of one call across its attempts.
+
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use conflux::Index;
+
+use super::{ClientError, Performed};
+use crate::client::cluster_clock::Watch;
+use crate::client::is_outcome;
+
+/// The client's knowledge of one call.
+///
+/// A refused attempt says nothing about earlier ones. A call that may have arrived, or is committed, keeps that state
+/// until a node reports the outcome.
+pub(super) struct Fate {
+    request_id: String,
+    known: Known,
+    deadline: Instant,
+    /// Time since the first attempt that may have arrived.
+    since: Watch,
+    /// The retry window after that attempt, for nodes that do not check the cluster time.
+    under_way_max: Duration,
+}
+
+enum Known {
+    /// No attempt can have taken effect, so the next one counts as the first.
+    Nothing,
+    /// The call may have taken effect. Holds the reason why the outcome is unknown.
+    Sent(String),
+    /// The call was decided at this index and committed, but the queried nodes have not applied it yet.
+    Committed(Index),
+}
+
+impl Fate {
+    pub(super) fn new(request_id: String, deadline: Instant, under_way_max: Duration) -> Fate {
+        Fate { request_id, known: Known::Nothing, deadline, since: Watch::start(), under_way_max }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    pub(super) fn may_have_arrived(&self) -> bool {
+        !matches!(self.known, Known::Nothing)
+    }
+
+    /// Returns the time left for an attempt. `is_judged` means that the request carries `first_try`.
+    pub(super) fn left(&self, is_judged: bool) -> Duration {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        match self.known {
+            _ if is_judged => left,
+            Known::Nothing => left.min(self.under_way_max),
+            _ => left.min(self.under_way_max.saturating_sub(self.since.elapsed())),
+        }
+    }
+
+    /// Records the start of an attempt.
+    pub(super) fn begin(&mut self) {
+        if !self.may_have_arrived() {
+            self.since = Watch::start();
+        }
+    }
+
+    /// Records that an attempt may have arrived but got no response.
+    pub(super) fn lose(&mut self, why: String) {
+        if !matches!(self.known, Known::Committed(_)) {
+            self.known = Known::Sent(why);
+        }
+    }
+
+    /// Processes a node's response. Returns `Continue` with the error if this attempt had no effect.
+    ///
+    /// `is_spoiled` means that a malformed response may hide a success, or that the call was forwarded.
+    pub(super) fn hear(
+        &mut self,
+        said: Result<Performed, ClientError>,
+        is_spoiled: bool,
+    ) -> ControlFlow<Result<Performed, ClientError>, Option<ClientError>> {
+        let error = match said {
+            Err(error) if !is_outcome(&error) => error,
+            outcome => return ControlFlow::Break(outcome),
+        };
+        match error {
+            ClientError::NotVisible { index, .. } => self.known = Known::Committed(index),
+            ClientError::Unknown { why, .. } => self.lose(why),
+            ClientError::BadAnswer { .. } if is_spoiled => self.lose(error.to_string()),
+            // Another attempt could apply the call twice.
+            error if error.code() == Some("forgotten") && self.may_have_arrived() => {
+                if let Known::Sent(why) = &mut self.known {
+                    why.push_str(", and by now the nodes may have forgotten the call");
+                }
+                return ControlFlow::Break(Err(self.end()));
+            }
+            error => return ControlFlow::Continue(Some(error)),
+        }
+        ControlFlow::Continue(None)
+    }
+
+    /// Returns the error for a call that may have arrived but whose outcome no node reported.
+    pub(super) fn end(&self) -> ClientError {
+        let request_id = self.request_id.clone();
+        match &self.known {
+            Known::Committed(index) => ClientError::NotVisible { request_id, index: *index },
+            Known::Sent(why) => ClientError::Unknown { request_id, why: why.clone() },
+            Known::Nothing => ClientError::Unknown { request_id, why: "no node reported the call's outcome".into() },
+        }
+    }
+}

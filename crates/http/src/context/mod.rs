@@ -1,0 +1,36 @@
+//! State shared by all handlers.
+
+pub(crate) mod blocking;
+pub(crate) mod body;
+pub(crate) mod counters;
+pub(crate) mod patch_cache;
+pub(crate) mod permits;
+pub(crate) mod state_cache;
+
+use std::sync::Arc;
+
+use conflux::JsonNode;
+use tokio::sync::Semaphore;
+
+use crate::config::options::Options;
+use crate::context::counters::Counters;
+use crate::context::patch_cache::Follows;
+use crate::context::permits::Places;
+use crate::context::state_cache::States;
+
+/// The router's shared state.
+pub(crate) struct Front {
+    pub(crate) node: Arc<dyn JsonNode>,
+    pub(crate) options: Options,
+    pub(crate) counters: Counters,
+    /// A permit for each request that has not been answered.
+    pub(crate) in_flight: Places,
+    /// Serializes work that occupies the container: a script has one heap, and deciding calls must wait for it.
+    pub(crate) heavy: Arc<Semaphore>,
+    /// Serialized states for readers and subscribers.
+    pub(crate) states: States,
+    /// State shared by `/follow` clients.
+    pub(crate) follows: Follows,
+    /// A permit for each subscriber.
+    pub(crate) subscribers: Arc<Semaphore>,
+}

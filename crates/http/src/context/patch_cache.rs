@@ -1,0 +1,269 @@
+//! Computes state patches once and shares them among all `/follow` clients.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux::json::JsonState;
+use conflux::json_patch::PATCH_BYTES_MAX;
+use conflux::{Index, JsonNews, JsonNode};
+use futures_core::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
+use rand::RngExt;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep};
+
+use crate::context::blocking::blocking;
+use crate::context::state_cache::States;
+use crate::protocol::event_id::History;
+use crate::protocol::response::Refused;
+
+/// Limits on the patches kept for lagging clients, by count and by bytes.
+const PATCHES_MAX: usize = 256;
+
+const PATCHES_BYTES_MAX: usize = 4 * PATCH_BYTES_MAX;
+
+/// The ratio of pause to time spent reading and diffing the state, which may be large.
+const PAUSES: u32 = 3;
+
+/// The longest pause. A longer diff mostly waited for the thread that owns the state.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How long patches are still computed without clients, so that a briefly hidden page can resume.
+const LINGER: Duration = Duration::from_secs(60);
+
+/// State shared by `/follow` clients; empty without clients.
+#[derive(Default)]
+pub(crate) struct Follows(Mutex<Weak<Followed>>);
+
+impl Follows {
+    /// Returns the shared state, creating it if needed. Returns `None` if the node's state cannot be read.
+    pub(crate) async fn get(&self, node: &Arc<dyn JsonNode>) -> Option<Arc<Followed>> {
+        let mut present = self.0.lock().await;
+        if let Some(followed) = present.upgrade().filter(|followed| followed.state.has_changed().is_ok()) {
+            return Some(followed);
+        }
+        let followed = Followed::begin(node.clone()).await?;
+        *present = Arc::downgrade(&followed);
+        Some(followed)
+    }
+}
+
+/// A node's state and the recent patches that led to it.
+pub(crate) struct Followed {
+    /// A random id that replaces the history in event ids, because the state numbers are only valid here.
+    pub(crate) series: History,
+    pub(crate) state: watch::Receiver<FollowEvent>,
+    /// The serialized full state that patches apply to, kept while it is being sent to any client.
+    whole: Mutex<Weak<Whole>>,
+}
+
+pub(crate) struct FollowEvent {
+    /// How many states were read before this one.
+    pub(crate) number: u64,
+    history: History,
+    index: Index,
+    state: Arc<dyn JsonState>,
+    /// Consecutive patches. The last one produces `state`.
+    patches: VecDeque<Bytes>,
+    patches_bytes: usize,
+}
+
+impl FollowEvent {
+    /// Returns the patches after state `number`, if all of them are still kept.
+    pub(crate) fn after(&self, number: u64) -> Option<impl ExactSizeIterator<Item = &Bytes>> {
+        let missing = usize::try_from(self.number.checked_sub(number)?).ok()?;
+        Some(self.patches.range(self.patches.len().checked_sub(missing)?..))
+    }
+
+    /// Advances to the next state and records its patch, if any. Returns the previous state.
+    fn go_on(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
+        self.number += 1;
+        (self.history, self.index) = (history, index);
+        let old = std::mem::replace(&mut self.state, state);
+        match patch {
+            Some(patch) => {
+                self.patches_bytes += patch.len();
+                self.patches.push_back(patch);
+            }
+            None => self.forget(self.patches.len()),
+        }
+        while self.patches.len() > PATCHES_MAX || self.patches_bytes > PATCHES_BYTES_MAX {
+            self.forget(1);
+        }
+        old
+    }
+
+    fn forget(&mut self, count: usize) {
+        self.patches_bytes -= self.patches.drain(..count).map(|patch| patch.len()).sum::<usize>();
+    }
+}
+
+type Read = (History, Index, Arc<dyn JsonState>);
+
+/// Reads the node's state with its history and index.
+fn read(node: &dyn JsonNode) -> Read {
+    loop {
+        let history = History::of(&node.status());
+        let (index, state) = node.comparable_state();
+        if History::of(&node.status()) == history {
+            return (history, index, state);
+        }
+    }
+}
+
+impl Followed {
+    /// `None` when the node closes before it has a state.
+    async fn begin(node: Arc<dyn JsonNode>) -> Option<Arc<Followed>> {
+        // The node has no meaningful state until it has joined a cluster.
+        let mut statuses = node.watch_status();
+        while statuses.next().await?.cluster.is_none() {}
+        // Subscribe first, so that no commit after the read is missed.
+        let news = node.subscribe(None);
+        let reader = node.clone();
+        let (history, index, state) = blocking(move || read(&*reader)).await.ok()?;
+        let series = History { cluster: rand::rng().random(), generation: 0 };
+        let told = FollowEvent { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
+        let (sender, state) = watch::channel(told);
+        let followed = Arc::new(Followed { series, state, whole: Mutex::default() });
+        tokio::spawn(keep(node, news, followed.clone(), sender));
+        Some(followed)
+    }
+
+    /// Returns a full state for a client to start from.
+    pub(crate) async fn whole(&self, states: &States) -> Result<Arc<Whole>, Refused> {
+        let mut shared = self.whole.lock().await;
+        let (number, history, index, state) = {
+            let told = self.state.borrow();
+            if let Some(whole) = shared.upgrade().filter(|whole| told.after(whole.number).is_some()) {
+                return Ok(whole);
+            }
+            (told.number, told.history, told.index, told.state.clone())
+        };
+        let text = states.unshared(async { Ok((index, state)) }).await?;
+        let whole = Arc::new(Whole { number, history, text });
+        *shared = Arc::downgrade(&whole);
+        Ok(whole)
+    }
+}
+
+/// Computes a patch after each change, until there have been no clients for `LINGER`.
+async fn keep(
+    node: Arc<dyn JsonNode>,
+    mut news: BoxStream<'static, JsonNews>,
+    followed: Arc<Followed>,
+    told: watch::Sender<FollowEvent>,
+) {
+    let mut statuses = node.watch_status();
+    let mut last_use = Instant::now();
+    loop {
+        // `followed` itself holds one receiver.
+        if told.receiver_count() > 1 {
+            last_use = Instant::now();
+        }
+        let is_over = tokio::select! {
+            event = news.next() => event.is_none(),
+            // A new history can start without an action.
+            Some(status) = statuses.next() => {
+                if History::of(&status) == told.borrow().history {
+                    continue;
+                }
+                false
+            }
+            () = sleep(LINGER / 10) => {
+                if last_use.elapsed() < LINGER {
+                    continue;
+                }
+                true
+            }
+        };
+        if is_over {
+            return;
+        }
+        let begun = Instant::now();
+        while let Some(Some(_)) = news.next().now_or_never() {}
+        let (before, reader) = (told.borrow().state.clone(), node.clone());
+        let done = blocking(move || {
+            let read = read(&*reader);
+            let patch = read.2.patch_from(&*before);
+            (read, patch)
+        });
+        let Ok((read, patch)) = done.await else { return };
+        let number = told.borrow().number + 1;
+        let event = patch.map(|patch| {
+            let (history, index, ..) = &read;
+            let mut text = format!(
+                "id: {}-{number}\nevent: patch\ndata: {{\"history\":\"{history}\",\"index\":{index},\"patch\":",
+                followed.series
+            );
+            text.push_str(std::str::from_utf8(&patch).expect("JSON is text"));
+            text.push_str("}\n\n");
+            Bytes::from(text)
+        });
+        let mut old = None;
+        told.send_modify(|told| old = Some(told.go_on(read, event)));
+        // Dropping a large state is slow.
+        let _ = blocking(move || drop(old)).await;
+        sleep((begun.elapsed() * PAUSES).min(PAUSE_MAX)).await;
+    }
+}
+
+/// A serialized full state.
+pub(crate) struct Whole {
+    pub(crate) number: u64,
+    pub(crate) history: History,
+    /// `{"index", "state"}`.
+    text: Bytes,
+}
+
+/// Keeps the `Whole` alive, and so shareable, while its text is being sent.
+struct Shared(Arc<Whole>);
+
+impl AsRef<[u8]> for Shared {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.text
+    }
+}
+
+impl Whole {
+    /// Returns the text without its opening brace. It stays shared while it is being sent to any client.
+    pub(crate) fn members(self: Arc<Whole>) -> Bytes {
+        Bytes::from_owner(Shared(self)).slice(1..)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn only_so_many_patches_are_kept() {
+        let history = History { cluster: 1, generation: 0 };
+        let state = Arc::new(Value::Null);
+        let mut told =
+            FollowEvent { number: 0, history, index: Index(0), state, patches: VecDeque::new(), patches_bytes: 0 };
+        let count = |told: &FollowEvent, after| told.after(after).map(|patches| patches.len());
+        assert_eq!([count(&told, 0), count(&told, 1)], [Some(0), None]);
+        let mut go_on = |patch: Option<&'static [u8]>| {
+            told.go_on((history, Index(0), Arc::new(Value::Null)), patch.map(Bytes::from_static));
+            [0, 1, told.number - 1, told.number, told.number + 1].map(|after| count(&told, after))
+        };
+        assert_eq!(go_on(Some(b"x")), [Some(1), Some(0), Some(1), Some(0), None]);
+        assert_eq!(go_on(Some(b"x")), [Some(2), Some(1), Some(1), Some(0), None]);
+        // Without a patch, existing clients need the full state.
+        assert_eq!(go_on(None), [None, None, None, Some(0), None]);
+        for _ in 0..PATCHES_MAX {
+            go_on(Some(b"x"));
+        }
+        assert_eq!(go_on(Some(b"x")), [None, None, Some(1), Some(0), None]);
+        assert_eq!((told.patches.len(), told.patches_bytes), (PATCHES_MAX, PATCHES_MAX));
+        let large = Bytes::from(vec![0; PATCHES_BYTES_MAX / 2]);
+        for _ in 0..3 {
+            told.go_on((history, Index(0), Arc::new(Value::Null)), Some(large.clone()));
+        }
+        assert_eq!((told.patches.len(), told.patches_bytes), (2, PATCHES_BYTES_MAX));
+    }
+}

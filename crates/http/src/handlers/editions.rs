@@ -1,0 +1,108 @@
+//! Handlers that list editions, upgrade the cluster and raise the format level.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{Response, StatusCode};
+use conflux::edition::EDITION_BYTES_MAX;
+use conflux::{Digest, Index, NewEdition, NodeName, UpgradeError};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::config::options::Limits;
+use crate::context::Front;
+use crate::context::body;
+use crate::protocol::response::{self, Refused};
+use crate::protocol::status::{EditionReport, TrialReport};
+
+/// Extra bytes allowed for the JSON around the files and for escapes within them.
+const AROUND_BYTES: usize = 2 << 20;
+
+/// `GET /editions`.
+pub(crate) async fn editions(State(front): State<Arc<Front>>) -> Response<Body> {
+    let editions: Vec<EditionReport> = front.node.editions().into_iter().map(EditionReport::from).collect();
+    response::value(StatusCode::OK, &json!({"editions": editions, "can_upgrade": front.node.edition().is_some()}))
+}
+
+/// The body of `POST /editions`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+struct UpgradeRequest {
+    /// `{"entry", "files"}`. Defaults to the code that the node was started with.
+    #[serde(default)]
+    edition: Option<Value>,
+    /// Whether to roll back to the previous edition.
+    #[serde(default)]
+    back: bool,
+    #[serde(default)]
+    tested_on: Option<String>,
+    #[serde(default)]
+    since: Option<Index>,
+    #[serde(default)]
+    by: String,
+    #[serde(default)]
+    note: String,
+    #[serde(default)]
+    without: Vec<String>,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// `POST /editions`.
+pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
+    let form = "edition (an object with entry and files; by default, the edition that the node was started with) or \
+        back, and optionally tested_on, since, by, note, without, dry_run";
+    let body_bytes_max = front.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
+    let limits = Limits { body_bytes_max, ..front.options.limits.clone() };
+    let UpgradeRequest { edition, back, tested_on, since, by, note, without, dry_run } =
+        body::read(request, &limits, form).await?;
+    let mut new = match edition {
+        Some(_) if back => {
+            return Err(Refused::bad("bad_body", "edition and back cannot be combined"));
+        }
+        Some(edition) => NewEdition::new(serde_json::to_vec(&edition).expect("it was JSON").into()),
+        None if back => NewEdition::former(),
+        None => NewEdition::started_with(),
+    };
+    if let Some(code) = tested_on {
+        let digits = u128::from_str_radix(&code, 16).map_err(|_| {
+            Refused::bad(
+                "bad_body",
+                format!("tested_on is {code:?}: expected the code of an edition, 32 hexadecimal digits"),
+            )
+        })?;
+        new = new.tested_on(Digest(digits));
+    }
+    if let Some(index) = since {
+        new = new.since(index);
+    }
+    new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
+    let report = if dry_run {
+        let tried = front.node.try_upgrade(new).await.map_err(refused)?;
+        let warnings = json!(tried.warnings);
+        serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
+            report["warnings"] = warnings;
+            report
+        })
+    } else {
+        let edition = front.node.upgrade(new).await.map_err(refused)?;
+        serde_json::to_value(EditionReport::from(edition))
+    };
+    Ok(response::value(StatusCode::OK, &report.expect("it is made of texts and numbers")))
+}
+
+/// `POST /format-level`.
+pub(crate) async fn raise_level(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
+    front.node.raise_format_level().await.map_err(refused)?;
+    Ok(response::value(StatusCode::OK, &json!({"format_level": conflux::FORMAT_LEVEL})))
+}
+
+fn refused(error: UpgradeError) -> Refused {
+    let (status, code) = match error {
+        UpgradeError::Refused(_) => (StatusCode::CONFLICT, "refused"),
+        UpgradeError::Deadline(..) => (StatusCode::GATEWAY_TIMEOUT, "not_taken"),
+        UpgradeError::Closed => (StatusCode::SERVICE_UNAVAILABLE, "closed"),
+    };
+    Refused::new(status, code, error.to_string())
+}

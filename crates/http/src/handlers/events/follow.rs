@@ -1,0 +1,101 @@
+//! Streams the state as server-sent events: the full state first, then patches.
+
+use std::collections::VecDeque;
+use std::future::ready;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, Response, Uri};
+use bytes::Bytes;
+use futures_core::stream::Stream;
+use futures_util::{StreamExt, stream};
+use tokio::sync::watch;
+
+use crate::context::Front;
+use crate::context::patch_cache::{FollowEvent, Followed};
+use crate::handlers::events::sse::{RETRY_MS, feed};
+use crate::handlers::events::subscribe::last_event_id;
+use crate::handlers::read::parameters;
+use crate::protocol::event_id::EventId;
+use crate::protocol::response::Refused;
+use crate::server::Ending;
+
+/// `GET /follow`.
+pub(crate) async fn follow(
+    State(front): State<Arc<Front>>,
+    ending: Option<Extension<Ending>>,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<Response<Body>, Refused> {
+    let [] = parameters(&uri, [])?;
+    let begun = Follower::begin(front.clone(), last_event_id(&headers)?);
+    feed(front, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))
+}
+
+/// One `/follow` client.
+struct Follower {
+    front: Arc<Front>,
+    followed: Arc<Followed>,
+    state: watch::Receiver<FollowEvent>,
+    /// The number of the last state that the client has.
+    seen: Option<u64>,
+    /// Chunks queued for sending.
+    ready: VecDeque<Bytes>,
+}
+
+impl Follower {
+    async fn begin(front: Arc<Front>, last: Option<EventId>) -> Option<Follower> {
+        let followed = front.follows.get(&front.node).await?;
+        let seen = last.filter(|id| id.history == Some(followed.series)).map(|id| id.index.0);
+        let ready = [format!("retry: {RETRY_MS}\n\n").into()].into();
+        Some(Follower { front, state: followed.state.clone(), followed, seen, ready })
+    }
+
+    fn chunks(self) -> impl Stream<Item = Bytes> {
+        stream::unfold(self, |mut follower| async move { Some((follower.next().await?, follower)) })
+    }
+
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(ready) = self.ready.pop_front() {
+                return Some(ready);
+            }
+            if !self.take_patches() {
+                self.take_whole().await?;
+            } else if self.ready.is_empty() {
+                self.state.changed().await.ok()?;
+            }
+        }
+    }
+
+    /// Queues the patches that the client lacks. Returns `false` if it needs the full state.
+    fn take_patches(&mut self) -> bool {
+        let told = self.state.borrow_and_update();
+        let Some(patches) = self.seen.and_then(|seen| told.after(seen)) else { return false };
+        self.front.counters.sent(patches.len() as u64, 0);
+        self.ready.extend(patches.cloned());
+        self.seen = Some(told.number);
+        true
+    }
+
+    /// Queues the full state. Returns `None` if the state cannot be serialized.
+    async fn take_whole(&mut self) -> Option<()> {
+        let whole = match self.followed.whole(&self.front.states).await {
+            Ok(whole) => whole,
+            Err(refused) if refused.code() == "busy" => return Some(()),
+            Err(_) => return None,
+        };
+        self.seen = Some(whole.number);
+        let head = format!(
+            "id: {}-{}\nevent: reset\ndata: {{\"history\":\"{}\",",
+            self.followed.series, whole.number, whole.history
+        );
+        // `head` already contains the opening brace.
+        let text = whole.members();
+        self.ready.extend([head.into(), text, Bytes::from_static(b"\n\n")]);
+        self.front.counters.sent(1, 1);
+        Some(())
+    }
+}

@@ -1,0 +1,272 @@
+//! Metrics in the Prometheus text format.
+
+use std::fmt::{Display, Write};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+
+use axum::extract::State;
+use axum::response::IntoResponse;
+use conflux::metrics::{Distribution, LogMetrics};
+use conflux::{Metrics, Role};
+
+use crate::context::Front;
+use crate::context::counters::Counters;
+use crate::protocol::refusals;
+use crate::server::resources::{self, Memory};
+
+/// `GET /metrics`.
+pub(crate) async fn metrics(State(front): State<Arc<Front>>) -> impl IntoResponse {
+    let mut text = render(&front);
+    if let Some(more) = &front.options.metrics {
+        more(&mut text);
+    }
+    ([("content-type", "text/plain; version=0.0.4; charset=utf-8"), ("cache-control", "no-store")], text)
+}
+
+/// Renders a node's metrics in the Prometheus text format, for an application's own metrics page.
+#[must_use]
+pub fn metrics_text(metrics: &Metrics) -> String {
+    let mut page = Page { text: String::with_capacity(16 << 10), node: metrics.node.to_string() };
+    render_node(&mut page, metrics);
+    render_load(&mut page, metrics);
+    render_below(&mut page, metrics);
+    page.text
+}
+
+fn render(front: &Front) -> String {
+    let metrics = front.node.metrics();
+    let mut page = Page { text: metrics_text(&metrics), node: metrics.node.to_string() };
+
+    let Counters { answered, performs, events, resets } = &front.counters;
+    page.family("conflux_http_requests_total", "counter", "Requests that were answered, by path and status.");
+    for ((path, status), count) in &*answered.lock().unwrap_or_else(PoisonError::into_inner) {
+        page.sample("conflux_http_requests_total", &[("path", path), ("status", &status.to_string())], count);
+    }
+    page.family("conflux_http_performs_total", "counter", "Performs over HTTP, by outcome.");
+    for (outcome, count) in &*performs.lock().unwrap_or_else(PoisonError::into_inner) {
+        page.sample("conflux_http_performs_total", &[("outcome", outcome)], count);
+    }
+    let busy = front.in_flight.taken();
+    page.gauge("conflux_http_requests_in_flight", "Requests that have not been answered.", busy);
+    let subscribers = front.options.limits.subscribers_max.saturating_sub(front.subscribers.available_permits());
+    page.gauge("conflux_http_subscribers", "Subscribers that are connected.", subscribers);
+    let events = events.load(Ordering::Relaxed);
+    page.counter("conflux_http_events_total", "Events that were sent to subscribers.", events);
+    page.counter("conflux_http_resets_total", "Resets among those events.", resets.load(Ordering::Relaxed));
+    page.gauge("conflux_http_connections", "HTTP connections of the process.", resources::connections());
+    page.family("conflux_http_refusals_total", "counter", "Clients of the process that exceeded a limit, by code.");
+    for (code, count) in refusals::counts() {
+        page.sample("conflux_http_refusals_total", &[("code", code)], count);
+    }
+    if let Some(Memory { resident, limited }) = Memory::now() {
+        page.gauge("conflux_process_resident_bytes", "The resident memory of the process.", resident);
+        if let Some((used, limit)) = limited {
+            page.gauge("conflux_process_memory_limit_bytes", "The memory limit that the process is closest to.", limit);
+            page.gauge("conflux_process_memory_used_bytes", "The memory that counts towards that limit.", used);
+        }
+    }
+    page.text
+}
+
+/// Renders the node's role and progress.
+fn render_node(page: &mut Page, metrics: &Metrics) {
+    page.family("conflux_node_role", "gauge", "The node's role: 1 for the current role, 0 for the others.");
+    for each in [Role::Waiting, Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
+        let is = u8::from(each == metrics.role);
+        page.sample("conflux_node_role", &[("role", &each.to_string())], is);
+    }
+    page.gauge("conflux_node_term", "The Raft term that the node is in.", metrics.term);
+    let known = u8::from(metrics.leader.is_some());
+    page.gauge("conflux_node_leader_known", "Whether the node knows of a leader.", known);
+    let help = "Whether a majority of the voters is reachable, as far as the node can tell.";
+    page.gauge("conflux_node_has_quorum", help, u8::from(metrics.has_quorum));
+    page.family("conflux_node_leader", "gauge", "The leader that the node knows of: 1 for its name.");
+    if let Some(leader) = &metrics.leader {
+        page.sample("conflux_node_leader", &[("leader", leader)], 1);
+    }
+    page.gauge("conflux_node_index", "The index of the node's committed state.", metrics.index);
+    let help = "The last index at which most voters had the same state.";
+    page.gauge("conflux_node_agreed_index", help, metrics.agreed.unwrap_or_default());
+    let help = "How often the node's state diverged from that of most voters and was replaced by theirs.";
+    page.counter("conflux_node_parted_total", help, metrics.parted);
+    let help = "The format level of the history; 0 before its first batch.";
+    page.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
+    let help = "Whether the node leads and no timer fires, because wake or its call fails.";
+    page.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
+    page.gauge("conflux_node_voters", "How many members vote.", metrics.voters);
+    page.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
+
+    let LogMetrics { last, committed, applied, snapshot, purged, entries, bytes } = metrics.log;
+    let help = "Positions in the log, by kind. These are Raft log indexes, not action indexes.";
+    page.family("conflux_log_index", "gauge", help);
+    for (what, index) in
+        [("last", last), ("committed", committed), ("applied", applied), ("snapshot", snapshot), ("purged", purged)]
+    {
+        if let Some(index) = index {
+            page.sample("conflux_log_index", &[("what", what)], index);
+        }
+    }
+    page.gauge("conflux_log_entries", "Entries in the log.", entries);
+    page.gauge("conflux_log_bytes", "Bytes of the batches in the log.", bytes);
+}
+
+/// Renders throughput and queue lengths.
+fn render_load(page: &mut Page, metrics: &Metrics) {
+    page.family("conflux_performs_total", "counter", "Performs of this node that were answered, by outcome.");
+    let answers = metrics.answers;
+    for (outcome, count) in [
+        ("committed", answers.committed),
+        ("nothing", answers.nothing),
+        ("rejected", answers.rejected),
+        ("failed", answers.failed),
+        ("never_proposed", answers.never_proposed),
+        ("unknown", answers.unknown),
+        ("not_visible", answers.not_visible),
+        ("conflict", answers.conflict),
+        ("closed", answers.closed),
+    ] {
+        page.sample("conflux_performs_total", &[("outcome", outcome)], count);
+    }
+    page.gauge("conflux_performs_in_flight", "Performs of this node that are in flight.", metrics.calls_in_flight);
+    let help = "Calls from other nodes that wait for the sequencer here.";
+    page.gauge("conflux_inbound_calls", help, metrics.inbound_calls);
+    page.gauge(
+        "conflux_inbound_bytes",
+        "Bytes of the calls from other nodes that wait for the sequencer here.",
+        metrics.inbound_bytes,
+    );
+    let help =
+        "Messages with calls from other nodes that were dropped because the queue was full. They are sent again.";
+    page.counter("conflux_inbound_dropped_total", help, metrics.inbound_dropped);
+    let help = "Batches of this node's sequencer that are in flight in the log.";
+    page.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
+    page.histogram("conflux_batch_calls", "Calls in each batch that was proposed here.", &metrics.batch_calls, 1.0);
+    let help = "How long the methods and reducers of each batch took.";
+    page.histogram("conflux_batch_decide_seconds", help, &metrics.batch_decide_us, MICROS);
+    let help = "How long each batch took from being decided until it was committed and applied here.";
+    page.histogram("conflux_batch_commit_seconds", help, &metrics.batch_commit_us, MICROS);
+    page.counter("conflux_forks_total", "How often the sequencer started again from the applied state.", metrics.forks);
+}
+
+/// Renders disk, snapshot and connection metrics.
+fn render_below(page: &mut Page, metrics: &Metrics) {
+    if let Some(disk) = &metrics.disk {
+        page.histogram("conflux_disk_sync_seconds", "How long each sync of the log took.", &disk.sync_us, MICROS);
+        let help = "Changes in each disk write.";
+        page.histogram("conflux_disk_group_changes", help, &disk.group_changes, 1.0);
+        page.gauge("conflux_disk_changes_waiting", "Changes that wait to be written.", disk.changes_waiting);
+    }
+    let help = "How long it took to build each snapshot on this node.";
+    page.histogram("conflux_snapshot_build_seconds", help, &metrics.snapshot_build_us, MICROS);
+    let help = "How long it took to copy the state, because it changed while something held it.";
+    page.histogram("conflux_state_copy_seconds", help, &metrics.state_copy_us, MICROS);
+    let help = "How long it took to install each snapshot from the leader.";
+    page.histogram("conflux_snapshot_install_seconds", help, &metrics.snapshot_install_us, MICROS);
+    page.gauge("conflux_snapshot_bytes", "Bytes of the newest snapshot.", metrics.snapshot_bytes);
+
+    let channel = metrics.channel;
+    page.gauge("conflux_channel_connections", "Connections to other nodes.", channel.connected);
+    page.counter("conflux_channel_reconnects_total", "Connections that were re-established.", channel.reconnects);
+    page.counter(
+        "conflux_channel_frames_sent_total",
+        "Frames that were handed to the operating system.",
+        channel.frames_sent,
+    );
+    let help = "Outgoing frames that are known to be lost.";
+    page.counter("conflux_channel_frames_lost_total", help, channel.frames_lost);
+    page.gauge("conflux_channel_frames_waiting", "Outgoing frames that wait to be sent.", channel.frames_waiting);
+    page.counter(
+        "conflux_channel_inbox_lost_total",
+        "Incoming frames that were dropped because the inbox was full.",
+        channel.inbox_lost,
+    );
+    let help = "Incoming frames that were refused: damaged, hostile, or of another version.";
+    page.counter("conflux_wire_frames_refused_total", help, metrics.wire.refused());
+    let help = "Messages that were dropped half received.";
+    page.counter("conflux_wire_messages_abandoned_total", help, metrics.wire.partials_abandoned);
+    let help = "Requests to other nodes that wait for their answer.";
+    page.gauge("conflux_wire_requests_pending", help, metrics.wire.requests_pending);
+}
+
+/// Microseconds in a second.
+const MICROS: f64 = 1e6;
+
+/// A metrics page under construction. Every sample has a `node` label.
+struct Page {
+    text: String,
+    node: String,
+}
+
+impl Page {
+    fn family(&mut self, name: &str, kind: &str, help: &str) {
+        writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}").expect("a string takes everything");
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
+        self.family(name, "gauge", help);
+        self.sample(name, &[], value);
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: impl Display) {
+        self.family(name, "counter", help);
+        self.sample(name, &[], value);
+    }
+
+    /// `per_unit` is the number of measured units in one unit of the metric.
+    #[expect(clippy::cast_precision_loss, reason = "only sums beyond 2^53 microseconds lose any")]
+    fn histogram(&mut self, name: &str, help: &str, values: &Distribution, per_unit: f64) {
+        self.family(name, "histogram", help);
+        let bucket = format!("{name}_bucket");
+        let mut below = 0;
+        for (nth, count) in values.counts.iter().enumerate() {
+            below += count;
+            let bound = values.bounds.get(nth).map(|bound| (*bound as f64 / per_unit).to_string());
+            self.sample(&bucket, &[("le", bound.as_deref().unwrap_or("+Inf"))], below);
+        }
+        self.sample(&format!("{name}_sum"), &[], values.sum as f64 / per_unit);
+        self.sample(&format!("{name}_count"), &[], below);
+    }
+
+    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+        write!(self.text, "{name}{{node=\"{}\"", escaped(&self.node)).expect("a string takes everything");
+        for (label, text) in labels {
+            write!(self.text, ",{label}=\"{}\"", escaped(text)).expect("a string takes everything");
+        }
+        writeln!(self.text, "}} {value}").expect("a string takes everything");
+    }
+}
+
+/// Escapes a label value. A node's name may contain any character.
+fn escaped(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buckets_add_up() {
+        let mut page = Page { text: String::new(), node: "a".into() };
+        let values = Distribution { bounds: &[50, 2_500], counts: vec![1, 0, 2], sum: 6_000_050 };
+        page.histogram("x_seconds", "Help.", &values, MICROS);
+        let lines: Vec<&str> = page.text.lines().collect();
+        let expected = [
+            "# HELP x_seconds Help.",
+            "# TYPE x_seconds histogram",
+            "x_seconds_bucket{node=\"a\",le=\"0.00005\"} 1",
+            "x_seconds_bucket{node=\"a\",le=\"0.0025\"} 1",
+            "x_seconds_bucket{node=\"a\",le=\"+Inf\"} 3",
+            "x_seconds_sum{node=\"a\"} 6.00005",
+            "x_seconds_count{node=\"a\"} 3",
+        ];
+        assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn labels_are_escaped() {
+        let mut page = Page { text: String::new(), node: "a\"\\\nb".into() };
+        page.sample("x", &[("y", "z")], 3);
+        assert_eq!(page.text, "x{node=\"a\\\"\\\\\\nb\",y=\"z\"} 3\n");
+    }
+}

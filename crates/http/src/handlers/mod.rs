@@ -1,0 +1,9 @@
+//! The handlers of the routes.
+
+pub(crate) mod admin;
+pub(crate) mod editions;
+pub(crate) mod events;
+pub(crate) mod metrics;
+pub(crate) mod perform;
+pub(crate) mod read;
+pub(crate) mod static_files;

@@ -1,0 +1,147 @@
+//! Handlers that perform a call and look up its outcome.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::http::Response;
+use axum::response::IntoResponse;
+use conflux::ids::{NODE_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
+use conflux::{ClusterTime, ClusterTimeError, JsonPerform, RequestId};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::context::Front;
+use crate::context::body;
+use crate::protocol::response::{self, Refused};
+
+/// The largest timeout that a request may specify.
+const TIMEOUT_MS_MAX: u64 = 3_600_000;
+
+/// How long a call waits for the edition that may have its method.
+const EDITION_TIME: Duration = Duration::from_secs(1);
+
+/// The body of `POST /perform`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+struct PerformRequest {
+    method: String,
+    /// Clients may send `null` for omitted fields.
+    #[serde(default)]
+    args: Option<Vec<Value>>,
+    #[serde(default)]
+    request_id: Option<String>,
+    #[serde(default)]
+    first_try: Option<String>,
+    #[serde(default)]
+    timeout_ms: Option<u64>,
+    #[serde(default)]
+    proposed: Option<bool>,
+}
+
+impl PerformRequest {
+    const FORM: &str = "method (a string), and optionally args (an array), request_id (a string), first_try (a \
+        string), timeout_ms (a number), proposed (true or false)";
+
+    /// Returns the time of the call's first attempt, if the caller sent it.
+    fn first_try(&self) -> Result<Option<ClusterTime>, Refused> {
+        let Some(text) = &self.first_try else { return Ok(None) };
+        let bad = |message: String| Refused::bad("bad_first_try", message);
+        let time = text.parse().map_err(|error: ClusterTimeError| {
+            bad(format!(
+                "first_try cannot be used: {error}; get its value from GET /time before the first try of the call"
+            ))
+        })?;
+        match (&self.request_id, self.proposed.unwrap_or_default()) {
+            (None, _) => Err(bad("first_try requires request_id: give all tries of one call the same id".into())),
+            (_, true) => Err(bad("first_try and proposed cannot be combined".into())),
+            (Some(_), false) => Ok(Some(time)),
+        }
+    }
+
+    fn check(&self) -> Result<(), Refused> {
+        if let Some(id) = &self.request_id {
+            check_chosen(id)?;
+        }
+        if let Some(came) = self.timeout_ms
+            && !(1..=TIMEOUT_MS_MAX).contains(&came)
+        {
+            let message =
+                format!("timeout_ms is {came}: it must be a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
+            return Err(Refused::bad("bad_timeout", message));
+        }
+        Ok(())
+    }
+}
+
+/// Validates a request id chosen by the caller.
+fn check_chosen(id: &str) -> Result<(), Refused> {
+    let problem = match id {
+        "" => "it is empty".into(),
+        id if id.len() > REQUEST_ID_BYTES_MAX => format!("it has {} bytes", id.len()),
+        id if !matches!(RequestId::parse(id), RequestId::Chosen(_)) => {
+            "it has the form of the ids that conflux generates (ask /outcome for the outcome of such a call)".into()
+        }
+        _ => return Ok(()),
+    };
+    let message =
+        format!("request_id cannot be used: {problem}; choose 1 to {REQUEST_ID_BYTES_MAX} bytes that are unique");
+    Err(Refused::bad("bad_request_id", message))
+}
+
+/// `POST /perform`.
+pub(crate) async fn perform(State(front): State<Arc<Front>>, request: Request) -> Response<Body> {
+    let (code, response) = match try_perform(&front, request).await {
+        Ok(answer) => answer,
+        Err(refused) => (refused.code(), refused.into_response()),
+    };
+    front.counters.performed(code);
+    response
+}
+
+/// An unknown method may belong to a new edition that this node has not applied yet, so briefly wait to catch up.
+async fn await_edition(front: &Front, method: &str) {
+    if front.node.edition().is_some() && !front.node.methods().iter().any(|known| known == method) {
+        // Without a leader, fall back to the methods known locally.
+        let _ = tokio::time::timeout(EDITION_TIME, front.node.linearizable_index()).await;
+    }
+}
+
+async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, Response<Body>), Refused> {
+    let asked: PerformRequest = body::read(request, &front.options.limits, PerformRequest::FORM).await?;
+    asked.check()?;
+    let first_try = asked.first_try()?;
+    let PerformRequest { method, args, request_id, timeout_ms, proposed, .. } = asked;
+    let args = args.unwrap_or_default();
+    await_edition(front, &method).await;
+    let options = JsonPerform { timeout: timeout_ms.map(Duration::from_millis), request_id };
+    if proposed.unwrap_or_default() {
+        return Ok(match front.node.propose(&method, args, options)?.await {
+            Ok(proposal) => ("proposed", response::proposal(proposal)),
+            Err(outcome) => response::outcome(outcome),
+        });
+    }
+    let performed = match first_try {
+        Some(first_try) => front.node.perform_again(&method, args, options, first_try)?,
+        None => front.node.perform(&method, args, options)?,
+    };
+    Ok(response::outcome(performed.await))
+}
+
+/// `GET /outcome/{request_id}`.
+pub(crate) async fn outcome(
+    State(front): State<Arc<Front>>,
+    path: Result<Path<String>, axum::extract::rejection::PathRejection>,
+) -> Response<Body> {
+    // The longest id that conflux generates: a node name and three numbers of 16 to 20 digits.
+    let bytes_max = (NODE_NAME_BYTES_MAX + 64).max(REQUEST_ID_BYTES_MAX);
+    match path {
+        Ok(Path(id)) if id.len() <= bytes_max => response::outcome(front.node.outcome(&id).await).1,
+        Ok(Path(id)) => {
+            let message = format!("the request id has {} bytes, at most {bytes_max} are allowed", id.len());
+            Refused::bad("bad_request_id", message).into_response()
+        }
+        Err(_) => Refused::bad("bad_request_id", "the request id is not valid UTF-8").into_response(),
+    }
+}

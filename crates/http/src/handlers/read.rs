@@ -1,0 +1,161 @@
+//! Read-only handlers: state, methods, status and health.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, Response, StatusCode, Uri};
+use axum::response::IntoResponse;
+use conflux::{Index, Role, Status};
+use serde_json::json;
+
+use crate::auth::guard::may_read;
+use crate::context::Front;
+use crate::context::blocking::blocking;
+use crate::protocol::response::{self, Refused};
+use crate::protocol::status::NodeReport;
+
+/// Parses the query parameters. Rejects unknown and duplicate ones.
+pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<[Option<String>; N], Refused> {
+    let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri)
+        .map_err(|error| Refused::bad("bad_query", format!("the query cannot be read: {}", error.body_text())))?;
+    let mut found = [const { None }; N];
+    for (name, value) in pairs.0 {
+        let Some(place) = known.iter().position(|known| *known == name) else {
+            let known = if N == 0 {
+                "this path takes no parameters".into()
+            } else {
+                format!("this path takes {}", known.join(", "))
+            };
+            return Err(Refused::bad("bad_query", format!("there is no parameter {name:?}; {known}")));
+        };
+        if found[place].replace(value).is_some() {
+            return Err(Refused::bad("bad_query", format!("the parameter {name} was given twice")));
+        }
+    }
+    Ok(found)
+}
+
+/// `GET /methods`.
+pub(crate) async fn methods(State(front): State<Arc<Front>>) -> Response<Body> {
+    response::value(StatusCode::OK, &json!({"methods": front.node.methods()}))
+}
+
+/// `GET /state`.
+pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    let [linearizable] = parameters(&uri, ["linearizable"])?;
+    let linearizable = match linearizable.as_deref() {
+        None | Some("false") => false,
+        Some("true") => true,
+        Some(other) => {
+            let message = format!("linearizable must be true or false, got {other:?}");
+            return Err(Refused::bad("bad_query", message));
+        }
+    };
+    if linearizable {
+        // After this, the node's state is at least as new as the linearizable index.
+        let read = front.node.linearizable_index().await;
+        read.map_err(|why| Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", why.to_string()))?;
+    }
+    let shown = front.states.newest(&front.node).await?;
+    Ok(response::written(StatusCode::OK, shown.bytes()))
+}
+
+/// `GET /provisional`.
+pub(crate) async fn provisional(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
+    let node = front.node.clone();
+    let bytes = front.states.unshared(heavy(&front, move || node.writable_state(true))).await?;
+    Ok(response::written(StatusCode::OK, bytes))
+}
+
+/// Like [`blocking`], for work that runs the reducer. Runs one job at a time, so that readers cannot starve calls.
+async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
+    let turn = front.heavy.clone().acquire_owned().await.expect("it is never closed");
+    // The work continues if the client disconnects, so it must keep the permit.
+    blocking(move || {
+        let done = work();
+        drop(turn);
+        done
+    })
+    .await
+}
+
+/// `GET /digest`.
+pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    let [index] = parameters(&uri, ["index"])?;
+    let index = index.and_then(|text| text.parse().ok()).map(Index).ok_or_else(|| {
+        Refused::bad("bad_query", "index is missing or not a number: pass the index of the state whose digest you want")
+    })?;
+    let node = front.node.clone();
+    match heavy(&front, move || node.digest_at(index)).await? {
+        Some(digest) => Ok(response::value(StatusCode::OK, &json!({"index": index, "digest": digest.to_string()}))),
+        None => {
+            let message =
+                format!("the state at {index} is not held here: it is too old, or the node has not reached it yet");
+            Err(Refused::new(StatusCode::NOT_FOUND, "not_held", message))
+        }
+    }
+}
+
+/// `GET /time`.
+pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
+    let (Some(time), Some(elapsed)) = (front.node.time(), front.node.elapsed()) else {
+        return Err(Refused::new(
+            StatusCode::NOT_FOUND,
+            "no_such_path",
+            "this node does not report the cluster's time",
+        ));
+    };
+    let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+    Ok(response::value(StatusCode::OK, &json!({"time": time.to_string(), "elapsed_ms": elapsed_ms})))
+}
+
+/// `GET /status`.
+pub(crate) async fn status(State(front): State<Arc<Front>>) -> Response<Body> {
+    let report = NodeReport::of(&*front.node);
+    let value = serde_json::to_value(report).expect("it is made of texts and numbers");
+    response::value(StatusCode::OK, &value)
+}
+
+/// `GET /healthz`: the liveness probe. Fails only if the node has stopped.
+pub(crate) async fn health(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
+    match front.node.status() {
+        Status { role: Role::Stopped, stopped, .. } => {
+            let why = stopped.unwrap_or_else(|| "the node stopped".into());
+            not_well(&front, &headers, "stopped", why)
+        }
+        _ => response::value(StatusCode::OK, &json!({"status": "ok"})),
+    }
+}
+
+/// The timeout of the readiness check. Probes usually wait for one second.
+const READY_WITHIN: Duration = Duration::from_millis(800);
+
+/// `GET /readyz`: whether calls should be sent to this node.
+pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
+    let status = front.node.status();
+    let why = match status.role {
+        Role::Stopped => status.stopped.unwrap_or_else(|| "the node stopped".into()),
+        Role::Waiting => status.notice.unwrap_or_else(|| "the node has not been admitted to a cluster yet".into()),
+        _ if status.is_mending => status.notice.unwrap_or_else(|| "the node's state is being replaced".into()),
+        _ if !status.has_quorum => status.notice.unwrap_or_else(|| "no contact with a majority of the voters".into()),
+        _ if status.leader.is_none() => "there is no leader".into(),
+        // The status may be stale or loaded from disk. Only a reply from a leader with a quorum proves readiness.
+        _ => match front.node.serves(READY_WITHIN).await {
+            Ok(()) => return response::value(StatusCode::OK, &json!({"status": "ok"})),
+            Err(why) => why,
+        },
+    };
+    not_well(&front, &headers, "not_ready", why)
+}
+
+/// Builds a 503 response. The reason may name nodes, files and addresses, so it requires read access.
+fn not_well(front: &Front, headers: &HeaderMap, code: &'static str, why: String) -> Response<Body> {
+    let told = if may_read(&front.options, headers) {
+        why
+    } else {
+        "the check failed; send a token with read access to see why".into()
+    };
+    Refused::new(StatusCode::SERVICE_UNAVAILABLE, code, told).into_response()
+}

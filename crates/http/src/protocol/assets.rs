@@ -1,0 +1,10 @@
+//! The files that every node serves.
+
+/// The OpenAPI 3.1 description of the routes of [`router`](crate::router()).
+pub const OPENAPI: &str = include_str!("../../openapi.json");
+
+/// The client for browsers and Node: an ES module without dependencies.
+pub const CLIENT_JS: &str = include_str!("../../client.js");
+
+/// A Redux store that follows a cluster: an ES module that needs only the client beside it.
+pub const STORE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/store.js"));

@@ -1,0 +1,119 @@
+//! The route table and its middleware.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::middleware::from_fn_with_state;
+use axum::response::IntoResponse;
+use axum::routing::{MethodRouter, get, post};
+use axum::{Extension, Router};
+use conflux::JsonNode;
+use tokio::sync::Semaphore;
+
+use crate::auth::guard::{Door, Gate, Need, door, gate};
+use crate::config::options::Options;
+use crate::context::Front;
+use crate::context::counters::Counters;
+use crate::context::patch_cache::Follows;
+use crate::context::permits::Places;
+use crate::context::state_cache::States;
+use crate::handlers::admin;
+use crate::handlers::editions;
+use crate::handlers::events::follow;
+use crate::handlers::events::subscribe;
+use crate::handlers::metrics;
+use crate::handlers::perform;
+use crate::handlers::read;
+use crate::handlers::static_files::NoSuchPath;
+use crate::protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
+use crate::protocol::response::Refused;
+
+/// Builds an axum router for a node. Mount it with [`Router::nest`], or serve it alone with [`serve`](crate::serve).
+///
+/// It implements the API in [`OPENAPI`](OPENAPI) and enforces [`Options::access`].
+pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
+    let front = Arc::new(Front {
+        node,
+        counters: Counters::default(),
+        in_flight: Places::new(options.limits.in_flight_max),
+        heavy: Arc::new(Semaphore::new(1)),
+        states: States::new(&options.limits),
+        follows: Follows::default(),
+        subscribers: Arc::new(Semaphore::new(options.limits.subscribers_max)),
+        options: options.clone(),
+    });
+    let mut router = Router::new();
+    for (path, need, handlers) in routes() {
+        let gate_state = Gate { front: front.clone(), need, path };
+        router = router.route(path, handlers.layer(from_fn_with_state(gate_state, gate)));
+    }
+    router
+        .fallback(|| async {
+            let message = "no such path; /openapi.json lists all paths";
+            (Extension(NoSuchPath), Refused::new(StatusCode::NOT_FOUND, "no_such_path", message))
+        })
+        .method_not_allowed_fallback(|| async {
+            let message = "this path takes other methods: see the header Allow, or /openapi.json";
+            Refused::new(StatusCode::METHOD_NOT_ALLOWED, "no_such_method", message)
+        })
+        .layer(from_fn_with_state(Door::new(options), door))
+        .with_state(front)
+}
+
+type Route = (&'static str, Need, MethodRouter<Arc<Front>>);
+
+/// All routes. A test checks that `openapi.json` lists the same ones.
+fn routes() -> Vec<Route> {
+    vec![
+        ("/perform", Need::PERFORM, post(perform::perform)),
+        ("/outcome/{*request_id}", Need::READ, get(perform::outcome)),
+        ("/methods", Need::READ, get(read::methods)),
+        ("/state", Need::READ, get(read::state)),
+        ("/provisional", Need::READ, get(read::provisional)),
+        ("/time", Need::READ, get(read::time)),
+        ("/digest", Need::READ, get(read::digest)),
+        ("/members", Need::LOOK, get(admin::members)),
+        ("/members", Need::ADMIN, post(admin::change)),
+        ("/editions", Need::LOOK, get(editions::editions)),
+        ("/editions", Need::ADMIN, post(editions::upgrade)),
+        ("/format-level", Need::ADMIN, post(editions::raise_level)),
+        ("/transfer", Need::ADMIN, post(admin::transfer)),
+        ("/backup", Need::ADMIN, get(admin::backup)),
+        ("/snapshot", Need::ADMIN, post(admin::snapshot)),
+        ("/incident", Need::ADMIN, get(admin::incident)),
+        ("/subscribe", Need::FOLLOW, get(subscribe::subscribe)),
+        ("/follow", Need::FOLLOW, get(follow::follow)),
+        ("/status", Need::LOOK, get(read::status)),
+        ("/metrics", Need::LOOK, get(metrics::metrics)),
+        ("/healthz", Need::NOTHING, get(read::health)),
+        ("/readyz", Need::NOTHING, get(read::readiness)),
+        ("/openapi.json", Need::NOTHING, get(|| text("application/json", OPENAPI))),
+        ("/client.js", Need::NOTHING, get(|| text("text/javascript; charset=utf-8", CLIENT_JS))),
+        ("/store.js", Need::NOTHING, get(|| text("text/javascript; charset=utf-8", STORE_JS))),
+    ]
+}
+
+/// Whether `path` is one of a node's routes.
+pub(crate) fn is_route(path: &str) -> bool {
+    let has = |known: &str| known.split_once('{').map_or(known == path, |(begins, _)| path.starts_with(begins));
+    routes().iter().any(|(known, ..)| has(known))
+}
+
+async fn text(kind: &'static str, text: &'static str) -> impl IntoResponse {
+    ([("content-type", kind), ("cache-control", "no-cache"), ("x-content-type-options", "nosniff")], text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_description_has_every_path_and_no_other() {
+        let description: serde_json::Value = serde_json::from_str(OPENAPI).expect("it is JSON");
+        let described = description["paths"].as_object().expect("it has paths").keys().cloned();
+        let routed = routes().into_iter().map(|(path, ..)| path.replace("{*", "{"));
+        assert_eq!(described.collect::<BTreeSet<_>>(), routed.collect::<BTreeSet<_>>());
+    }
+}

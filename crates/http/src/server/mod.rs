@@ -1,0 +1,209 @@
+//! A standalone server with connection limits and graceful shutdown.
+
+pub(crate) mod header_timeout;
+#[doc(hidden)]
+pub mod resources;
+pub(crate) mod write_timeout;
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::ConnectInfo;
+use axum::http::{Request, header};
+use axum::response::IntoResponse;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tower_service::Service;
+
+use crate::config::options::{Access, Limits, Options};
+use crate::protocol::refusals;
+use crate::protocol::response::Refused;
+use crate::server::header_timeout::HeadTimer;
+use crate::server::resources::{Counted, connections_allowed};
+use crate::server::write_timeout::Stalling;
+
+/// The maximum size of the request line and headers, in bytes.
+const HEAD_BYTES_MAX: usize = 32 << 10;
+/// The maximum number of request headers.
+const HEADERS_MAX: usize = 64;
+/// The pause after a failed accept, which usually means that file descriptors are exhausted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Connections beyond the limit get one response each. These constants bound their number and lifetime.
+const EXCESS_MAX: usize = 64;
+const EXCESS_TIME: Duration = Duration::from_secs(2);
+
+/// An error that prevented a server from starting, or stopped it.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// The address is reachable from other machines, but no tokens are configured.
+    #[error(
+        "{0} can be reached from other machines, and there are no tokens: listen on 127.0.0.1 or [::1], or give tokens \
+         (a file of lines `ROLE TOKEN`)"
+    )]
+    Exposed(SocketAddr),
+    /// The listener is unusable.
+    #[error("the listener cannot be used: {0}")]
+    Listener(#[from] io::Error),
+}
+
+/// Notifies streaming responses of shutdown. It never fires under a server other than [`serve`].
+#[derive(Clone, Default)]
+pub(crate) struct Ending(Option<watch::Receiver<bool>>);
+
+impl Ending {
+    /// Waits until shutdown starts.
+    pub(crate) async fn begins(&mut self) {
+        match &mut self.0 {
+            // A dropped sender also means shutdown.
+            Some(told) => drop(told.wait_for(|ending| *ending).await),
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Serves a router over HTTP/1.1 until `shutdown` completes.
+///
+/// The router is either the result of [`router`](crate::router) or an application's router that mounts it. On shutdown,
+/// the server stops accepting connections, ends subscriptions, and gives requests in progress up to [`Limits::grace`]
+/// to finish.
+///
+/// # Errors
+/// Fails if the listener is reachable from other machines and [`Options::access`] is `Access::Loopback`.
+pub async fn serve(
+    listener: TcpListener,
+    router: Router,
+    options: &Options,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
+    let address = listener.local_addr()?;
+    if matches!(options.access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
+        return Err(ServeError::Exposed(address));
+    }
+    let limits = &options.limits;
+    let places = Arc::new(Semaphore::new(limits.connections_max.clamp(1, Semaphore::MAX_PERMITS)));
+    let (end, ending) = watch::channel(false);
+    let mut connections = JoinSet::new();
+    let mut shutdown = pin!(shutdown);
+    let allowed = connections_allowed();
+    let too_many = format!(
+        "{} connections are open, which is the limit; try again in a moment",
+        allowed.min(limits.connections_max)
+    );
+    let (excess_router, mut excess) = (refusing(router.clone(), too_many.clone()), VecDeque::<AbortHandle>::new());
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut shutdown => break,
+            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
+            Ok((stream, peer)) => {
+                let ending = Ending(Some(ending.clone()));
+                if let Some(place) = places.clone().try_acquire_owned().ok().zip(Counted::within(allowed)) {
+                    let connection = connection(stream, peer, router.clone(), limits.clone(), ending);
+                    connections.spawn(async move {
+                        connection.await;
+                        drop(place);
+                    });
+                    continue;
+                }
+                refusals::record("connections", &too_many);
+                let connection = connection(stream, peer, excess_router.clone(), limits.clone(), ending);
+                excess.retain(|task| !task.is_finished());
+                excess
+                    .push_back(connections.spawn(async { drop(tokio::time::timeout(EXCESS_TIME, connection).await) }));
+                // Silent connections must not keep a probe out. Waiting lets the task close its descriptor.
+                if excess.len() > EXCESS_MAX
+                    && let Some(oldest) = excess.pop_front()
+                {
+                    oldest.abort();
+                    while !oldest.is_finished() && connections.join_next().await.is_some() {}
+                }
+            }
+            Err(error) => {
+                tracing::warn!("a connection could not be accepted: {error}");
+                tokio::select! {
+                    biased;
+                    () = &mut shutdown => break,
+                    () = tokio::time::sleep(ACCEPT_PAUSE) => {}
+                }
+            }
+        }
+    }
+    drop(listener);
+    end.send_replace(true);
+    let all = async { while connections.join_next().await.is_some() {} };
+    if tokio::time::timeout(limits.grace, all).await.is_err() {
+        tracing::warn!(
+            "{} connections were closed forcibly at shutdown: they took longer than {:?}",
+            connections.len(),
+            limits.grace
+        );
+        connections.shutdown().await;
+    }
+    Ok(())
+}
+
+/// Returns the routes for connections beyond the limit. `/healthz` passes, or a healthy node would be restarted. `/readyz` does not.
+fn refusing(router: Router, message: String) -> Router {
+    Router::new().fallback(move |request: Request<Body>| {
+        let (mut router, message) = (router.clone(), message.clone());
+        async move {
+            let Ok(mut response) = match request.uri().path() {
+                "/healthz" | "/metrics" => router.call(request).await,
+                _ => Ok(Refused::busy(message).into_response()),
+            };
+            response.headers_mut().insert(header::CONNECTION, header::HeaderValue::from_static("close"));
+            response
+        }
+    })
+}
+
+/// Serves one connection until it closes.
+async fn connection(stream: TcpStream, peer: SocketAddr, router: Router, limits: Limits, mut ending: Ending) {
+    // Responses are small and latency matters.
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!("{peer}: {error}");
+    }
+    let told = ending.clone();
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(told.clone());
+        // Provide the peer address to the application's handlers, as axum's own server does.
+        request.extensions_mut().insert(ConnectInfo(peer));
+        router.clone().call(request.map(Body::new))
+    });
+    let heads = HeadTimer::new(limits.head_time);
+    let mut builder = http1::Builder::new();
+    builder
+        .timer(heads.clone())
+        .header_read_timeout(limits.head_time)
+        .max_headers(HEADERS_MAX)
+        .max_buf_size(HEAD_BYTES_MAX);
+    let stream = TokioIo::new(Stalling::new(stream, limits.stall_time, heads));
+    let mut served = pin!(builder.serve_connection(stream, service).with_upgrades());
+    let done = tokio::select! {
+        biased;
+        done = served.as_mut() => done,
+        () = ending.begins() => {
+            served.as_mut().graceful_shutdown();
+            served.await
+        }
+    };
+    if let Err(error) = done {
+        tracing::debug!("{peer}: {error}");
+    }
+}

@@ -1,0 +1,291 @@
+//! The functions that JavaScript calls.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux::channel::websocket::{Relay, RelayOptions};
+use conflux::{Failure, Node};
+use futures_util::future::join_all;
+use napi::bindgen_prelude::{Env, Function};
+use napi_derive::napi;
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::{AbortHandle, JoinHandle};
+use tokio::time::{sleep, timeout};
+
+use crate::container::{JsContainer, quoted};
+use crate::job_queue::Queue;
+use crate::notifier::Teller;
+use crate::options::NotOpened;
+use crate::program::Failed;
+use crate::requests::{OpenNode, Question};
+use crate::{calls, options, recovery};
+
+/// How long the JavaScript thread waits for a provisional state.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long a closing node waits for the answers to its calls.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// The delay between attempts to reach the server that connects the nodes.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
+
+/// The runtime shared by all nodes of the process.
+///
+/// It has one worker, because the JavaScript thread is the bottleneck. With a second worker, a call would wake more
+/// threads and take a fifth longer. While a task waits for JavaScript, another thread takes over.
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("conflux")
+        .enable_all()
+        .build()
+        .expect("the machine has a thread to give")
+});
+
+struct Opened {
+    asked: Arc<OpenNode>,
+    calls: UnboundedSender<String>,
+    /// Finishes when `calls` is closed and all calls are answered.
+    performing: JoinHandle<()>,
+    telling: AbortHandle,
+}
+
+impl Opened {
+    /// Waits up to `ANSWER_MAX` for pending calls, then closes the node.
+    async fn close(self) {
+        let Opened { asked, calls, mut performing, telling } = self;
+        drop(calls);
+        let is_done = timeout(ANSWER_MAX, &mut performing).await.is_ok();
+        asked.close().await;
+        telling.abort();
+        if !is_done {
+            // The remaining calls were answered as `closed`.
+            let _ = performing.await;
+        }
+    }
+}
+
+/// The nodes of one JavaScript thread.
+#[napi]
+pub struct Realm {
+    queue: Arc<Queue>,
+    nodes: Arc<Mutex<HashMap<u32, Opened>>>,
+    /// The failure slot of each node that is opening or open.
+    failed: Arc<Mutex<HashMap<u32, Arc<Failed>>>>,
+    relays: Arc<Mutex<HashMap<u16, Relay>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn close(queue: Arc<Queue>, node: u32, opened: Opened) {
+    opened.close().await;
+    queue.post(|jobs| jobs.push_str(&format!("[\"closed\",{node}]")));
+}
+
+/// Posts the JSON of an answer, or an error.
+fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
+    queue.post(|jobs| {
+        jobs.push_str(&match answer {
+            Ok(json) => format!("[\"told\",{ticket},null,{json}]"),
+            Err(error) => format!("[\"told\",{ticket},{}]", quoted(error)),
+        });
+    });
+}
+
+/// Notifies JavaScript when a node stops on its own, with the reason.
+async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
+    let why = node.stopped().await;
+    queue.post(|jobs| jobs.push_str(&format!("[\"stopped\",{number},{}]", quoted(&why))));
+}
+
+#[napi]
+impl Realm {
+    /// Creates a realm. `wake` is called whenever there are jobs to [`take`](Realm::take).
+    ///
+    /// # Errors
+    /// Fails if Node.js cannot create the thread-safe callback or register the cleanup hook.
+    #[napi(constructor)]
+    pub fn new(env: Env, wake: Function<'_, (), ()>) -> napi::Result<Realm> {
+        let queue = Arc::new(Queue::new(wake.build_threadsafe_function().weak::<true>().build()?));
+        let ending = queue.clone();
+        let nodes: Arc<Mutex<HashMap<u32, Opened>>> = Arc::default();
+        let open = nodes.clone();
+        env.add_env_cleanup_hook((), move |()| {
+            ending.end();
+            // No caller is left to answer. Waiting here frees the disks before the next thread can open them.
+            let closing: Vec<_> = lock(&open).drain().map(|(_, opened)| opened.asked).collect();
+            let closed = join_all(closing.iter().map(|asked| asked.close()));
+            let _ = RUNTIME.block_on(async { timeout(ANSWER_MAX, closed).await });
+        })?;
+        Ok(Realm { queue, nodes, failed: Arc::default(), relays: Arc::default() })
+    }
+
+    /// Takes the queued jobs as a JSON array.
+    #[napi]
+    pub fn take(&self) -> Option<String> {
+        self.queue.take()
+    }
+
+    /// Like [`take`](Realm::take), but waits up to 10 seconds for a job.
+    #[napi]
+    pub fn wait(&self) -> Option<String> {
+        self.queue.wait(PATIENCE)
+    }
+
+    /// Answers a job.
+    #[napi]
+    pub fn answer(&self, ticket: u32, answer: String) {
+        self.queue.answer(ticket, answer);
+    }
+
+    /// Reports that the reducer failed on an action that succeeded on the leader, so the node must stop.
+    #[napi]
+    pub fn fail(&self, node: u32, message: String) {
+        if let Some(failed) = lock(&self.failed).get(&node) {
+            failed.set(Failure { message, at: None });
+        }
+    }
+
+    /// Opens a node. The job `opened` reports the result.
+    #[napi]
+    pub fn open(&self, node: u32, description: String) {
+        let (queue, nodes) = (self.queue.clone(), self.nodes.clone());
+        let failed = Arc::new(Failed::default());
+        let wanted = self.failed.clone();
+        lock(&wanted).insert(node, failed.clone());
+        RUNTIME.spawn(async move {
+            let opened = loop {
+                match options::open((&queue, node), &description, failed.clone()).await {
+                    Ok(opened) => break opened,
+                    Err(NotOpened::Unreachable(why)) => {
+                        queue.post(|jobs| jobs.push_str(&format!("[\"waits\",{node},{}]", quoted(&why))));
+                        sleep(RECONNECT_PAUSE).await;
+                    }
+                    Err(NotOpened::Wrong(why)) => {
+                        lock(&wanted).remove(&node);
+                        return queue.post(|jobs| jobs.push_str(&format!("[\"opened\",{node},{}]", quoted(&why))));
+                    }
+                }
+                if !lock(&wanted).contains_key(&node) {
+                    return queue.post(|jobs| jobs.push_str(&format!("[\"closed\",{node}]")));
+                }
+            };
+            let mut states = opened.watch_state();
+            let (calls, written) = unbounded_channel();
+            let teller = Arc::new(Teller::new(queue.clone(), node));
+            // Send the state before `opened`, so that subscribers see only new changes and not those loaded from disk.
+            teller.tell(&opened.state());
+            let performing = RUNTIME.spawn(calls::perform(opened.clone(), written, teller.clone()));
+            let telling = RUNTIME.spawn(tell_stop(queue.clone(), node, opened.clone())).abort_handle();
+            let asked = Arc::new(OpenNode::new(opened, teller.clone()));
+            let opened = Opened { asked, calls, performing, telling };
+            {
+                // The node may have been closed in the meantime.
+                let wanted = lock(&wanted);
+                if wanted.contains_key(&node) {
+                    lock(&nodes).insert(node, opened);
+                    // Post this after the insert, because JavaScript starts performing calls as soon as it sees it.
+                    queue.post(|jobs| jobs.push_str(&format!("[\"opened\",{node},null]")));
+                } else {
+                    drop(wanted);
+                    RUNTIME.spawn(close(queue, node, opened));
+                    return;
+                }
+            }
+            while let Some(state) = states.next().await {
+                teller.tell(&state);
+            }
+        });
+    }
+
+    /// Performs calls in the format that [`perform`](crate::calls) reads. The job `answers` reports their outcomes.
+    /// Returns `false` if there is no such node.
+    #[napi]
+    pub fn perform(&self, node: u32, calls: String) -> bool {
+        lock(&self.nodes).get(&node).is_some_and(|opened| opened.calls.send(calls).is_ok())
+    }
+
+    /// Requests the provisional state, which the job `provisional` delivers.
+    #[napi]
+    pub fn provisional(&self, node: u32, ticket: u32) {
+        let queue = self.queue.clone();
+        let opened = self.asked(node);
+        // This must not run on the JavaScript thread, because the lock holder may be waiting for that thread.
+        RUNTIME.spawn(async move {
+            let state = opened.map(|opened| opened.node.provisional_state());
+            let number = state.as_ref().map_or(0, |state| state.number());
+            queue.post(|jobs| jobs.push_str(&format!("[\"provisional\",{ticket},{number}]")));
+        });
+    }
+
+    /// Closes a node. The job `closed` reports completion.
+    #[napi]
+    pub fn close(&self, node: u32) {
+        lock(&self.failed).remove(&node);
+        if let Some(opened) = lock(&self.nodes).remove(&node) {
+            RUNTIME.spawn(close(self.queue.clone(), node, opened));
+        }
+    }
+
+    /// Sends a JSON request to a node. The job `told` delivers the answer.
+    ///
+    /// # Errors
+    /// Fails if the request cannot be parsed.
+    #[napi]
+    pub fn ask(&self, node: u32, ticket: u32, question: String) -> napi::Result<()> {
+        let question: Question =
+            serde_json::from_str(&question).map_err(|error| napi::Error::from_reason(error.to_string()))?;
+        let (queue, asked) = (self.queue.clone(), self.asked(node));
+        RUNTIME.spawn(async move {
+            let answer = match asked {
+                Some(asked) => asked.answer(question).await,
+                None => Err("the node is not open".into()),
+            };
+            post_answer(&queue, ticket, answer.as_ref().map(|(json, _)| json));
+        });
+        Ok(())
+    }
+
+    /// Creates a new cluster from a backup or a disk. The job `told` delivers the result.
+    #[napi]
+    pub fn recover(&self, node: u32, ticket: u32, request: String) {
+        let queue = self.queue.clone();
+        RUNTIME.spawn_blocking(move || post_answer(&queue, ticket, recovery::run((&queue, node), &request).as_ref()));
+    }
+
+    /// Starts a relay, to which a server in this process forwards connections. The job `told` delivers its port.
+    /// `rooms` maps each room to its token; if it is empty, all rooms are open.
+    #[napi]
+    pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
+        let (queue, relays) = (self.queue.clone(), self.relays.clone());
+        let new = RelayOptions::new("127.0.0.1:0");
+        let options = rooms.into_iter().fold(new, |options, (room, token)| options.room(room, token));
+        RUNTIME.spawn(async move {
+            let answer = match Relay::bind(options).await {
+                Ok(relay) => {
+                    let port = relay.local_address().port();
+                    lock(&relays).insert(port, relay);
+                    Ok(port.to_string())
+                }
+                Err(error) => Err(error.to_string()),
+            };
+            post_answer(&queue, ticket, answer.as_ref());
+        });
+    }
+
+    /// Stops the relay on a port.
+    #[napi]
+    pub fn end_relay(&self, port: u16) {
+        if let Some(relay) = lock(&self.relays).remove(&port) {
+            RUNTIME.spawn(relay.close());
+        }
+    }
+
+    fn asked(&self, node: u32) -> Option<Arc<OpenNode>> {
+        lock(&self.nodes).get(&node).map(|opened| opened.asked.clone())
+    }
+}

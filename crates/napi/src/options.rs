@@ -1,0 +1,227 @@
+//! The options of a node and its channel.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::Duration;
+
+use conflux::channel::ChannelError;
+use conflux::channel::redis::{RedisChannel, RedisOptions};
+use conflux::channel::shared::ClusterKey;
+use conflux::channel::tcp::{TcpChannel, TcpOptions, TlsFiles};
+use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
+use conflux::{Container, Digest, FileDisk, MemoryChannel, Node, NodeBuilder, OpenError};
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
+
+use crate::container::JsContainer;
+use crate::job_queue::Queue;
+use crate::program::{Failed, Program, ProgramOptions};
+
+/// The longest time that a single-node cluster waits for an upgrade while opening.
+const UPGRADE_WAIT: Duration = Duration::from_secs(10);
+
+/// The options of `conflux(...)`, after validation by `options.js`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Description {
+    id: String,
+    program: ProgramOptions,
+    cluster_size: Option<usize>,
+    founders: Option<Vec<String>>,
+    channel: ChannelOptions,
+    disk: Option<String>,
+    moved: bool,
+    machine: Option<String>,
+    election_timeout: Option<Range>,
+    heartbeat_interval: Option<f64>,
+    timeout: Option<f64>,
+    request_id_time: Option<f64>,
+    request_ids_max: Option<usize>,
+}
+
+#[derive(Deserialize)]
+struct Range {
+    min: f64,
+    max: f64,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "name", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
+enum ChannelOptions {
+    Memory {
+        channel_name: String,
+    },
+    Redis {
+        url: String,
+        cluster_key: Option<String>,
+        ca: Option<String>,
+        identity: Option<(String, String)>,
+        #[serde(default)]
+        insecure: bool,
+    },
+    Relay {
+        url: String,
+        cluster_key: Option<String>,
+        token: Option<String>,
+        ca: Option<String>,
+        #[serde(default)]
+        insecure: bool,
+    },
+    Tcp {
+        listen: String,
+        #[serde(default)]
+        peers: BTreeMap<String, String>,
+        advertise: Option<String>,
+        tls: Option<Tls>,
+        #[serde(default)]
+        insecure: bool,
+    },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Tls {
+    cert: String,
+    key: String,
+    ca: String,
+}
+
+fn milliseconds(name: &str, time: f64) -> Result<Duration, String> {
+    Duration::try_from_secs_f64(time / 1000.0)
+        .map_err(|_| format!("{name} is {time}, which is not a valid number of milliseconds"))
+}
+
+/// Returns the in-process channel with this name, creating it on first use.
+fn memory_channel(name: String) -> MemoryChannel {
+    static CHANNELS: LazyLock<Mutex<HashMap<String, MemoryChannel>>> = LazyLock::new(Mutex::default);
+    CHANNELS.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default().clone()
+}
+
+fn cluster_key(key: Option<String>) -> Result<Option<ClusterKey>, String> {
+    key.map(|key| ClusterKey::new(key).map_err(|error| format!("clusterKey: {error}"))).transpose()
+}
+
+pub(crate) fn file_disk(directory: &str, moved: bool, machine: Option<String>) -> FileDisk {
+    machine.into_iter().fold(FileDisk::new(directory).moved(moved), FileDisk::machine)
+}
+
+type Builder = NodeBuilder<JsContainer>;
+
+impl ChannelOptions {
+    async fn open(self, builder: Builder) -> Result<Builder, String> {
+        match self {
+            ChannelOptions::Memory { channel_name } => Ok(builder.channel(memory_channel(channel_name))),
+            ChannelOptions::Redis { url, cluster_key: key, ca, identity, insecure } => {
+                let mut options = RedisOptions::new(url).insecure(insecure);
+                if let Some(key) = cluster_key(key)? {
+                    options = options.key(key);
+                }
+                if let Some(ca) = ca {
+                    options = options.ca(ca);
+                }
+                if let Some((cert, key)) = identity {
+                    options = options.client_certificate(cert, key);
+                }
+                Ok(builder.channel(RedisChannel::new(options).map_err(|error| error.to_string())?))
+            }
+            ChannelOptions::Relay { url, cluster_key: key, token, ca, insecure } => {
+                let mut options = WebsocketOptions::new(url).insecure(insecure);
+                if let Some(key) = cluster_key(key)? {
+                    options = options.key(key);
+                }
+                if let Some(token) = token {
+                    options = options.token(token);
+                }
+                if let Some(ca) = ca {
+                    options = options.ca(ca);
+                }
+                Ok(builder.channel(WebsocketChannel::new(options).map_err(|error| error.to_string())?))
+            }
+            ChannelOptions::Tcp { listen, peers, advertise, tls, insecure } => {
+                let mut options = TcpOptions::new(listen).insecure(insecure);
+                for (name, address) in peers {
+                    options = options.peer(name, address);
+                }
+                if let Some(address) = advertise {
+                    options = options.advertise(address);
+                }
+                if let Some(Tls { cert, key, ca }) = tls {
+                    options = options.tls(TlsFiles::new(cert, key, ca));
+                }
+                Ok(builder.channel(TcpChannel::bind(options).await.map_err(|error| error.to_string())?))
+            }
+        }
+    }
+}
+
+/// The reason a node failed to open.
+pub(crate) enum NotOpened {
+    /// The server that connects the nodes is unreachable, which may be temporary.
+    Unreachable(String),
+    Wrong(String),
+}
+
+impl From<String> for NotOpened {
+    fn from(why: String) -> Self {
+        NotOpened::Wrong(why)
+    }
+}
+
+/// Opens a node from its options in JSON.
+pub(crate) async fn open(
+    (queue, node): (&Arc<Queue>, u32),
+    description: &str,
+    failed: Arc<Failed>,
+) -> Result<Node<JsContainer>, NotOpened> {
+    let described: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
+    let container = JsContainer::new(Program::new((queue, node), described.program, failed.clone())?);
+    let own = (container.version(), container.code());
+    let mut builder = Node::builder(container, described.id);
+    if let Some(size) = described.cluster_size {
+        builder = builder.cluster_size(size);
+    }
+    if let Some(founders) = described.founders {
+        builder = builder.founders(founders);
+    }
+    if let Some(Range { min, max }) = described.election_timeout {
+        let (min, max) = (milliseconds("electionTimeout.min", min)?, milliseconds("electionTimeout.max", max)?);
+        builder = builder.election_timeout(min, max);
+    }
+    if let Some(interval) = described.heartbeat_interval {
+        builder = builder.heartbeat_interval(milliseconds("heartbeatInterval", interval)?);
+    }
+    if let Some(timeout) = described.timeout {
+        builder = builder.default_deadline(milliseconds("timeout", timeout)?);
+    }
+    let mut retention = conflux::Retention::default();
+    if let Some(time) = described.request_id_time {
+        retention.chosen_id = milliseconds("requestIdTime", time)?;
+    }
+    retention.chosen_ids_max = described.request_ids_max.unwrap_or(retention.chosen_ids_max);
+    builder = builder.retention(retention);
+    if let Some(directory) = described.disk {
+        builder = builder.disk(file_disk(&directory, described.moved, described.machine));
+    }
+    let builder = described.channel.open(builder).await?;
+    let node = builder.open().await.map_err(|error| match error {
+        OpenError::Channel(ChannelError::Unreachable { reason }) => NotOpened::Unreachable(reason),
+        error => NotOpened::Wrong(error.to_string()),
+    })?;
+    // Also reduce the possibly uncommitted tail of the log, so that opening fails if this code cannot apply it.
+    drop(node.provisional_state());
+    // A sole voter upgrades immediately, so wait to let its first calls run on the new code.
+    let deadline = Instant::now() + UPGRADE_WAIT;
+    while is_about_to_upgrade(&node, own) && failed.get().is_none() && Instant::now() < deadline {
+        sleep(Duration::from_millis(10)).await;
+    }
+    Ok(node)
+}
+
+fn is_about_to_upgrade(node: &Node<JsContainer>, own: (u32, Digest)) -> bool {
+    let status = node.status();
+    let is_refused = status.notice.is_some_and(|notice| notice.contains("all voters were started with"));
+    let runs_earlier = node.editions().last().is_some_and(|edition| (edition.version, edition.code) != own);
+    // The list is empty for a moment after opening.
+    let is_alone = status.voters.iter().all(|voter| *voter == status.id);
+    runs_earlier && is_alone && status.stopped.is_none() && !is_refused
+}

@@ -1,0 +1,237 @@
+//! An application's requests to a node, other than calls: reads, status, membership, subscriptions and HTTP serving.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use conflux::{Event, Index, Node, PastOutcome, RequestId, Subscription};
+use conflux_http::{Access, MemberReport, NodeReport, Options, Tokens, router, serve, with_pages_except};
+use futures_util::FutureExt;
+use serde::Deserialize;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use crate::container::JsContainer;
+use crate::notifier::Teller;
+use crate::outcome;
+use crate::recovery::write_backup;
+use crate::state::JsState;
+
+/// The maximum number of changes in one answer. JavaScript holds a state for each.
+const CHANGES_MAX: usize = 32;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(crate) enum Question {
+    /// A linearizable read. The state is sent as a normal notification before the answer.
+    Linearize,
+    /// Looks up the outcome of a call by its request id.
+    Outcome(String),
+    Status,
+    Members,
+    /// Writes a backup to this file.
+    Backup(String),
+    Compact,
+    RaiseFormatLevel,
+    AddMember(String),
+    DemoteMember(String),
+    RemoveMember(String),
+    TransferLeadership(Option<String>),
+    /// Fetches the next changes of a stream. The first request starts the stream after index `from`, or at the current
+    /// state.
+    Changes {
+        stream: u32,
+        from: Option<u64>,
+    },
+    /// Closes a stream.
+    EndOfChanges(u32),
+    Listen {
+        host: String,
+        port: u16,
+        tokens: Option<String>,
+        #[serde(default)]
+        cors: Vec<String>,
+        www: Option<String>,
+        /// Files that `www` must not serve.
+        private: Vec<PathBuf>,
+    },
+}
+
+/// An open node, with its streams and HTTP servers.
+pub(crate) struct OpenNode {
+    pub(crate) node: Node<JsContainer>,
+    pub(crate) teller: Arc<Teller>,
+    streams: Mutex<HashMap<u32, Arc<Stream>>>,
+    /// The servers stop when this is set to `true` or dropped.
+    closing: watch::Sender<bool>,
+    servers: Mutex<Vec<JoinHandle<()>>>,
+}
+
+type Stream = tokio::sync::Mutex<Subscription<JsContainer>>;
+
+fn json(value: &impl serde::Serialize) -> Result<String, String> {
+    serde_json::to_string(value).map_err(|error| error.to_string())
+}
+
+impl OpenNode {
+    pub(crate) fn new(node: Node<JsContainer>, teller: Arc<Teller>) -> OpenNode {
+        OpenNode {
+            node,
+            teller,
+            streams: Mutex::default(),
+            closing: watch::channel(false).0,
+            servers: Mutex::default(),
+        }
+    }
+
+    /// Closes the node and its servers, and waits until they have stopped.
+    pub(crate) async fn close(&self) {
+        self.closing.send_replace(true);
+        self.node.close().await;
+        let servers = std::mem::take(&mut *self.servers.lock().unwrap_or_else(PoisonError::into_inner));
+        for server in servers {
+            // A server that panicked has also stopped.
+            let _ = server.await;
+        }
+    }
+
+    /// Returns the answer as JSON together with the states that it refers to, or an error message.
+    pub(crate) async fn answer(&self, question: Question) -> Result<(String, Vec<JsState>), String> {
+        let Question::Changes { stream, from } = question else {
+            return Ok((self.plain_answer(question).await?, Vec::new()));
+        };
+        Ok(self.changes(stream, from.map(Index)).await)
+    }
+
+    async fn plain_answer(&self, question: Question) -> Result<String, String> {
+        let node = &self.node;
+        let done = |done: Result<(), conflux::MemberError>| match done {
+            Ok(()) => Ok("null".to_owned()),
+            Err(error) => Err(error.to_string()),
+        };
+        match question {
+            Question::Linearize => {
+                let state = node.linearizable_state().await.map_err(|error| error.to_string())?;
+                self.teller.tell(&state);
+                Ok("null".into())
+            }
+            Question::Outcome(id) => self.outcome(&RequestId::parse(&id)).await,
+            Question::Status => {
+                let NodeReport { status, format_level, wake_failing, .. } = NodeReport::of(node);
+                let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
+                (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
+                json(&status)
+            }
+            Question::RaiseFormatLevel => node
+                .raise_format_level()
+                .await
+                .map(|()| conflux::FORMAT_LEVEL.to_string())
+                .map_err(|error| error.to_string()),
+            Question::Members => json(&node.members().into_iter().map(MemberReport::from).collect::<Vec<_>>()),
+            Question::Backup(file) => {
+                let backup = node.backup().await.map_err(|error| error.to_string())?;
+                let index = backup.index;
+                spawn_blocking(move || write_backup(&backup, &file)).await.map_err(|error| error.to_string())??;
+                Ok(format!("{{\"index\":{index}}}"))
+            }
+            Question::Compact => node.compact().await.map(|_| "null".into()).map_err(|error| error.to_string()),
+            Question::AddMember(name) => done(node.add_member(&name).await),
+            Question::DemoteMember(name) => done(node.demote_member(&name).await),
+            Question::RemoveMember(name) => done(node.remove_member(&name).await),
+            Question::TransferLeadership(to) => {
+                let leader = node.transfer_leadership(to.as_deref()).await.map_err(|error| error.to_string())?;
+                json(&&*leader)
+            }
+            Question::Changes { .. } => {
+                Err("internal error: a request for changes cannot be answered as plain JSON".into())
+            }
+            Question::EndOfChanges(stream) => {
+                self.streams.lock().unwrap_or_else(PoisonError::into_inner).remove(&stream);
+                Ok("null".into())
+            }
+            Question::Listen { host, port, tokens, cors, www, private } => {
+                self.listen((&host, port), tokens.as_deref(), cors, (www, private)).await
+            }
+        }
+    }
+
+    async fn outcome(&self, id: &RequestId) -> Result<String, String> {
+        let mut said = String::new();
+        match self.node.outcome(id).await.map_err(|error| error.to_string())? {
+            PastOutcome::Decided(performed) => outcome::write(&mut said, 0, &performed),
+            PastOutcome::Undecided => said.push_str("\"undecided\""),
+            PastOutcome::Forgotten => said.push_str("\"forgotten\""),
+        }
+        Ok(format!("[{said}]"))
+    }
+
+    /// Returns a flat JSON array with `index, action, state` for each change; a reset has the action `null`. The array
+    /// is empty at the end of the stream.
+    async fn changes(&self, number: u32, from: Option<Index>) -> (String, Vec<JsState>) {
+        let stream = {
+            let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+            let begin = || match from {
+                Some(last) => self.node.subscribe_from(last),
+                None => self.node.subscribe(),
+            };
+            streams.entry(number).or_insert_with(|| Arc::new(Stream::new(begin()))).clone()
+        };
+        let mut stream = stream.lock().await;
+        let mut next = stream.next().await;
+        let (mut said, mut states) = (String::new(), Vec::new());
+        while let Some(event) = next {
+            let comma = if states.is_empty() { "" } else { "," };
+            let (index, action, state) = match &event {
+                Event::Change(change) => (change.index, change.action.json(), &change.state),
+                Event::Reset { state, index } => (*index, "null", state),
+            };
+            let _ = write!(said, "{comma}{index},{action},{}", state.number());
+            states.push((**state).clone());
+            if states.len() == CHANGES_MAX {
+                break;
+            }
+            next = stream.next().now_or_never().flatten();
+        }
+        (format!("[{said}]"), states)
+    }
+
+    /// Serves the node over HTTP and returns the bound address.
+    async fn listen(
+        &self,
+        (host, port): (&str, u16),
+        tokens: Option<&str>,
+        cors: Vec<String>,
+        (www, private): (Option<String>, Vec<PathBuf>),
+    ) -> Result<String, String> {
+        let access = match tokens {
+            None => Access::Loopback,
+            Some(file) => Access::Tokens(Arc::new(Tokens::load(Path::new(file)).map_err(|error| error.to_string())?)),
+        };
+        let options = Options { access, cors: cors.into(), ..Options::default() };
+        let in_use = |error| format!("cannot listen at {host}:{port}: {error}");
+        let listener = TcpListener::bind((host, port)).await.map_err(in_use)?;
+        let address = listener.local_addr().map_err(in_use)?;
+        if !address.ip().to_canonical().is_loopback() && matches!(options.access, Access::Loopback) {
+            return Err(format!(
+                "{address} can be reached from other machines: give a file of tokens, or listen at 127.0.0.1"
+            ));
+        }
+        let mut closing = self.closing.subscribe();
+        let routes = router(Arc::new(self.node.clone()), &options);
+        let router = match www {
+            None => routes,
+            Some(directory) if Path::new(&directory).is_dir() => with_pages_except(routes, directory, private),
+            Some(directory) => return Err(format!("there is no directory {directory}")),
+        };
+        let server = tokio::spawn(async move {
+            let closed = async move { drop(closing.wait_for(|closing| *closing).await) };
+            if let Err(error) = serve(listener, router, &options, closed).await {
+                eprintln!("conflux: the server at {address} ended: {error}");
+            }
+        });
+        self.servers.lock().unwrap_or_else(PoisonError::into_inner).push(server);
+        json(&BTreeMap::from([("host", address.ip().to_string()), ("port", address.port().to_string())]))
+    }
+}

@@ -1,0 +1,11 @@
+//! Calls, options, errors and findings, which all other folders use.
+
+pub(crate) mod argument;
+pub(crate) mod call;
+pub(crate) mod error;
+pub(crate) mod error_hints;
+pub(crate) mod finding;
+pub(crate) mod json;
+pub(crate) mod line_table;
+pub(crate) mod options;
+pub(crate) mod source_location;

@@ -1,0 +1,115 @@
+//! Tracks where the parts of a copy come from, so that an item of `[...list, x]` is identical to the item of
+//! `list`.
+
+use crate::draft::access::Lent;
+use crate::draft::ffi::OwnedValue;
+
+/// At most one origin for an object, or one per range of items for a list.
+#[derive(Clone, Default)]
+pub(super) struct Origins(Vec<Piece>);
+
+#[derive(Clone)]
+struct Piece {
+    /// Index of the first item. The piece ends where the next one starts.
+    start: usize,
+    /// `None` for items that were added to the copy itself.
+    origin: Option<Origin>,
+}
+
+/// The source of a part of a copy.
+#[derive(Clone)]
+pub(super) struct Origin {
+    pub(super) view: OwnedValue,
+    /// The access mode for the parts of that view.
+    pub(super) lent: Lent,
+    /// The item's index in that view.
+    pub(super) nth: usize,
+    /// Number of edits to that view before the copy was made.
+    pub(super) version: usize,
+}
+
+/// A splice of a list.
+pub(super) struct Edit {
+    pub(super) at: usize,
+    pub(super) removed: usize,
+    pub(super) added: usize,
+}
+
+/// Follows the item that had index `nth` after `version` edits. Yields its version and index then and after each
+/// later edit, until it is removed.
+pub(super) fn places(edits: &[Edit], version: usize, nth: usize) -> impl Iterator<Item = (usize, usize)> {
+    std::iter::successors(Some((version, nth)), |(version, nth)| {
+        let edit = edits.get(*version)?;
+        let next = match *nth {
+            nth if nth < edit.at => nth,
+            nth if nth < edit.at + edit.removed => return None,
+            nth => nth - edit.removed + edit.added,
+        };
+        Some((version + 1, next))
+    })
+}
+
+/// Returns an item's index before `edits`, or `None` if one of them added it.
+pub(super) fn before(edits: &[Edit], nth: usize) -> Option<usize> {
+    edits.iter().rev().try_fold(nth, |nth, edit| match nth {
+        _ if nth < edit.at => Some(nth),
+        _ if nth < edit.at + edit.added => None,
+        _ => Some(nth - edit.added + edit.removed),
+    })
+}
+
+impl Origins {
+    pub(super) fn new(view: OwnedValue, lent: Lent, version: usize) -> Origins {
+        Origins(vec![Piece { start: 0, origin: Some(Origin { view, lent, nth: 0, version }) }])
+    }
+
+    /// Returns the origin of an item. All properties of an object share one origin.
+    pub(super) fn find(&self, nth: usize) -> Option<Origin> {
+        let piece = &self.0[self.0.partition_point(|piece| piece.start <= nth).checked_sub(1)?];
+        piece.origin.clone().map(|origin| Origin { nth: origin.nth + nth - piece.start, ..origin })
+    }
+
+    /// Returns each origin with its start and exclusive end, for a list of `length` items.
+    pub(super) fn pieces(&self, length: usize) -> Vec<(usize, usize, Origin)> {
+        let ends = self.0.iter().skip(1).map(|piece| piece.start).chain([length]);
+        let pieces = self.0.iter().zip(ends);
+        pieces.filter_map(|(piece, end)| Some((piece.start, end, piece.origin.clone()?))).collect()
+    }
+
+    pub(super) fn each_held(&self, mut see: impl FnMut(&OwnedValue)) {
+        self.0.iter().filter_map(|piece| piece.origin.as_ref()).for_each(|origin| see(&origin.view));
+    }
+
+    /// Returns the origins of the items `from..to`.
+    pub(super) fn part(&self, from: usize, to: usize) -> Origins {
+        let first = Piece { start: 0, origin: self.find(from) };
+        let rest = self.0.iter().filter(|piece| (from + 1..to).contains(&piece.start));
+        Origins(
+            std::iter::once(first)
+                .chain(rest.map(|piece| Piece { start: piece.start - from, ..piece.clone() }))
+                .collect(),
+        )
+    }
+
+    /// Replaces `removed` items at `at` with `added` items that have `origins`. `self` covers `length` items.
+    pub(super) fn splice(&mut self, length: usize, (at, removed): (usize, usize), (added, origins): (usize, &Origins)) {
+        if self.0.is_empty() && origins.0.is_empty() {
+            return;
+        }
+        let own = |origins: &Origins| {
+            if origins.0.is_empty() { Origins(vec![Piece { start: 0, origin: None }]) } else { origins.clone() }
+        };
+        let before = own(self);
+        let parts = [
+            (0, before.part(0, at), at),
+            (at, own(origins), added),
+            (at + added, before.part(at + removed, length), length - at - removed),
+        ];
+        let pieces = parts.into_iter().filter(|(_, _, items)| *items > 0);
+        self.0 = pieces
+            .flat_map(|(start, part, _)| {
+                part.0.into_iter().map(move |piece| Piece { start: piece.start + start, ..piece })
+            })
+            .collect();
+    }
+}

@@ -1,0 +1,180 @@
+//! Warns about reducers that copy a large part of the state to change little of it, and suggests a replacement.
+//! Also warns about reducers that change a copy and return nothing.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, PoisonError};
+
+use conflux_core::json_patch::Diff;
+
+use super::lookup::find;
+use crate::base::source_location;
+use crate::draft::ffi::{Atom, Engine, Key, Kind};
+use crate::tree::Tree;
+
+/// A copy is reported if the unchanged entries outnumber the changed ones by at least this factor.
+const KEPT_TIMES: usize = 10;
+
+/// The advice given so far, and the script locations needed to give more.
+#[derive(Default)]
+pub(super) struct Advice {
+    is_watched: AtomicBool,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Default)]
+struct Seen {
+    told: BTreeSet<String>,
+    said: Vec<String>,
+    /// Where the current action last iterated over a large value.
+    walked_at: Option<String>,
+    /// Where the current action first changed a copy of an object.
+    copy_changed_at: Option<String>,
+}
+
+/// How the new entries differ from the old.
+#[derive(Default)]
+struct Difference {
+    kept: usize,
+    changed: usize,
+    added: usize,
+    removed: usize,
+}
+
+impl Advice {
+    /// Enables the detection of copies, which costs time.
+    pub(super) fn watch(&self) {
+        self.is_watched.store(true, Relaxed);
+    }
+
+    pub(super) fn is_watched(&self) -> bool {
+        self.is_watched.load(Relaxed)
+    }
+
+    /// Records that the script is changing a copy of an object.
+    pub(super) fn copy_changes(&self, engine: Engine<'_>) {
+        if self.seen().copy_changed_at.is_none() {
+            let at = where_it_runs(engine);
+            self.seen().copy_changed_at = at;
+        }
+    }
+
+    /// Ends an action. `did_nothing` means that the reducer returned nothing and the state is unchanged.
+    pub(super) fn action_ends(&self, did_nothing: bool) {
+        let mut seen = self.seen();
+        seen.walked_at = None;
+        let Some(at) = seen.copy_changed_at.take().filter(|_| did_nothing) else { return };
+        if seen.told.insert(at.clone()) {
+            seen.tell(format!("reduce changed a copy, {at}, and returned nothing, so the state is as it was: return the copy, or change the state in place"));
+        }
+    }
+
+    /// Records that the script has read half of a large value. Its current line is probably the one that copies.
+    pub(super) fn walks(&self, engine: Engine<'_>) {
+        let at = where_it_runs(engine);
+        self.seen().walked_at = at;
+    }
+
+    /// Checks whether the new object or list `made`, stored at `path`, is mostly a copy of the previous value.
+    pub(super) fn look(&self, engine: Engine<'_>, before: &Tree, path: &[Atom], made: &Tree) {
+        let mut old = before;
+        for name in path {
+            match find(engine, old, name) {
+                Ok(Some(inner)) => old = inner,
+                _ => return,
+            }
+        }
+        if old.len() < LARGE || old.is_list() != made.is_list() {
+            return;
+        }
+        let Difference { kept, changed, added, removed } = difference(old, made);
+        let touched = changed + added + removed;
+        let path = path.iter().fold("state".to_owned(), |path, name| path + &step(engine, name));
+        let mut seen = self.seen();
+        let at = seen.walked_at.as_ref().map_or_else(String::new, |at| format!(", {at}"));
+        if touched * KEPT_TIMES > kept || !seen.told.insert(format!("{path}{at}")) {
+            return;
+        }
+        let instead = match (made.is_list(), added, removed) {
+            (true, 1.., 0) => format!("{path}.push(item)"),
+            (true, _, 1..) => format!("{path}.splice(index, 1)"),
+            (true, ..) => format!("{path}[index] = item"),
+            (false, _, 1..) => format!("delete {path}[key]"),
+            (false, ..) => format!("{path}[key] = value"),
+        };
+        let what = if touched == 0 { "nothing".to_owned() } else { touched.to_string() };
+        let advice = format!("reduce copied {path} ({} entries) to change {what}{at}; write: {instead}", old.len());
+        seen.tell(advice);
+    }
+
+    /// Returns all advice given so far.
+    pub(super) fn said(&self) -> Vec<String> {
+        self.seen().said.clone()
+    }
+
+    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Seen {
+    fn tell(&mut self, advice: String) {
+        tracing::warn!(target: "conflux_script::check", "{advice}");
+        self.said.push(advice);
+    }
+}
+
+/// Returns the script's current `file:line`.
+fn where_it_runs(engine: Engine<'_>) -> Option<String> {
+    let stack = engine.ask("whereAmI", &engine.undefined()).ok().filter(|stack| stack.kind() == Kind::Text)?;
+    source_location::of_stack(&engine.with_text(&stack, |text| String::from_utf8_lossy(text).into_owned()).ok()?)
+}
+
+fn difference(old: &Tree, new: &Tree) -> Difference {
+    let mut found = Difference::default();
+    if old.is_list() {
+        let ahead = old.items().zip(new.items()).take_while(|(a, b)| a.has_same_json(b)).count();
+        let (longer, shorter) = (old.len().max(new.len()), old.len().min(new.len()));
+        if old.len() == new.len() {
+            found.kept = old.items().zip(new.items()).filter(|(a, b)| a.has_same_json(b)).count();
+            found.changed = old.len() - found.kept;
+            return found;
+        }
+        let behind = (1..=shorter - ahead).take_while(|back| {
+            let pair = old.item(old.len() - back).zip(new.item(new.len() - back));
+            pair.is_some_and(|(a, b)| a.has_same_json(b))
+        });
+        found.kept = ahead + behind.count();
+        *(if old.len() < new.len() { &mut found.added } else { &mut found.removed }) = longer - found.kept;
+        return found;
+    }
+    let mut shared = 0;
+    new.each_property(|name, value| match old.get(name) {
+        Some(before) => {
+            shared += 1;
+            *(if before.has_same_json(value) { &mut found.kept } else { &mut found.changed }) += 1;
+        }
+        None => found.added += 1,
+    });
+    found.removed = old.len() - shared;
+    found
+}
+
+/// Formats one path segment in JavaScript syntax.
+fn step(engine: Engine<'_>, name: &Atom) -> String {
+    let shown = engine.with_key(name, |key| match key {
+        Key::Index(index) => format!("[{index}]"),
+        Key::Name(name) => {
+            let name = String::from_utf8_lossy(name);
+            let is_plain = !name.starts_with(|c: char| c.is_ascii_digit())
+                && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '$'));
+            if is_plain && !name.is_empty() { format!(".{name}") } else { format!("[{name:?}]") }
+        }
+        Key::Symbol => String::new(),
+    });
+    shown.unwrap_or_default()
+}
+
+/// Number of entries from which a value counts as large. The development check reports copies of large values.
+pub(crate) const LARGE: usize = 1000;

@@ -1,0 +1,372 @@
+//! Converts a script's values to a tree. At the end of an action, either all changes are applied or none.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::lookup::with_name;
+use crate::draft::access::Lent;
+use crate::draft::copy_lint::LARGE;
+use crate::draft::ffi::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
+use crate::draft::overlay::Entry;
+use crate::draft::types::{Drafts, Inner, View};
+use crate::tree::{Builder, Tree};
+
+/// Maximum nesting depth, as in `values.js`. Like all limits, it applies only on the leader.
+pub(super) const DEPTH_MAX: usize = 100;
+
+/// A string with more bytes than this triggers an immediate check of the limits.
+const TEXT_LONG: usize = 4096;
+
+/// Why a value cannot be a state.
+pub(crate) enum Refused {
+    /// The value contains something that JSON cannot represent, or nests too deeply.
+    NotJson,
+    /// An exception is pending.
+    Thrown,
+    /// A draft was changed, but the returned value does not contain the change.
+    ChangeIsLost,
+}
+
+impl From<Thrown> for Refused {
+    fn from(_: Thrown) -> Self {
+        Refused::Thrown
+    }
+}
+
+/// A change to one property or item of a tree.
+enum Change {
+    Put(Tree),
+    Remove,
+    Inside(Changes),
+}
+
+type Changes = Vec<(Atom, Change)>;
+
+/// A snapshot of a view's changes. Reading a value can run script code, which may change the view further.
+struct Changed {
+    tree: Tree,
+    /// Keys were added or removed.
+    has_other_names: bool,
+    changes: Changes,
+}
+
+/// The conversion of one script value to a tree or to JSON.
+pub(super) struct Settling<'a> {
+    pub(super) engine: Engine<'a>,
+    pub(super) drafts: &'a Drafts,
+    is_limited: bool,
+    /// Number of values visited.
+    pub(super) steps: usize,
+    /// Approximate size of the tree so far, in bytes.
+    bytes: usize,
+    /// The path to the current value. Tracked only while advice on large copies is enabled.
+    path: Option<Path>,
+    /// Number of changed drafts visited.
+    seen: u64,
+}
+
+impl<'a> Settling<'a> {
+    pub(super) fn new(engine: Engine<'a>, drafts: &'a Drafts, is_limited: bool) -> Settling<'a> {
+        Settling { engine, drafts, is_limited, steps: 0, bytes: 0, path: None, seen: 0 }
+    }
+
+    /// Computes the next state from the reducer's return value `said`, or from the draft if it returned nothing. If
+    /// the value is refused, the error contains `said`.
+    pub(super) fn finish(&mut self, draft: &OwnedValue, said: OwnedValue) -> Result<Tree, (Refused, OwnedValue)> {
+        let root = self.drafts.view(draft);
+        self.path = self.drafts.advice.is_watched().then(|| Path::new(root));
+        let said_nothing = said.kind() == Kind::Undefined;
+        let is_draft = said.is(draft) || said_nothing && root.is_some();
+        let left = if is_draft { draft } else { &said };
+        let (mut tree, changes) = match self.left(left, is_draft) {
+            Ok(left) => left,
+            Err(why) => return Err((why, said)),
+        };
+        // Nothing fails from here on. Release the views' references, so that unshared parts are changed in place.
+        drop(said);
+        self.path = None;
+        let before = root.and_then(|root| let_go(self.drafts, root));
+        let is_as_before = before.is_none_or(|before| before.is_same(&tree));
+        if self.drafts.advice.is_watched() {
+            self.drafts.advice.action_ends(said_nothing && changes.is_empty() && is_as_before);
+        }
+        // Decoding names may allocate. Rollback is no longer possible, so the memory limit is lifted.
+        match self.drafts.memory.without_bound(|| apply(self.engine, &mut tree, changes)) {
+            Ok(()) => Ok(tree),
+            Err(Thrown) => Err((Refused::Thrown, self.engine.undefined())),
+        }
+    }
+
+    /// Returns the tree of `value` and the changes that remain to be applied to it.
+    fn left(&mut self, value: &OwnedValue, is_draft: bool) -> Result<(Tree, Changes), Refused> {
+        let left = match self.drafts.view(value) {
+            Some(view) => {
+                let Changed { tree, changes, .. } = self.changes(view, 0)?;
+                (tree, changes)
+            }
+            None => (self.value(value, 0)?, Vec::new()),
+        };
+        // A part that was changed and then removed from the draft is dropped on purpose. But a reducer that returns
+        // a part changed in place, such as `list.sort()`, hardly intends it to become the whole state.
+        let changed = self.drafts.changed.load(Relaxed);
+        let is_part = self.drafts.view(value).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
+        if !is_draft && (self.seen < changed || is_part && changed > 0) { Err(Refused::ChangeIsLost) } else { Ok(left) }
+    }
+
+    /// Converts `value`, which is nested `depth` levels deep, to a tree.
+    pub(super) fn value(&mut self, value: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
+        self.steps(1)?;
+        match value.kind() {
+            Kind::Null => Ok(Tree::Null),
+            Kind::Bool(flag) => Ok(Tree::Bool(flag)),
+            Kind::Number(number) if number.is_finite() => Ok(Tree::number(number)),
+            Kind::Text => self.text(value),
+            Kind::Object => match self.drafts.view(value) {
+                Some(view) => self.view(view, depth),
+                None if depth >= DEPTH_MAX || self.engine.is_function(value) => Err(Refused::NotJson),
+                None if self.engine.is_array(value) => self.list(value, depth),
+                None => self.object(value, depth),
+            },
+            Kind::Undefined | Kind::Number(_) | Kind::Other => Err(Refused::NotJson),
+        }
+    }
+
+    fn text(&mut self, text: &OwnedValue) -> Result<Tree, Refused> {
+        let (tree, length) = self.engine.with_text(text, |text| {
+            // A lone surrogate is not valid UTF-8.
+            (std::str::from_utf8(text).map(|_| Tree::text(text)), text.len())
+        })?;
+        self.takes(length)?;
+        tree.map_err(|_| Refused::NotJson)
+    }
+
+    fn view(&mut self, view: &View, depth: usize) -> Result<Tree, Refused> {
+        // A view is valid at the depth where it was lent. A script can nest views in each other without limit.
+        if depth >= DEPTH_MAX.max(view.depth + 1) {
+            return Err(Refused::NotJson);
+        }
+        let Changed { mut tree, changes, .. } = self.changes(view, depth)?;
+        if self.is_limited && depth > view.depth {
+            let mut looked = Ok(());
+            let is_deeper = tree.is_deeper_than(DEPTH_MAX - depth, &mut |values| {
+                looked = self.steps(values);
+                looked.is_err()
+            });
+            looked?;
+            if is_deeper {
+                return Err(Refused::NotJson);
+            }
+        }
+        apply(self.engine, &mut tree, changes)?;
+        Ok(tree)
+    }
+
+    fn list(&mut self, list: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
+        let length = self.length(list)?;
+        let mut items = Vec::with_capacity(length);
+        for nth in (0..).take(length) {
+            let item = self.engine.item(list, nth)?;
+            items.push(self.value(&item, depth + 1)?);
+        }
+        let list = Tree::list(items);
+        self.look(&list);
+        Ok(list)
+    }
+
+    fn object(&mut self, object: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
+        let names = self.names(object)?;
+        let mut properties = Builder::with_capacity(names.len());
+        for name in names {
+            let value = self.engine.property(object, &name)?;
+            if value.kind() == Kind::Undefined {
+                continue;
+            }
+            let value = self.below(&name, |settling| settling.value(&value, depth + 1))?;
+            self.named(&name, |name| properties.add(name, value))?;
+        }
+        let object = properties.build();
+        self.look(&object);
+        Ok(object)
+    }
+
+    /// Runs `go` with `name` appended to the path.
+    fn below<R>(&mut self, name: &Atom, go: impl FnOnce(&mut Self) -> R) -> R {
+        if let Some(path) = &mut self.path {
+            path.names.push(name.clone());
+        }
+        let gone = go(self);
+        if let Some(path) = &mut self.path {
+            path.names.pop();
+        }
+        gone
+    }
+
+    /// Checks whether `made` is a copy of a large value.
+    fn look(&self, made: &Tree) {
+        if let Some(path) = &self.path
+            && made.len() >= LARGE / 2
+        {
+            self.drafts.advice.look(self.engine, &path.before, &path.names, made);
+        }
+    }
+
+    /// Returns the length of a plain array. Refuses arrays with holes or extra properties.
+    pub(super) fn length(&self, list: &OwnedValue) -> Result<usize, Refused> {
+        let names = self.engine.names(list)?;
+        let length = names.len().saturating_sub(1);
+        let is_plain = self.engine.prototype(list)?.is(&self.engine.class_prototype(self.drafts.classes.list))
+            && self.engine.property(list, &self.engine.length())?.kind() == self.engine.number(length).kind()
+            && (!self.drafts.looks_closely() || self.is_plain(list, names.iter().filter(|name| !name.is_length()))?);
+        if is_plain { Ok(length) } else { Err(Refused::NotJson) }
+    }
+
+    /// Returns the keys of a plain object, and refuses other objects. Does not check the values.
+    pub(super) fn names(&self, object: &OwnedValue) -> Result<Vec<Atom>, Refused> {
+        let prototype = self.engine.prototype(object)?;
+        let names = self.engine.names(object)?;
+        let of_literals = self.engine.class_prototype(self.drafts.classes.object);
+        let is_plain = (prototype.kind() == Kind::Null || prototype.is(&of_literals))
+            && (!self.drafts.looks_closely() || self.is_plain(object, names.iter())?);
+        if is_plain { Ok(names) } else { Err(Refused::NotJson) }
+    }
+
+    /// Calls `see` with a name as UTF-8. Refuses symbols and lone surrogates.
+    pub(super) fn named(&self, name: &Atom, see: impl FnOnce(&[u8])) -> Result<(), Refused> {
+        self.engine.with_key(name, |key| {
+            match key {
+                Key::Index(index) => see(itoa::Buffer::new().format(index).as_bytes()),
+                Key::Name(name) if std::str::from_utf8(name).is_ok() => see(name),
+                Key::Name(_) | Key::Symbol => return Err(Refused::NotJson),
+            }
+            Ok(())
+        })?
+    }
+
+    fn is_plain<'n>(&self, object: &OwnedValue, mut names: impl Iterator<Item = &'n Atom>) -> Result<bool, Thrown> {
+        names.try_fold(true, |is_plain, name| Ok(is_plain && self.engine.is_plain(object, name)?))
+    }
+
+    /// Collects the changes to a view since it was created.
+    fn changes(&mut self, view: &View, depth: usize) -> Result<Changed, Refused> {
+        view.holds(self.engine)?;
+        view.gather(self.engine)?;
+        let (tree, has_other_names, entries): (_, _, Vec<_>) = {
+            let inner = &mut *view.inner.borrow_mut();
+            if std::mem::replace(&mut inner.is_busy, true) {
+                return Err(Refused::NotJson);
+            }
+            self.seen += u64::from(std::mem::take(&mut inner.is_changed));
+            (inner.tree.clone(), inner.before.is_some(), inner.values.iter().collect())
+        };
+        let changes = self.changes_of(tree.is_list(), &entries, depth);
+        view.inner.borrow_mut().is_busy = false;
+        Ok(Changed { tree, has_other_names, changes: changes? })
+    }
+
+    fn changes_of(&mut self, is_list: bool, entries: &[Entry], depth: usize) -> Result<Changes, Refused> {
+        let mut changes = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let change = match self.drafts.view(&entry.value) {
+                Some(part) if !entry.is_written => {
+                    let changed = self.below(&entry.name, |settling| settling.changes(part, depth + 1))?;
+                    let Changed { mut tree, has_other_names, changes: inside } = changed;
+                    match (has_other_names, inside.is_empty()) {
+                        (true, _) => {
+                            apply(self.engine, &mut tree, inside)?;
+                            Change::Put(tree)
+                        }
+                        // Unchanged.
+                        (false, true) => continue,
+                        (false, false) => Change::Inside(inside),
+                    }
+                }
+                // `undefined` removes a property. In a list it would leave a hole.
+                _ if entry.value.kind() == Kind::Undefined && !is_list => Change::Remove,
+                _ => Change::Put(self.below(&entry.name, |settling| settling.value(&entry.value, depth + 1))?),
+            };
+            changes.push((entry.name.clone(), change));
+        }
+        Ok(changes)
+    }
+
+    /// Counts visited values and periodically checks the limits, which the engine cannot do while Rust code runs.
+    pub(super) fn steps(&mut self, count: usize) -> Result<(), Refused> {
+        let before = self.steps;
+        self.steps += count;
+        self.bytes += count * size_of::<Tree>();
+        if self.steps / 1024 > before / 1024 { self.look_at_limits() } else { Ok(()) }
+    }
+
+    /// Accounts for a string of `length` bytes.
+    pub(super) fn takes(&mut self, length: usize) -> Result<(), Refused> {
+        self.bytes += length;
+        if length > TEXT_LONG { self.look_at_limits() } else { Ok(()) }
+    }
+
+    fn look_at_limits(&self) -> Result<(), Refused> {
+        if !self.drafts.memory.grants(self.bytes) {
+            self.engine.throw_out_of_memory();
+        } else if self.drafts.watch.stops() {
+            self.engine.throw_interrupted();
+        } else {
+            return Ok(());
+        }
+        Err(Refused::Thrown)
+    }
+}
+
+/// Applies a view's changes to its tree.
+fn apply(engine: Engine<'_>, tree: &mut Tree, changes: Changes) -> Result<(), Thrown> {
+    for (name, change) in changes {
+        engine.with_key(&name, |key| match change {
+            Change::Put(new) => {
+                change_at(tree, key, |old| *old = new);
+                Ok(())
+            }
+            Change::Inside(changes) => change_at(tree, key, |old| apply(engine, old, changes)),
+            Change::Remove => {
+                with_name(key, |name| tree.remove(name));
+                Ok(())
+            }
+        })??;
+    }
+    Ok(())
+}
+
+/// Changes the value at `key` in place.
+fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) -> R) -> R {
+    let changed = match key {
+        Key::Index(nth) if tree.is_list() => tree.change_item(nth as usize, change),
+        key => with_name(key, |name| tree.change(name, change)),
+    };
+    changed.expect("the name came to the tree when it was written to")
+}
+
+/// Releases the references that a finished action's drafts hold to the state. Returns the original state.
+fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
+    if !matches!(view.lent(), Lent::Draft(_)) {
+        return None;
+    }
+    let (tree, before, values) = {
+        let Inner { tree, before, values, .. } = &mut *view.inner.borrow_mut();
+        (std::mem::take(tree), before.take(), std::mem::take(values))
+    };
+    values.each_held(|value| {
+        if let Some(part) = drafts.view(value) {
+            drop(let_go(drafts, part));
+        }
+    });
+    Some(before.unwrap_or(tree))
+}
+
+/// Context for advice on copies: the previous state and the path to the current value.
+pub(super) struct Path {
+    pub(super) before: Tree,
+    pub(super) names: Vec<Atom>,
+}
+
+impl Path {
+    pub(super) fn new(draft: Option<&View>) -> Path {
+        let before = draft.map(|draft| draft.inner.borrow().original().clone());
+        Path { before: before.unwrap_or_default(), names: Vec::new() }
+    }
+}

@@ -1,0 +1,174 @@
+//! Parses the JSON of actions and arguments into native engine values.
+//!
+//! Every node parses every action, so this path is optimized. Property names repeat, usually in the same order, so
+//! they are cached, as are the engine's shapes for objects with those names.
+
+use std::fmt;
+use std::sync::{Mutex, PoisonError};
+
+use rquickjs::qjs::{self, JSAtom};
+use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
+
+use crate::base::json::{DEPTH_MAX, Made, Maker, Scalar, Walk};
+use crate::draft::ffi::{Atom, Engine, OwnedValue, Thrown};
+use crate::tree::Tree;
+
+/// Limits on the number and length of cached names, which are kept for the life of the heap.
+const NAMES_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 64;
+
+/// Maximum number of properties in a cached shape. A shape's time and memory grow with that number.
+const SHAPE_MAX: usize = 32;
+
+/// Property flags, as set by an assignment and as in a frozen object.
+const WRITABLE: u32 = qjs::JS_PROP_C_W_E;
+const FROZEN: u32 = qjs::JS_PROP_ENUMERABLE;
+
+/// A heap's cache of property names.
+#[derive(Default)]
+pub(super) struct Names(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    names: Vec<(Box<[u8]>, JSAtom)>,
+    /// Index of the name that is expected next: the one cached after the last match.
+    next: usize,
+    /// Set when a name is added, and cleared when an action's shapes are cached.
+    is_new: bool,
+}
+
+impl Known {
+    fn atom(&mut self, engine: Engine<'_>, name: &[u8]) -> Result<Atom, Thrown> {
+        let is_it = |nth: &usize| &*self.names[*nth].0 == name;
+        let nth = Some(self.next).filter(|nth| *nth < self.names.len() && is_it(nth));
+        if let Some(nth) = nth.or_else(|| (0..self.names.len()).find(is_it)) {
+            self.next = nth + 1;
+            return Ok(engine.kept_atom(self.names[nth].1));
+        }
+        let atom = engine.name(name)?;
+        if name.len() <= NAME_BYTES_MAX && self.names.len() < NAMES_MAX {
+            self.names.push((name.into(), atom.clone().into_raw()));
+            self.next = self.names.len();
+            self.is_new = true;
+        }
+        Ok(atom)
+    }
+}
+
+impl Names {
+    /// Parses a JSON array of arguments. On `None`, the engine's parser may still succeed, as with duplicate keys
+    /// or very deep nesting. An engine error is left as the pending exception.
+    pub(super) fn arguments(&self, engine: Engine<'_>, text: &str) -> Option<Vec<OwnedValue>> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let maker = &mut Values { engine, known: &mut known, flags: WRITABLE };
+        let arguments = Arguments(Walk { maker, levels: DEPTH_MAX + 1 });
+        serde_json::Deserializer::from_str(text).deserialize_seq(arguments).ok()
+    }
+
+    /// Parses an action and freezes it.
+    pub(super) fn action(&self, engine: Engine<'_>, text: &str) -> Option<OwnedValue> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let maker = &mut Values { engine, known: &mut known, flags: FROZEN };
+        let walk = Walk { maker, levels: DEPTH_MAX + 1 };
+        let action = walk.deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
+        if std::mem::take(&mut known.is_new) {
+            remember_shapes(engine, &action).ok()?;
+        }
+        Some(action)
+    }
+}
+
+/// Keeps alive the shapes that an object passes through as its properties are added. Otherwise the engine frees a
+/// shape with its last object, and rebuilds it for the next one.
+fn remember_shapes(engine: Engine<'_>, object: &OwnedValue) -> Result<(), Thrown> {
+    if engine.is_array(object) || object.kind() != crate::draft::ffi::Kind::Object {
+        return Ok(());
+    }
+    let names = engine.names(object)?;
+    if names.len() > SHAPE_MAX {
+        return Ok(());
+    }
+    for flags in [WRITABLE, FROZEN] {
+        for length in 1..=names.len() {
+            let shaped = engine.new_object()?;
+            for name in &names[..length] {
+                engine.define(&shaped, name, &engine.undefined(), flags)?;
+            }
+            engine.ask("keep", &shaped)?;
+        }
+    }
+    Ok(())
+}
+
+/// A `Maker` of engine values.
+struct Values<'a, 'e> {
+    engine: Engine<'e>,
+    known: &'a mut Known,
+    flags: u32,
+}
+
+impl Maker for Values<'_, '_> {
+    type Value = OwnedValue;
+    type Object = OwnedValue;
+    type Name = Atom;
+
+    fn scalar(&mut self, scalar: Scalar<'_>) -> Made<OwnedValue> {
+        Ok(match scalar {
+            Scalar::Null => self.engine.scalar(&Tree::Null),
+            Scalar::Bool(flag) => self.engine.scalar(&Tree::Bool(flag)),
+            Scalar::Number(number) => self.engine.scalar(&Tree::Number(number)),
+            Scalar::Text(text) => self.engine.text(text.as_bytes()),
+        }?)
+    }
+
+    fn list(&mut self, items: Vec<OwnedValue>) -> Made<OwnedValue> {
+        let list = self.engine.new_list(items)?;
+        if self.flags == FROZEN {
+            self.engine.freeze(&list)?;
+        }
+        Ok(list)
+    }
+
+    fn begin(&mut self) -> Made<OwnedValue> {
+        Ok(self.engine.new_object()?)
+    }
+
+    fn name(&mut self, _: &mut OwnedValue, name: &str) -> Made<Atom> {
+        Ok(self.known.atom(self.engine, name.as_bytes())?)
+    }
+
+    fn add(&mut self, object: &mut OwnedValue, name: Atom, value: OwnedValue) -> Made<()> {
+        // A duplicate key cannot be redefined. Leave it to the engine's parser.
+        let is_new = self.engine.define(object, &name, &value, self.flags)?;
+        if is_new { Ok(()) } else { Err("a name comes twice") }
+    }
+
+    fn finish(&mut self, object: OwnedValue) -> Made<OwnedValue> {
+        if self.flags == FROZEN {
+            self.engine.close(&object);
+        }
+        Ok(object)
+    }
+}
+
+/// The details are in the pending exception.
+impl From<Thrown> for &'static str {
+    fn from(_: Thrown) -> Self {
+        "an exception is pending"
+    }
+}
+
+/// Parses a JSON array into a `Vec` of its items.
+struct Arguments<'a, 'e>(Walk<'a, Values<'a, 'e>>);
+
+impl<'de> Visitor<'de> for Arguments<'_, '_> {
+    type Value = Vec<OwnedValue>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("arguments")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<Vec<OwnedValue>, A::Error> {
+        self.0.items(items)
+    }
+}

@@ -1,0 +1,330 @@
+//! Lends states to scripts as views: JavaScript objects that are backed by a tree.
+//!
+//! A reducer gets a draft, which is a writable view. As in Immer, its changes count if the reducer returns nothing
+//! or the draft itself. A method gets a read-only view. The cost of either does not depend on the size of the
+//! state.
+
+mod access;
+mod aliases;
+mod class;
+mod copy_lint;
+mod ffi;
+mod finalize;
+mod from_json;
+mod immer;
+mod lookup;
+mod overlay;
+mod to_json;
+pub(crate) mod types;
+mod view;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use rquickjs::{Ctx, Object, Value};
+
+use self::access::Lent;
+use self::copy_lint::Advice;
+use self::copy_lint::LARGE;
+use self::ffi::{Atom, Engine, OwnedValue, Thrown};
+pub(crate) use self::finalize::Refused;
+use self::finalize::Settling;
+use self::from_json::Names;
+use self::immer::Immer;
+pub(crate) use self::types::Drafts;
+use self::types::{Classes, Inner, METHODS, Symbols, View};
+use crate::tree::Tree;
+use crate::world::memory::Memory;
+use crate::world::watchdog::Watch;
+
+impl Drafts {
+    /// Registers the view classes with the engine.
+    pub(crate) fn install(
+        ctx: &Ctx<'_>,
+        (memory, watch): (&Arc<Memory>, &Arc<Watch>),
+    ) -> rquickjs::Result<Arc<Drafts>> {
+        let engine = Engine::of(ctx);
+        assert!(
+            engine.checks_numbers(),
+            "the JavaScript engine numbers property names differently than this crate expects"
+        );
+        let prototype = |kind: &str| -> rquickjs::Result<OwnedValue> {
+            let kind: Object<'_> = ctx.globals().get(kind)?;
+            Ok(engine.hold_value(&kind.get("prototype")?))
+        };
+        let classes = Classes::register(engine, &prototype("Object")?, &prototype("Array")?)?;
+        let number = |code: &str| -> rquickjs::Result<u32> {
+            let symbol: Value<'_> = ctx.eval(code)?;
+            let atom = engine.atom_of(&engine.hold_value(&symbol))?;
+            // These few atoms are kept for the life of the heap, so that their ids stay valid.
+            Ok(atom.into_raw())
+        };
+        let methods = METHODS.iter().map(|name| number(&format!("'{name}'"))).collect::<Result<Vec<_>, _>>()?;
+        let symbols = Symbols {
+            immer: number("Symbol.for('immer-state')")?,
+            is_spread: number("Symbol.isConcatSpreadable")?,
+            tag: number("Symbol.toStringTag")?,
+            to_json: number("'toJSON'")?,
+            methods: methods.try_into().expect("there are as many"),
+        };
+        let (memory, watch) = (memory.clone(), watch.clone());
+        Ok(Arc::new(Drafts {
+            classes,
+            memory,
+            watch,
+            action: AtomicU64::default(),
+            changed: AtomicU64::default(),
+            symbols,
+            names: Names::default(),
+            closely: AtomicBool::new(false),
+            immer: Immer::default(),
+            advice: Advice::default(),
+        }))
+    }
+
+    /// Returns a read-only view of `state`.
+    pub(crate) fn lend<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &Tree) -> rquickjs::Result<Value<'js>> {
+        self.shown(ctx, state.clone(), Lent::Read)
+    }
+
+    /// Returns a draft of `state`, valid until the action is [`over`](Self::over). An object or list is moved into
+    /// the draft, so that it can be changed in place.
+    pub(crate) fn draft<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &mut Tree) -> rquickjs::Result<Value<'js>> {
+        let draft = self.shown(ctx, state.clone(), Lent::Draft(self.action.load(Relaxed)))?;
+        if draft.is_object() {
+            *state = Tree::Null;
+        }
+        Ok(draft)
+    }
+
+    /// Restores the unchanged state that [`draft`](Self::draft) moved out of `state`.
+    pub(crate) fn take_back(&self, ctx: &Ctx<'_>, draft: &Value<'_>, state: &mut Tree) {
+        let draft = Engine::of(ctx).hold_value(draft);
+        if let Some(view) = self.view(&draft) {
+            let Inner { before, tree, .. } = &mut *view.inner.borrow_mut();
+            *state = before.take().unwrap_or_else(|| std::mem::take(tree));
+        }
+    }
+
+    fn shown<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: Tree, lent: Lent) -> rquickjs::Result<Value<'js>> {
+        let engine = Engine::of(ctx);
+        let shown = match state.is_object() || state.is_list() {
+            true => View::new(engine, self, state, lent, 0).and_then(|view| self.show(engine, view)),
+            false => engine.scalar(&state),
+        };
+        Ok(engine.value(ctx, shown?))
+    }
+
+    /// Ends the current action, which invalidates its drafts.
+    pub(crate) fn over(&self) {
+        self.action.fetch_add(1, Relaxed);
+        self.changed.store(0, Relaxed);
+    }
+
+    /// Returns whether `value` is a native array or a view of a list.
+    pub(crate) fn is_array(&self, value: &Value<'_>) -> bool {
+        let engine = Engine::of(value.ctx());
+        let held = engine.hold_value(value);
+        engine.is_array(&held) || self.view(&held).is_some_and(View::is_list)
+    }
+
+    /// Copies a view of an object or, with `is_list`, of a list. Returns `undefined` for any other value.
+    pub(crate) fn copy<'js>(&self, value: &Value<'js>, is_list: bool) -> rquickjs::Result<Value<'js>> {
+        let engine = Engine::of(value.ctx());
+        let held = engine.hold_value(value);
+        let copy = match self.view(&held).filter(|view| view.is_list() == is_list) {
+            Some(view) => view.copy(engine, &held, None).and_then(|copy| self.show(engine, copy))?,
+            None => engine.undefined(),
+        };
+        Ok(engine.value(value.ctx(), copy))
+    }
+
+    /// Copies a range of a list view into a new list.
+    pub(crate) fn slice<'js>(&self, list: &Value<'js>, from: usize, to: usize) -> rquickjs::Result<Value<'js>> {
+        let engine = Engine::of(list.ctx());
+        let held = engine.hold_value(list);
+        let view = self.view(&held).ok_or(rquickjs::Error::Unknown)?;
+        let part = view.copy(engine, &held, Some((from, to))).and_then(|part| self.show(engine, part));
+        Ok(engine.value(list.ctx(), part?))
+    }
+
+    /// Appends the items of the list view `other` to the list copy `copy`. Returns `false` if either is something
+    /// else.
+    pub(crate) fn append<'js>(&self, copy: &Value<'js>, other: &Value<'js>) -> rquickjs::Result<bool> {
+        let engine = Engine::of(copy.ctx());
+        let (copy, other) = (engine.hold_value(copy), engine.hold_value(other));
+        match (self.view(&copy), self.view(&other)) {
+            (Some(list), Some(items)) if list.lent() == Lent::Copy && list.is_list() && items.is_list() => {
+                list.append(engine, &other, items)?;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Replaces `removed` items of a list view, starting at `at`, with `items`.
+    pub(crate) fn replace<'js>(
+        &self,
+        list: &Value<'js>,
+        at: usize,
+        removed: usize,
+        items: &[Value<'js>],
+    ) -> rquickjs::Result<()> {
+        let engine = Engine::of(list.ctx());
+        let list = engine.hold_value(list);
+        let items: Vec<_> = items.iter().map(|item| engine.hold_value(item)).collect();
+        let view = self.view(&list).ok_or(rquickjs::Error::Unknown)?;
+        Ok(view.replace(engine, at, removed, &items)?)
+    }
+
+    /// Returns a read-only view of a draft as it was before the action.
+    pub(crate) fn original<'js>(self: &Arc<Self>, draft: Value<'js>) -> rquickjs::Result<Value<'js>> {
+        let held = Engine::of(draft.ctx()).hold_value(&draft);
+        let Some(view) = self.view(&held) else { return Ok(draft) };
+        let before = view.inner.borrow().original().clone();
+        self.lend(draft.ctx(), &before)
+    }
+
+    pub(crate) fn watch_copies(&self) {
+        self.advice.watch();
+    }
+
+    pub(crate) fn advice(&self) -> Vec<String> {
+        self.advice.said()
+    }
+
+    /// Converts a large value to a view that the script may still change while it loads. Returns `undefined` for
+    /// any other value, which stays native.
+    pub(crate) fn initial<'js>(self: &Arc<Self>, value: &Value<'js>) -> rquickjs::Result<Value<'js>> {
+        let ctx = value.ctx();
+        let engine = Engine::of(ctx);
+        let mut settling = Settling::new(engine, self, true);
+        match settling.value(&engine.hold_value(value), 0) {
+            Ok(tree) if settling.steps >= LARGE => self.shown(ctx, tree, Lent::Copy),
+            // An invalid value is reported later, when the initial state is read.
+            Ok(_) | Err(Refused::NotJson | Refused::ChangeIsLost) => Ok(Value::new_undefined(ctx.clone())),
+            Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+        }
+    }
+
+    /// Serializes `value` as JSON. Returns `None` if JSON cannot represent it.
+    pub(crate) fn text(&self, value: &Value<'_>) -> rquickjs::Result<Option<String>> {
+        match self.json(value) {
+            Ok(text) => Ok(Some(text)),
+            Err(Refused::NotJson | Refused::ChangeIsLost) => Ok(None),
+            Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+        }
+    }
+
+    /// Makes a view a read-only view of `tree`. Returns `false` if `value` is not a view.
+    pub(crate) fn seal(&self, value: &Value<'_>, tree: &Tree) -> bool {
+        let held = Engine::of(value.ctx()).hold_value(value);
+        self.view(&held).map(|view| view.seal(tree.clone())).is_some()
+    }
+
+    /// Enables the checks for getters and non-enumerable properties.
+    pub(crate) fn look_closely(&self) {
+        self.closely.store(true, Relaxed);
+    }
+
+    /// Answers `Object.isFrozen` in constant time while Immer sees an immutable state. Returns `None` for all other values.
+    pub(crate) fn is_frozen(&self, value: &Value<'_>) -> Option<bool> {
+        let held = Engine::of(value.ctx()).hold_value(value);
+        let view = self.view(&held).filter(|_| self.immer.sees_frozen_state())?;
+        Some(view.lent() != Lent::Copy || view.inner.borrow().is_frozen)
+    }
+
+    /// Does `Object.freeze` on a copy in constant time while Immer sees an immutable state. Returns whether it did.
+    pub(crate) fn freeze(&self, value: &Value<'_>) -> bool {
+        let engine = Engine::of(value.ctx());
+        let held = engine.hold_value(value);
+        let copy = self.view(&held).filter(|view| view.lent() == Lent::Copy && self.immer.sees_frozen_state());
+        let Some(copy) = copy else { return false };
+        copy.inner.borrow_mut().is_frozen = true;
+        engine.close(&held);
+        true
+    }
+
+    fn looks_closely(&self) -> bool {
+        self.closely.load(Relaxed)
+    }
+
+    pub(crate) fn are_changed(&self) -> bool {
+        self.changed.load(Relaxed) > 0
+    }
+
+    fn show(&self, engine: Engine<'_>, view: View) -> Result<OwnedValue, Thrown> {
+        self.classes.show(engine, view)
+    }
+
+    fn view<'a>(&self, value: &'a OwnedValue) -> Option<&'a View> {
+        self.classes.view(value)
+    }
+
+    /// Looks up the special properties that a view provides in addition to those of its tree.
+    fn special(
+        &self,
+        engine: Engine<'_>,
+        object: &OwnedValue,
+        name: &Atom,
+        is_list: bool,
+    ) -> Result<Option<OwnedValue>, Thrown> {
+        let Symbols { immer, is_spread, tag, to_json, methods } = self.symbols;
+        let is_draft = || self.view(object).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
+        match name.raw() {
+            raw if raw == immer && is_draft() && self.immer.probe() => engine.ask("draftState", object).map(Some),
+            raw if raw == is_spread && is_list => engine.scalar(&Tree::Bool(true)).map(Some),
+            raw if raw == tag && is_list => engine.text(b"Array").map(Some),
+            raw if raw == to_json && is_list => engine.lent("plainList").map(Some),
+            raw if is_list => match methods.iter().position(|method| *method == raw) {
+                Some(nth) => engine.lent(METHODS[nth]).map(Some),
+                None => Ok(None),
+            },
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Conversions from JSON text to engine values, and from engine values to trees and JSON.
+impl Drafts {
+    /// Computes the next state from a reducer's draft and its return value `said`. On error, returns `said` and
+    /// leaves the draft unchanged.
+    pub(crate) fn finish<'js>(
+        &self,
+        draft: &Value<'js>,
+        said: Value<'js>,
+        is_limited: bool,
+    ) -> Result<Tree, (Refused, Value<'js>)> {
+        let ctx = &draft.ctx().clone();
+        let engine = Engine::of(ctx);
+        let (draft, said) = (engine.hold_value(draft), engine.take_value(said));
+        let finished = Settling::new(engine, self, is_limited).finish(&draft, said);
+        finished.map_err(|(why, said)| (why, engine.value(ctx, said)))
+    }
+
+    pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, Refused> {
+        let engine = Engine::of(value.ctx());
+        Settling::new(engine, self, true).value(&engine.hold_value(value), 0)
+    }
+
+    pub(crate) fn json(&self, value: &Value<'_>) -> Result<String, Refused> {
+        let engine = Engine::of(value.ctx());
+        let mut text = Vec::with_capacity(128);
+        Settling::new(engine, self, true).write(&engine.hold_value(value), 0, &mut text)?;
+        Ok(String::from_utf8(text).expect("only UTF-8 was written"))
+    }
+
+    /// Parses a JSON array of arguments. Returns `None` if the engine's parser has to be used instead.
+    pub(crate) fn arguments<'js>(&self, ctx: &Ctx<'js>, text: &str) -> Option<Vec<Value<'js>>> {
+        let engine = Engine::of(ctx);
+        let arguments = self.names.arguments(engine, text)?;
+        Some(arguments.into_iter().map(|argument| engine.value(ctx, argument)).collect())
+    }
+
+    /// Parses an action and freezes it. Returns `None` if the engine's parser has to be used instead.
+    pub(crate) fn action<'js>(&self, ctx: &Ctx<'js>, text: &str) -> Option<Value<'js>> {
+        let engine = Engine::of(ctx);
+        self.names.action(engine, text).map(|action| engine.value(ctx, action))
+    }
+}

@@ -1,0 +1,125 @@
+//! The engine values that a view stores alongside its tree, by property name.
+
+use std::collections::BTreeMap;
+
+use rquickjs::qjs::JSAtom;
+
+use crate::draft::ffi::{Atom, Engine, OwnedValue};
+
+/// A value stored alongside the tree.
+#[derive(Clone)]
+pub(super) struct Entry {
+    pub(super) name: Atom,
+    pub(super) value: OwnedValue,
+    /// Whether the script wrote the value. Otherwise it is the view of the tree's value under this name.
+    pub(super) is_written: bool,
+}
+
+/// The entries of a view. A splice renumbers only the side with fewer items, so a long queue stays cheap.
+#[derive(Clone, Default)]
+pub(super) struct Values {
+    /// Keyed by atom id plus `moved`.
+    entries: BTreeMap<JSAtom, Entry>,
+    moved: JSAtom,
+}
+
+impl Values {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn get(&self, name: &Atom) -> Option<&Entry> {
+        self.entries.get(&self.key(name))
+    }
+
+    pub(super) fn has(&self, name: &Atom) -> bool {
+        self.entries.contains_key(&self.key(name))
+    }
+
+    /// Returns the previous entry, if any.
+    pub(super) fn insert(&mut self, entry: Entry) -> Option<Entry> {
+        let (key, name) = (self.key(&entry.name), entry.name.clone());
+        self.entries.insert(key, entry).map(|before| Entry { name, ..before })
+    }
+
+    pub(super) fn remove(&mut self, name: &Atom) -> Option<Entry> {
+        self.entries.remove(&self.key(name)).map(|entry| Entry { name: name.clone(), ..entry })
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Entry> {
+        self.entries.iter().map(|(key, entry)| self.named(*key, entry.clone()))
+    }
+
+    pub(super) fn each_held(&self, see: impl FnMut(&OwnedValue)) {
+        self.entries.values().map(|entry| &entry.value).for_each(see);
+    }
+
+    /// Returns the entries of the items `from..to`, renumbered from 0.
+    pub(super) fn part(&self, engine: Engine<'_>, from: usize, to: usize) -> Values {
+        let first = self.key(&index(engine, from));
+        let entries = self.entries.range(first..self.key(&index(engine, to.max(from))));
+        let entries = entries.map(|(key, entry)| (*key, entry.clone())).collect();
+        // The entry with the key `first` becomes item 0.
+        Values { entries, moved: first.wrapping_sub(index(engine, 0).raw()) }
+    }
+
+    /// Appends the entries of another list to this list of `length` items.
+    pub(super) fn append(&mut self, engine: Engine<'_>, length: usize, other: &Values) {
+        for entry in other.iter() {
+            let nth = entry.name.index().expect("a list has items only");
+            self.insert(Entry { name: index(engine, nth + length), ..entry });
+        }
+    }
+
+    /// Removes and returns the entries of `removed` items at `at`, leaving room for `added` items. The list has
+    /// `length` items.
+    pub(super) fn splice(
+        &mut self,
+        engine: Engine<'_>,
+        length: usize,
+        at: usize,
+        removed: usize,
+        added: usize,
+    ) -> Vec<Entry> {
+        let (first, behind) = (self.key(&index(engine, at)), self.key(&index(engine, at + removed)));
+        let gone: Vec<_> = self.entries.range(first..behind).map(|(key, _)| *key).collect();
+        let gone =
+            gone.into_iter().filter_map(|key| self.entries.remove(&key).map(|entry| self.named(key, entry))).collect();
+        if added == removed {
+            return gone;
+        }
+        let by = index(engine, added).raw().wrapping_sub(index(engine, removed).raw());
+        let mut others = Vec::new();
+        if at < length - at - removed {
+            while let Some(entry) = self.entries.first_entry().filter(|entry| *entry.key() < first) {
+                let (key, entry) = entry.remove_entry();
+                others.push((key.wrapping_sub(by), entry));
+            }
+            self.moved = self.moved.wrapping_sub(by);
+        } else {
+            while let Some(entry) = self.entries.last_entry().filter(|entry| *entry.key() >= behind) {
+                let (key, entry) = entry.remove_entry();
+                others.push((key.wrapping_add(by), entry));
+            }
+        }
+        self.entries.extend(others);
+        gone
+    }
+
+    fn key(&self, name: &Atom) -> JSAtom {
+        name.raw().wrapping_add(self.moved)
+    }
+
+    /// Updates an entry's name to its current index.
+    fn named(&self, key: JSAtom, entry: Entry) -> Entry {
+        match key.wrapping_sub(self.moved) {
+            name if name == entry.name.raw() => entry,
+            name => Entry { name: entry.name.other_item(name), ..entry },
+        }
+    }
+}
+
+/// Returns the atom of a list index.
+pub(super) fn index(engine: Engine<'_>, nth: usize) -> Atom {
+    engine.index(u32::try_from(nth).expect("a list has fewer items"))
+}

@@ -1,0 +1,54 @@
+//! Serializes script values directly to JSON, without building a tree. Used for actions, which are small and
+//! frequent.
+
+use crate::draft::ffi::{Kind, OwnedValue};
+use crate::draft::finalize::{DEPTH_MAX, Refused, Settling};
+use crate::tree::{push_number, push_quoted};
+
+impl Settling<'_> {
+    /// Appends the JSON of `value`, which is nested `depth` levels deep.
+    pub(super) fn write(&mut self, value: &OwnedValue, depth: usize, text: &mut Vec<u8>) -> Result<(), Refused> {
+        self.steps(1)?;
+        match value.kind() {
+            Kind::Null => text.extend_from_slice(b"null"),
+            Kind::Bool(flag) => text.extend_from_slice(if flag { b"true" } else { b"false" }),
+            Kind::Number(number) if number.is_finite() => push_number(text, number + 0.0),
+            Kind::Text => {
+                let length = text.len();
+                let is_whole = self.engine.with_text(value, |string| {
+                    push_quoted(text, string);
+                    std::str::from_utf8(string).is_ok()
+                })?;
+                self.takes(text.len() - length)?;
+                return if is_whole { Ok(()) } else { Err(Refused::NotJson) };
+            }
+            // A part of the state.
+            Kind::Object if self.drafts.view(value).is_some() => text.append(&mut self.value(value, depth)?.to_json()),
+            Kind::Object if depth >= DEPTH_MAX || self.engine.is_function(value) => return Err(Refused::NotJson),
+            Kind::Object if self.engine.is_array(value) => {
+                let mut separator = b'[';
+                for nth in (0..).take(self.length(value)?) {
+                    text.push(std::mem::replace(&mut separator, b','));
+                    self.write(&self.engine.item(value, nth)?, depth + 1, text)?;
+                }
+                text.extend_from_slice(if separator == b'[' { b"[]" } else { b"]" });
+            }
+            Kind::Object => {
+                let mut separator = b'{';
+                for name in self.names(value)? {
+                    let inner = self.engine.property(value, &name)?;
+                    if inner.kind() == Kind::Undefined {
+                        continue;
+                    }
+                    text.push(std::mem::replace(&mut separator, b','));
+                    self.named(&name, |name| push_quoted(text, name))?;
+                    text.push(b':');
+                    self.write(&inner, depth + 1, text)?;
+                }
+                text.extend_from_slice(if separator == b'{' { b"{}" } else { b"}" });
+            }
+            Kind::Undefined | Kind::Number(_) | Kind::Other => return Err(Refused::NotJson),
+        }
+        Ok(())
+    }
+}

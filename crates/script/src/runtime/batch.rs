@@ -1,0 +1,377 @@
+//! Runs a batch in the JavaScript heap, one call or action at a time.
+//!
+//! The loop is in Rust because the engine would take several times as long to interpret it. All script functions
+//! are called from here at the same stack depth. The prelude (`batch.js`) handles rare cases, such as errors and
+//! values that are not plain.
+
+use std::sync::Arc;
+
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduction, Reject};
+use rquickjs::function::Args;
+use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
+
+use crate::base::call::{Action, Method};
+use crate::base::json::quoted;
+use crate::draft::Refused;
+use crate::draft::types::Drafts;
+use crate::runtime::exports::{Script, failure, function, placed, world};
+use crate::runtime::host::Chance;
+use crate::tree::Tree;
+use crate::world::watchdog::Turn;
+
+/// The decision on one call.
+pub(crate) type ScriptDecision = Decision<Action, Reject>;
+
+/// The decisions on a sequence of calls.
+#[derive(Default)]
+pub(crate) struct Outcomes {
+    pub(crate) decisions: Vec<ScriptDecision>,
+    /// Total length of their text, in bytes.
+    pub(crate) written: usize,
+}
+
+/// A running batch.
+pub(crate) struct Running<'js, 'a> {
+    ctx: Ctx<'js>,
+    world: Object<'js>,
+    script: &'a Script,
+    chance: &'a Chance,
+    seal_text: Function<'js>,
+    /// The state after the calls and actions so far.
+    pub(crate) state: Tree,
+    drafts: &'a Arc<Drafts>,
+    is_limited: bool,
+    /// Method functions, cached on first call.
+    methods: Vec<Option<Function<'js>>>,
+    reduce: Function<'js>,
+    lent: Lent<'js>,
+    /// `this` for methods in the 2016 form, which receive only their arguments.
+    plain_this: Option<Object<'js>>,
+    /// The last calling node and its name as a JavaScript string. Consecutive calls usually come from one node.
+    origin: Option<(&'a NodeName, Value<'js>)>,
+}
+
+impl<'js, 'a> Running<'js, 'a> {
+    pub(crate) fn new(
+        ctx: &Ctx<'js>,
+        script: &'a Script,
+        (chance, drafts): (&'a Chance, &'a Arc<Drafts>),
+        is_limited: bool,
+        batch: &BatchContext,
+    ) -> rquickjs::Result<Self> {
+        let world = world(ctx)?;
+        let times = (number(batch.stamps.time_ms), milliseconds(batch));
+        function(ctx, "clock")?.call::<_, ()>(times)?;
+        Ok(Running {
+            ctx: ctx.clone(),
+            script,
+            chance,
+            drafts,
+            is_limited,
+            seal_text: world.get("sealText")?,
+            state: Tree::Null,
+            methods: vec![None; script.methods.len()],
+            reduce: world.get("reduce")?,
+            lent: Lent::new(world.get("methodContext")?, times)?,
+            plain_this: if world.get("plain")? { Some(world.get("plainThis")?) } else { None },
+            origin: None,
+            world,
+        })
+    }
+
+    /// Decides calls in order. `first` is the position of the first call in its batch. If `reduces` is set, also
+    /// applies each action. An error is one that cannot be the current call's outcome; earlier decisions stay
+    /// valid.
+    pub(crate) fn decide(
+        &mut self,
+        calls: &'a [Call<Method>],
+        (base, first): (Index, usize),
+        (reduces, length_max): (bool, usize),
+        is_over: impl Fn() -> bool,
+        outcomes: &mut Outcomes,
+    ) -> rquickjs::Result<()> {
+        let mut place = base.next();
+        for (nth, call) in (first..).zip(calls) {
+            let (mut decision, mut written) = self.judge(call, nth, place, length_max)?;
+            if let Decision::Action(action) = &decision
+                && reduces
+            {
+                match self.reduce(action, nth, place, call.origin.node())? {
+                    Ok(()) => place = place.next(),
+                    Err(failure) => (written, decision) = (failure.message.len(), Decision::Failed(failure)),
+                }
+            }
+            outcomes.decisions.push(decision);
+            outcomes.written += written;
+            // Keep the batch quick and small enough for the log. The remaining calls go into the next batch.
+            if outcomes.written > 2 * length_max || is_over() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies actions, stopping at the first failure.
+    pub(crate) fn apply(&mut self, actions: &[Reduction<'a, Action>]) -> rquickjs::Result<Result<(), Failure>> {
+        for Reduction { action, index, nth, session, .. } in actions {
+            if let Err(failure) = self.reduce(action, *nth, *index, &session.node)? {
+                return Ok(Err(failure));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Runs a method. Returns the decision and the length of its text.
+    fn judge(
+        &mut self,
+        call: &'a Call<Method>,
+        nth: usize,
+        place: Index,
+        length_max: usize,
+    ) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let name = call.method.name();
+        let Some(method) = self.script.methods.iter().position(|known| known == name) else {
+            let known = self.script.methods.join(", ");
+            let message = format!("there is no method {}; the methods are {known}", quoted(name));
+            return Ok((Decision::Failed(Failure { message, at: None }), 0));
+        };
+        let origin = self.name_of(call.origin.node())?;
+        self.chance.begin(Turn::Method, nth);
+        let arguments = self.read_arguments(call.method.arguments())?;
+        let lent = &self.lent;
+        lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, &self.state)?)?;
+        let mut args = Args::new(self.ctx.clone(), arguments.len() + 1);
+        match &self.plain_this {
+            Some(this) => args.this(this.clone())?,
+            None => {
+                lent.fill(place, origin)?;
+                args.push_arg(lent.object.clone())?;
+            }
+        }
+        args.push_args(arguments)?;
+        let known = match &mut self.methods[method] {
+            Some(known) => known,
+            unknown => unknown.insert(self.world.get::<_, Array>("methods")?.get(method)?),
+        };
+        let said: Result<Value, _> = known.call_arg(args);
+        // Release the view, so that the state is unshared and can be changed in place.
+        lent.object.set(lent.state.clone(), ())?;
+        let said = match said {
+            Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
+            Ok(action) => match self.drafts.json(&action) {
+                Ok(json) => return Ok(self.of_length(method, &json, length_max)),
+                Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+                Err(_) => Ok(action),
+            },
+            Err(error) => Err(error),
+        };
+        let line: String = match said {
+            Ok(action) => function(&self.ctx, "returned")?.call((name, action))?,
+            Err(error) => function(&self.ctx, "threw")?.call((name, self.thrown(error)?))?,
+        };
+        Ok(match decision(&line) {
+            Decision::Failed(failure) => (Decision::Failed(placed(failure, &self.script.places[method])), line.len()),
+            other => (other, line.len()),
+        })
+    }
+
+    fn read_arguments(&self, text: &str) -> rquickjs::Result<Vec<Value<'js>>> {
+        match self.drafts.arguments(&self.ctx, text) {
+            Some(arguments) => Ok(arguments),
+            None => {
+                self.forget_why()?;
+                self.ctx.json_parse(text)?.get::<Array>()?.iter().collect()
+            }
+        }
+    }
+
+    fn read_action(&self, text: &str) -> rquickjs::Result<Value<'js>> {
+        match self.drafts.action(&self.ctx, text) {
+            Some(action) => Ok(action),
+            None => {
+                self.forget_why()?;
+                self.seal_text.call((text,))
+            }
+        }
+    }
+
+    /// Discards the pending exception before falling back to the engine's parser, which handles very deep nesting
+    /// and duplicate keys (the last one wins). Rethrows if the engine was interrupted.
+    fn forget_why(&self) -> rquickjs::Result<()> {
+        let why = self.ctx.catch();
+        if why.is_uncatchable_error() { Err(self.ctx.throw(why)) } else { Ok(()) }
+    }
+
+    /// Returns the action, or a failure if it is too long, and the length of the decision's text.
+    fn of_length(&self, method: usize, json: &str, length_max: usize) -> (ScriptDecision, usize) {
+        let length = || json.encode_utf16().count();
+        if json.len() <= length_max || length() <= length_max {
+            return (Decision::Action(Action::of_trusted(json)), json.len());
+        }
+        let (name, at) = (&self.script.methods[method], self.script.places[method].clone());
+        let message =
+            format!("{name} returned an action of {} characters of JSON; at most {length_max} are allowed", length());
+        let written = message.len();
+        (Decision::Failed(Failure { message, at }), written)
+    }
+
+    /// Applies an action to the state. The reducer sees the action parsed from its JSON, on the leader too.
+    fn reduce(
+        &mut self,
+        action: &Action,
+        nth: usize,
+        place: Index,
+        node: &'a NodeName,
+    ) -> rquickjs::Result<Result<(), Failure>> {
+        let origin = self.name_of(node)?;
+        self.chance.begin(Turn::Reducer, nth);
+        let action = self.read_action(action.json())?;
+        let (draft, said) =
+            self.on_draft(nth, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
+        let next = said.map(|said| self.drafts.finish(&draft, said, self.is_limited));
+        self.settle("reduce", &draft, next)
+    }
+
+    /// Runs the script's `migrate`, if it has one, on a state of an earlier version.
+    pub(crate) fn migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
+        let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
+        self.chance.begin(Turn::Reducer, 0);
+        let (draft, said) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
+        let next = said.map(|said| match said.is_undefined() && !self.drafts.are_changed() {
+            // `migrate` forgot to return the state.
+            true => Err((Refused::NotJson, said)),
+            false => self.drafts.finish(&draft, said, self.is_limited),
+        });
+        self.settle("migrate", &draft, next)
+    }
+
+    /// Calls a function on a draft of the state, a second time if it is an Immer recipe. Returns the draft and the result.
+    fn on_draft(
+        &mut self,
+        nth: usize,
+        call: impl Fn(&Self, Value<'js>) -> rquickjs::Result<Value<'js>>,
+    ) -> rquickjs::Result<(Value<'js>, rquickjs::Result<Value<'js>>)> {
+        let immer = &self.drafts.immer;
+        immer.start(false);
+        let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
+        let said = call(self, draft.clone());
+        if !immer.allows_second_run() || said.as_ref().is_ok_and(|said| !said.is_undefined()) {
+            return Ok((draft, said));
+        }
+        if let Err(stopped) = said.or_else(|error| self.thrown(error)) {
+            return Ok((draft, Err(stopped)));
+        }
+        self.drafts.take_back(&self.ctx, &draft, &mut self.state);
+        self.drafts.over();
+        self.chance.begin(Turn::Reducer, nth);
+        let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
+        immer.start(true);
+        let said = call(self, draft.clone());
+        immer.start(false);
+        Ok((draft, said))
+    }
+
+    /// Adopts the state that a function produced. If the function failed, restores the previous state.
+    fn settle(
+        &mut self,
+        name: &str,
+        draft: &Value<'js>,
+        next: rquickjs::Result<Result<Tree, (Refused, Value<'js>)>>,
+    ) -> rquickjs::Result<Result<(), Failure>> {
+        let failed = match next {
+            Ok(Ok(next)) => {
+                self.state = next;
+                self.drafts.over();
+                return Ok(Ok(()));
+            }
+            Ok(Err((Refused::NotJson, said))) => {
+                let state = if said.is_undefined() && self.drafts.are_changed() { draft.clone() } else { said };
+                function(&self.ctx, "unsettled").and_then(|unsettled| unsettled.call((name, state)))
+            }
+            Ok(Err((Refused::ChangeIsLost, _))) => {
+                function(&self.ctx, "changeIsLost").and_then(|lost| lost.call((name,)))
+            }
+            Ok(Err((Refused::Thrown, _))) => self.broke(name, rquickjs::Error::Exception),
+            Err(error) => self.broke(name, error),
+        };
+        self.drafts.take_back(&self.ctx, draft, &mut self.state);
+        self.drafts.over();
+        let place = if name == "migrate" { &self.script.migrator_place } else { &self.script.reducer_place };
+        Ok(Err(placed(failure(&failed?), place)))
+    }
+
+    /// Returns the encoded failure for a function that threw.
+    fn broke(&self, name: &str, error: rquickjs::Error) -> rquickjs::Result<String> {
+        let error = self.thrown(error)?;
+        function(&self.ctx, "broke")?.call((name, error))
+    }
+
+    /// Takes the value that the script threw. Propagates uncatchable errors, which mean that it was interrupted.
+    fn thrown(&self, error: rquickjs::Error) -> rquickjs::Result<Value<'js>> {
+        if !error.is_exception() {
+            return Err(error);
+        }
+        let thrown = self.ctx.catch();
+        if thrown.is_uncatchable_error() { Err(self.ctx.throw(thrown)) } else { Ok(thrown) }
+    }
+
+    fn name_of(&mut self, node: &'a NodeName) -> rquickjs::Result<Value<'js>> {
+        if let Some((last, name)) = &self.origin
+            && *last == node
+        {
+            return Ok(name.clone());
+        }
+        let name = rquickjs::String::from_str(self.ctx.clone(), node)?.into_value();
+        self.origin = Some((node, name.clone()));
+        Ok(name)
+    }
+}
+
+/// The context argument of methods: one object that is refilled for each call.
+struct Lent<'js> {
+    object: Object<'js>,
+    state: Atom<'js>,
+    index: Atom<'js>,
+    time: Atom<'js>,
+    elapsed: Atom<'js>,
+    origin: Atom<'js>,
+    /// The clocks of the batch.
+    times: (f64, f64),
+}
+
+impl<'js> Lent<'js> {
+    fn new(object: Object<'js>, times: (f64, f64)) -> rquickjs::Result<Self> {
+        let name = |name| Atom::from_str(object.ctx().clone(), name);
+        let (state, index, origin) = (name("state")?, name("index")?, name("origin")?);
+        let (time, elapsed) = (name("time")?, name("elapsed")?);
+        Ok(Lent { object, state, index, time, elapsed, origin, times })
+    }
+
+    fn fill(&self, place: Index, origin: Value<'js>) -> rquickjs::Result<()> {
+        self.object.set(self.index.clone(), number(place.0))?;
+        self.object.set(self.time.clone(), self.times.0)?;
+        self.object.set(self.elapsed.clone(), self.times.1)?;
+        self.object.set(self.origin.clone(), origin)
+    }
+}
+
+/// Converts to a double, JavaScript's only number type. Values beyond 2^53 are rounded.
+#[expect(clippy::cast_precision_loss, reason = "as the comment says")]
+fn number(count: u64) -> f64 {
+    count as f64
+}
+
+fn milliseconds(batch: &BatchContext) -> f64 {
+    number(u64::try_from(batch.stamps.elapsed.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Parses a rejection or failure as the prelude encodes it: a tag letter followed by JSON.
+fn decision(line: &str) -> ScriptDecision {
+    match line.strip_prefix('R').map(serde_json::from_str) {
+        Some(Ok(rejection)) => Decision::Rejected(rejection),
+        Some(Err(error)) => {
+            Decision::Failed(Failure { message: format!("a rejection cannot be read: {error}"), at: None })
+        }
+        None => Decision::Failed(failure(line)),
+    }
+}

@@ -1,0 +1,138 @@
+//! Metadata of a loaded script, and the messages for its failures.
+
+use std::time::Duration;
+
+use conflux_core::Failure;
+use rquickjs::{Ctx, Exception, Function, Object};
+
+use crate::base::error_hints::explain;
+use crate::base::options::Options;
+use crate::world::watchdog::{Limit, Turn};
+
+/// The metadata that Rust needs about a script.
+#[derive(Clone, Debug)]
+pub(crate) struct Script {
+    /// The names of the methods, in the order of the file.
+    pub(crate) methods: Vec<String>,
+    /// Where each of them begins, as `file:line`.
+    pub(crate) places: Vec<Option<String>>,
+    /// The number of arguments that each method declares.
+    pub(crate) lengths: Vec<u32>,
+    pub(crate) reducer_place: Option<String>,
+    pub(crate) invariant_place: Option<String>,
+    /// The version that the script declares.
+    pub(crate) version: u32,
+    /// An exported `version` without `migrate`.
+    pub(crate) ignored_version: Option<u32>,
+    pub(crate) has_invariant: bool,
+    pub(crate) migrator_place: Option<String>,
+    pub(crate) has_migrator: bool,
+    pub(crate) waker_place: Option<String>,
+    /// Whether the script exports `wake`.
+    pub(crate) has_waker: bool,
+    pub(crate) sampler_place: Option<String>,
+    /// Whether the script exports `sample`.
+    pub(crate) has_sampler: bool,
+}
+
+impl Script {
+    /// Builds the failure that the caller of `method` receives.
+    pub(crate) fn failure_of(&self, cut: Cut, method: &str, turn: Turn, options: &Options) -> Failure {
+        let who = match turn {
+            Turn::Method => method.to_owned(),
+            Turn::Reducer => format!("reduce, for the action of {method},"),
+            Turn::Invariant | Turn::Unknown => format!("{method}, or reduce for its action,"),
+        };
+        let place = if turn == Turn::Reducer { &self.reducer_place } else { self.place_of(method) };
+        placed(cut.into_failure(&who, options), place)
+    }
+
+    pub(crate) fn place_of(&self, method: &str) -> &Option<String> {
+        let nth = self.methods.iter().position(|name| name == method);
+        nth.map_or(&None, |nth| &self.places[nth])
+    }
+}
+
+/// Message fragments for code that was stopped by the time or memory limit.
+const RAN_LONGER: &str = "ran longer than";
+
+const NEEDED_MORE: &str = "needed more than";
+
+/// Describes the limit that was exceeded.
+pub(crate) fn over(limit: Limit, options: &Options, time: Duration) -> String {
+    match limit {
+        Limit::Time => format!("{RAN_LONGER} {time:?} and was stopped"),
+        Limit::Memory => format!("{NEEDED_MORE} {} MiB of memory and was stopped", options.memory_bytes >> 20),
+        Limit::Stack => format!(
+            "recursed deeper than its {} KiB of stack; how deep it gets differs between machines, so catching the \
+             error does not help",
+            options.stack_bytes >> 10
+        ),
+    }
+}
+
+/// Parses a failure as the prelude encodes it: a tag letter followed by JSON.
+pub(crate) fn failure(line: &str) -> Failure {
+    #[derive(serde::Deserialize)]
+    struct Written {
+        message: String,
+        at: Option<String>,
+    }
+    match serde_json::from_str::<Written>(line.trim_start_matches('F')) {
+        Ok(Written { message, at }) => Failure { message: explain(&message), at },
+        Err(_) => Failure { message: line.to_owned(), at: None },
+    }
+}
+
+/// Sets the failure's location to `place`, unless it already has one.
+pub(crate) fn placed(failure: Failure, place: &Option<String>) -> Failure {
+    Failure { at: failure.at.or_else(|| place.clone()), ..failure }
+}
+
+pub(crate) fn name(exception: &Exception<'_>) -> String {
+    exception.as_object().get("name").unwrap_or_else(|_| "Error".into())
+}
+
+/// Returns the object that the prelude exports to Rust.
+pub(crate) fn world<'js>(ctx: &Ctx<'js>) -> rquickjs::Result<Object<'js>> {
+    ctx.userdata::<Object>().map(|world| world.clone()).ok_or(rquickjs::Error::Unknown)
+}
+
+/// Looks up a function of the prelude.
+pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Function<'js>> {
+    world(ctx)?.get(name)
+}
+
+/// Returns whether a call failed by exceeding its time limit or its memory limit, which takes as long to reach.
+#[must_use]
+pub fn went_over_a_limit(failure: &Failure) -> bool {
+    let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|said| failure.message.contains(said));
+    is_limit && failure.message.ends_with("and was stopped")
+}
+
+/// The reason why code was stopped.
+#[derive(Debug)]
+pub(crate) enum Cut {
+    /// The code hit a limit, at this location if known.
+    Limit(Limit, Option<String>),
+    /// Another error escaped, which indicates a bug in this crate or the engine.
+    Other(Failure),
+}
+
+impl Cut {
+    pub(crate) fn into_place(self) -> Option<String> {
+        match self {
+            Cut::Limit(_, at) | Cut::Other(Failure { at, .. }) => at,
+        }
+    }
+
+    /// Converts to a failure. `who` names the code that was stopped.
+    pub(crate) fn into_failure(self, who: &str, options: &Options) -> Failure {
+        match self {
+            Cut::Limit(limit, at) => {
+                Failure { message: format!("{who} {}", over(limit, options, options.method_time)), at }
+            }
+            Cut::Other(failure) => failure,
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! One JavaScript heap with a script loaded into it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, Reduction, Stamps};
+use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Runtime};
+
+use crate::base::call::{Action, Method};
+use crate::base::error::ScriptError;
+use crate::base::error_hints::explain;
+use crate::base::options::{MIGRATION_TIME, Options};
+use crate::base::source_location;
+use crate::draft::types::Drafts;
+use crate::runtime::batch::{Outcomes, Running};
+use crate::runtime::exports::{Cut, Script, function, name};
+use crate::runtime::host::{Chance, Purpose};
+use crate::runtime::load::{Files, load_script, went_on};
+use crate::source::Sources;
+use crate::tree::Tree;
+use crate::world::memory::{Counting, Memory};
+use crate::world::watchdog::{Hit, Turn, Watch};
+
+/// A QuickJS runtime and its single context. States are lent to the heap; no pointer into it ever escapes.
+pub(crate) struct Heap {
+    context: Context,
+    runtime: Runtime,
+    options: Options,
+    watch: Arc<Watch>,
+    pub(crate) memory: Arc<Memory>,
+    pub(crate) chance: Arc<Chance>,
+    pub(crate) drafts: Arc<Drafts>,
+    pub(crate) script: Script,
+    is_limited: bool,
+    /// Duration of the last `decide`, measured in engine steps.
+    pub(crate) counted: Duration,
+}
+
+/// How a batch ended.
+pub(crate) enum Ended {
+    /// All calls were decided, or as many as fit into a batch.
+    Whole(Outcomes),
+    /// A call was stopped. The state is as the earlier calls left it.
+    Short { outcomes: Outcomes, cut: Cut, turn: Turn },
+    /// An unknown call hit a limit and continued. No result can be trusted, so the state was reset to before the
+    /// calls. Never returned for a single call.
+    Unsure,
+}
+
+impl Heap {
+    /// Creates a heap and loads the script. Also returns the initial state.
+    pub(crate) fn load(
+        sources: &Arc<Sources>,
+        options: &Options,
+        shown: &dyn Fn(&str) -> String,
+        purpose: Purpose,
+    ) -> Result<(Heap, Tree), ScriptError> {
+        let engine = |error: rquickjs::Error| ScriptError::Limit {
+            at: shown(sources.entry()),
+            message: format!("cannot create a JavaScript heap: {error}"),
+        };
+        let memory = Arc::<Memory>::default();
+        let runtime = Runtime::new_with_alloc(Counting(memory.clone())).map_err(engine)?;
+        runtime.set_max_stack_size(options.stack_bytes);
+        runtime.set_loader(Files(sources.clone()), Files(sources.clone()));
+        let watch = Arc::new(Watch::new(memory.clone(), options.count_steps));
+        let watching = watch.clone();
+        runtime.set_interrupt_handler(Some(Box::new(move || watching.stops())));
+        let context = Context::full(&runtime).map_err(engine)?;
+        let chance = Arc::<Chance>::default();
+
+        // The file is untrusted from its first line on.
+        memory.allow(options.memory_bytes);
+        watch.start(Some(options.load_time));
+        let loaded = context.with(|ctx| {
+            let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
+            let (script, initial) = load_script(&ctx, options, sources, (&chance, &watch, &drafts), (shown, purpose))?;
+            Ok((drafts, script, initial))
+        });
+        let hit = watch.hit();
+        watch.start(None);
+        memory.allow(usize::MAX);
+        let (drafts, script, initial) = loaded?;
+        // The script caught the limit's exception, so it could behave differently on another machine.
+        if let Some(hit) = hit {
+            return Err(ScriptError::Limit { at: shown(sources.entry()), message: went_on(hit.limit, options) });
+        }
+        runtime.set_max_stack_size(options.stack_bytes * 2);
+        let options = options.clone();
+        let (is_limited, counted) = (false, Duration::ZERO);
+        let heap = Heap { context, runtime, options, watch, memory, chance, drafts, script, is_limited, counted };
+        Ok((heap, initial))
+    }
+
+    /// Decides calls in order, each on the state that the previous one left, and stops after `time`. `first` is the
+    /// position of the first call in its batch. If `reduces` is set, also applies each action.
+    pub(crate) fn decide(
+        &mut self,
+        state: &mut Tree,
+        batch: &BatchContext,
+        (base, first): (Index, usize),
+        calls: &[Call<Method>],
+        reduces: bool,
+        time: Duration,
+    ) -> Ended {
+        self.enter(Some(time));
+        let limits = (reduces, self.options.action_length_max);
+        let mut outcomes = Outcomes::default();
+        let before = state.clone();
+        let (done, hit, turn) = self.run(state, batch, true, |running| {
+            running.decide(calls, (base, first), limits, || self.watch.is_over(), &mut outcomes)
+        });
+        self.counted = self.watch.counted();
+        if done.is_err() {
+            self.swept();
+        }
+        let is_one = calls.len() == 1;
+        match (done, hit) {
+            (Ok(()), None) => Ended::Whole(outcomes),
+            // The call failed because of the limit, and its failure has the location.
+            (Ok(()), Some(_)) if is_one && matches!(outcomes.decisions[..], [Decision::Failed(_)]) => {
+                Ended::Whole(outcomes)
+            }
+            (Err(cut), None) => Ended::Short { outcomes, cut, turn },
+            (Err(cut), Some(hit)) if hit.is_last || outcomes.decisions.is_empty() => {
+                Ended::Short { outcomes, cut: Cut::Limit(hit.limit, cut.into_place()), turn }
+            }
+            // A call hit a limit and continued, so its effects cannot be trusted.
+            (_, Some(hit)) => {
+                *state = before;
+                let cut = Cut::Limit(hit.limit, None);
+                match is_one {
+                    true => Ended::Short { outcomes: Outcomes::default(), cut, turn: hit.turn },
+                    false => Ended::Unsure,
+                }
+            }
+        }
+    }
+
+    /// Applies actions. Committed actions run without limits, because nodes behave differently near a limit. If an
+    /// action fails, the state is as the earlier actions left it.
+    pub(crate) fn reduce(
+        &mut self,
+        state: &mut Tree,
+        batch: &BatchContext,
+        actions: &[Reduction<'_, Action>],
+        is_limited: bool,
+    ) -> Result<(), Cut> {
+        self.enter(is_limited.then_some(self.options.method_time));
+        let (said, hit, _) = self.run(state, batch, is_limited, |running| running.apply(actions));
+        // Memory and stack can run out even without limits.
+        unless_hit(said, hit)?.map_err(Cut::Other)
+    }
+
+    /// Runs calls or actions on a state. Also returns the limit that was hit and the kind of function that ran
+    /// last.
+    fn run<'a, T>(
+        &'a self,
+        state: &mut Tree,
+        batch: &BatchContext,
+        is_limited: bool,
+        run: impl for<'js> FnOnce(&mut Running<'js, 'a>) -> rquickjs::Result<T>,
+    ) -> (Result<T, Cut>, Option<Hit>, Turn) {
+        let done = self.context.with(|ctx| {
+            let run = || {
+                let lent = (&*self.chance, &self.drafts);
+                let mut running = Running::new(&ctx, &self.script, lent, is_limited, batch)?;
+                running.state = std::mem::take(state);
+                let done = run(&mut running);
+                *state = running.state;
+                done
+            };
+            run().catch(&ctx).map_err(|error| cut(&error))
+        });
+        let turn = self.chance.turn();
+        self.chance.begin(Turn::Unknown, 0);
+        (done, self.watch.hit(), turn)
+    }
+
+    /// Calls the script's invariant. Returns an empty string if it holds.
+    pub(crate) fn holds(&mut self, state: &Tree) -> Result<String, Cut> {
+        let drafts = self.drafts.clone();
+        self.ask(|ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
+    }
+
+    /// Runs the script's `migrate`, if it has one. A time limit applies only while a caller waits and nothing is
+    /// decided yet: on a leader, and with the development check.
+    pub(crate) fn migrate(&mut self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Cut> {
+        self.enter(None);
+        if is_limited || self.options.check {
+            self.watch.start(Some(MIGRATION_TIME));
+        }
+        let batch = BatchContext { base: Index(0), stamps: Stamps::default(), seed: 0 };
+        let before = state.clone();
+        let (said, hit, _) = self.run(state, &batch, false, |running| running.migrate(version));
+        // A script that catches a limit's error may compute a different result on each node.
+        let done = unless_hit(said, hit).and_then(|said| said.map_err(Cut::Other));
+        if done.is_err() {
+            *state = before;
+        }
+        done
+    }
+
+    /// Calls the script's `wake`. Returns a tag letter followed by JSON, or an empty string for no wake-up.
+    pub(crate) fn next_wake(&mut self, state: &Tree) -> Result<String, Cut> {
+        let drafts = self.drafts.clone();
+        self.ask(|ctx| function(ctx, "nextWake")?.call((drafts.lend(ctx, state)?,)))
+    }
+
+    /// Calls the script's `sample`. Returns a tag letter followed by JSON, or an empty string for no call.
+    pub(crate) fn invent(&mut self) -> Result<String, Cut> {
+        self.ask(|ctx| function(ctx, "invent")?.call(()))
+    }
+
+    /// Runs code that is not part of a call, within the limits of a call.
+    fn ask<T>(&mut self, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
+        self.enter(Some(self.options.method_time));
+        let said = self.context.with(|ctx| run(&ctx).catch(&ctx).map_err(|error| cut(&error)));
+        let hit = self.watch.hit();
+        self.enter(None);
+        unless_hit(said, hit)
+    }
+
+    /// Collects garbage and returns the number of bytes in use.
+    pub(crate) fn swept(&mut self) -> usize {
+        self.enter(None);
+        self.runtime.run_gc();
+        self.memory.used()
+    }
+
+    /// Sets the limits for the next run and starts the watch. With `time` of `None`, no limits apply, because every
+    /// node must reach the same result.
+    fn enter(&mut self, time: Option<Duration>) {
+        self.memory.allow(if time.is_some() { self.options.memory_bytes } else { usize::MAX });
+        self.watch.start(time);
+        if self.is_limited != time.is_some() {
+            self.is_limited = time.is_some();
+            self.runtime.set_max_stack_size(self.options.stack_bytes * if self.is_limited { 1 } else { 2 });
+        }
+    }
+}
+
+/// Discards the result if a limit was hit, even if the script caught the error.
+fn unless_hit<T>(said: Result<T, Cut>, hit: Option<Hit>) -> Result<T, Cut> {
+    match hit {
+        Some(hit) => Err(Cut::Limit(hit.limit, said.err().and_then(Cut::into_place))),
+        None => said,
+    }
+}
+
+/// Converts an error that escaped from the prelude. The caller checks separately for limits.
+fn cut(error: &CaughtError<'_>) -> Cut {
+    let CaughtError::Exception(exception) = error else {
+        return Cut::Other(Failure { message: error.to_string(), at: None });
+    };
+    let message = format!("{}: {}", name(exception), exception.message().as_deref().unwrap_or("no message"));
+    Cut::Other(Failure {
+        message: explain(&message),
+        at: exception.stack().as_deref().and_then(source_location::of_stack),
+    })
+}

@@ -1,0 +1,295 @@
+//! The host functions that Rust provides to the prelude: randomness, files, math and logging.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use conflux_core::{BatchContext, CallNumber, Incarnation, Index, Origin, Random, SessionId};
+use rquickjs::context::EvalOptions;
+use rquickjs::function::{Opt, Rest};
+use rquickjs::{Ctx, Exception, Function, Object, Result, Value};
+
+use crate::base::error_hints::{self};
+use crate::base::json;
+use crate::base::source_location;
+use crate::draft::types::Drafts;
+use crate::source::Sources;
+use crate::source::spread;
+use crate::world::math;
+use crate::world::watchdog::{Turn, Watch};
+
+/// The source of the random streams for the current calls.
+#[derive(Clone, Debug)]
+pub(crate) enum Streams {
+    /// One for each call of a batch.
+    Batch(BatchContext),
+    /// A single existing stream.
+    One(Random),
+}
+
+/// The currently running function and its random stream.
+#[derive(Debug)]
+pub(crate) struct Chance(Mutex<Drawing>);
+
+#[derive(Debug)]
+struct Drawing {
+    streams: Streams,
+    turn: Turn,
+    /// Position of the current call or action in its batch.
+    nth: usize,
+    /// Seeded on first use, because most calls never need it.
+    stream: Option<Random>,
+}
+
+impl Default for Chance {
+    fn default() -> Self {
+        // While loading, every node draws the same names for Redux's private action types.
+        let streams = Streams::One(Random::new(0));
+        Chance(Mutex::new(Drawing { streams, turn: Turn::Unknown, nth: 0, stream: None }))
+    }
+}
+
+impl Chance {
+    pub(crate) fn set(&self, streams: Streams) {
+        self.drawing().streams = streams;
+    }
+
+    /// Records which kind of function runs next, for the `nth` call or action, and resets the stream.
+    pub(crate) fn begin(&self, turn: Turn, nth: usize) {
+        let mut drawing = self.drawing();
+        (drawing.turn, drawing.nth, drawing.stream) = (turn, nth, None);
+    }
+
+    pub(crate) fn turn(&self) -> Turn {
+        self.drawing().turn
+    }
+
+    fn draw<T>(&self, value: fn(&mut Random) -> T) -> T {
+        let Drawing { streams, turn, nth, stream } = &mut *self.drawing();
+        value(stream.get_or_insert_with(|| streams.seed(*turn, *nth)))
+    }
+
+    fn drawing(&self) -> MutexGuard<'_, Drawing> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Streams {
+    /// Returns the stream for a call's method or reducer.
+    fn seed(&self, turn: Turn, nth: usize) -> Random {
+        // A stream depends only on the batch and the call's position in it, not on the origin or the index.
+        let nobody = Origin {
+            session: SessionId { node: "".into(), incarnation: Incarnation(0), number: 0 },
+            number: CallNumber::FIRST,
+        };
+        match (self, turn) {
+            (Streams::One(random), _) => random.clone(),
+            (Streams::Batch(batch), Turn::Reducer) => batch.reducing(nth, Index(0), &nobody).random(),
+            (Streams::Batch(batch), _) => batch.deciding(nth, Index(0), &nobody).random(),
+        }
+    }
+}
+
+/// Creates the `host` object that is passed to the prelude.
+pub(crate) fn object<'js>(
+    ctx: &Ctx<'js>,
+    sources: &Arc<Sources>,
+    (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
+    (purpose, length_max): (Purpose, usize),
+) -> Result<Object<'js>> {
+    let host = Object::new(ctx.clone())?;
+    host.set("absent", error_hints::absent().collect::<Vec<_>>())?;
+    host.set("math", math::object(ctx)?)?;
+    host.set("lengthMax", length_max)?;
+    let known = drafts.clone();
+    let is_array = move |value: Opt<Value<'js>>| value.0.is_some_and(|value| known.is_array(&value));
+    host.set("isArray", Function::new(ctx.clone(), is_array)?.with_name("isArray")?.with_length(1)?)?;
+    for (name, is_list) in [("copy", false), ("copyList", true)] {
+        let known = drafts.clone();
+        host.set(name, Function::new(ctx.clone(), move |value: Value<'js>| known.copy(&value, is_list))?)?;
+    }
+    let known = drafts.clone();
+    host.set("initial", Function::new(ctx.clone(), move |value: Value<'js>| known.initial(&value))?)?;
+    let known = drafts.clone();
+    host.set("text", Function::new(ctx.clone(), move |value: Value<'js>| known.text(&value))?)?;
+    host.set("placeOf", Function::new(ctx.clone(), |stack: String| source_location::of_stack(&stack))?)?;
+    let known = drafts.clone();
+    host.set("lookClosely", Function::new(ctx.clone(), move || known.look_closely())?)?;
+    let known = drafts.clone();
+    host.set("slice", Function::new(ctx.clone(), move |list: Value<'js>, from, to| known.slice(&list, from, to))?)?;
+    let known = drafts.clone();
+    let append = move |copy: Value<'js>, other: Value<'js>| known.append(&copy, &other);
+    host.set("append", Function::new(ctx.clone(), append)?)?;
+    let known = drafts.clone();
+    let replace = move |list: Value<'js>, at: usize, removed: usize, items: Rest<Value<'js>>| {
+        known.replace(&list, at, removed, &items)
+    };
+    host.set("replace", Function::new(ctx.clone(), replace)?)?;
+    let known = drafts.clone();
+    host.set("original", Function::new(ctx.clone(), move |value: Value<'js>| known.original(value))?)?;
+    let known = drafts.clone();
+    host.set("isFrozen", Function::new(ctx.clone(), move |value: Value<'js>| known.is_frozen(&value))?)?;
+    let known = drafts.clone();
+    host.set("freeze", Function::new(ctx.clone(), move |value: Value<'js>| known.freeze(&value))?)?;
+    let begun = chance.clone();
+    host.set("begin", Function::new(ctx.clone(), move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
+    let running = chance.clone();
+    host.set("turn", Function::new(ctx.clone(), move || running.turn() as u8)?)?;
+    let drawn = chance.clone();
+    host.set("random", Function::new(ctx.clone(), move || drawn.draw(Random::unit))?)?;
+    let drawn = chance.clone();
+    host.set("uuid", Function::new(ctx.clone(), move || drawn.draw(Random::uuid))?)?;
+    let (watching, running, files) = (watch.clone(), chance.clone(), sources.clone());
+    let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
+        let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;
+        match stack.as_string().and_then(|stack| files.unbundled(&stack.to_string().ok()?)) {
+            Some(stack) => rquickjs::String::from_str(ctx, &stack).map(rquickjs::String::into_value),
+            None => Ok(stack),
+        }
+    };
+    host.set("prepareStack", Function::new(ctx.clone(), prepare)?)?;
+    let silent = purpose == Purpose::Comparison;
+    let log = move |level, text, stack| {
+        if !silent {
+            log(level, text, stack)
+        }
+    };
+    host.set("log", Function::new(ctx.clone(), log)?)?;
+
+    let resolving = sources.clone();
+    let resolve = move |ctx: Ctx<'js>, base: String, specifier: String| {
+        resolving.resolve(&base, &specifier).map_err(|why| Exception::throw_message(&ctx, &why))
+    };
+    host.set("resolve", Function::new(ctx.clone(), resolve)?)?;
+    let reading = sources.clone();
+    let parsed = move |ctx: Ctx<'js>, name: String| json(&ctx, &reading, &name);
+    host.set("json", Function::new(ctx.clone(), parsed)?)?;
+    let compiling = sources.clone();
+    let compile = move |ctx: Ctx<'js>, name: String| {
+        let text = read(&ctx, &compiling, &name)?;
+        let compiled = compiling.rewritten.hand_over(&ctx, (&name, &text), |text| compile(&ctx, &name, text));
+        compiled.map_err(|error| {
+            if name == compiling.entry() || !looks_like_module(&name, &text) {
+                return error;
+            }
+            // Replace the engine's error.
+            drop(ctx.catch());
+            let message = format!(
+                "cannot import {name} by require: it is an ES module; import it from ES modules, or make one file of all with: {}",
+                compiling.bundling(compiling.entry())
+            );
+            Exception::throw_message(&ctx, &message)
+        })
+    };
+    let written = sources.clone();
+    host.set("written", Function::new(ctx.clone(), move |text: String| written.rewritten.written(&text))?)?;
+    host.set("spread", spread::GLOBAL)?;
+    host.set("compile", Function::new(ctx.clone(), compile)?)?;
+    Ok(host)
+}
+
+/// Formats a stack trace. The engine calls this for every error that it gives one, wherever that is created or
+/// thrown.
+///
+/// This hook detects a stack overflow even if the script catches the error. The engine calls Rust functions without
+/// checking the remaining stack, so the hook also runs when the stack is exhausted. The JavaScript formatter then
+/// fails, and a script could observe the missing trace.
+fn prepare_stack<'js>(
+    ctx: &Ctx<'js>,
+    error: &Value<'js>,
+    sites: Value<'js>,
+    (watch, turn): (&Watch, Turn),
+) -> Result<Value<'js>> {
+    let Some(world) = ctx.userdata::<Object>() else { return Ok(Value::new_null(ctx.clone())) };
+    // Uses getters instead of function calls: see `trace` in the prelude.
+    let trace: Object = world.get("trace")?;
+    trace.set("error", error.clone())?;
+    trace.set("sites", sites)?;
+    let message = match error.is_error() {
+        true => trace.get::<_, String>("message"),
+        false => Ok(String::new()),
+    };
+    let written = trace.get("text");
+    trace.set("error", ())?;
+    trace.set("sites", ())?;
+    if message.as_deref().is_ok_and(tells_of_the_stack) {
+        watch.stack_was_hit(turn);
+    }
+    if (message.is_err() || written.is_err()) && watch.hit().is_none() {
+        watch.stack_was_hit(turn);
+    }
+    written
+}
+
+/// Returns whether `message` is one of the engine's stack overflow errors. The last one comes from regular
+/// expressions.
+fn tells_of_the_stack(message: &str) -> bool {
+    matches!(message, "Maximum call stack size exceeded" | "stack overflow" | "out of memory in regexp execution")
+}
+
+/// The text of a file that a script imports.
+pub(crate) fn read(ctx: &Ctx<'_>, sources: &Sources, name: &str) -> Result<Arc<str>> {
+    sources.read(name).map_err(|why| Exception::throw_message(ctx, &format!("cannot import {name}: {why}")))
+}
+
+/// Parses an imported JSON file.
+pub(crate) fn json<'js>(ctx: &Ctx<'js>, sources: &Sources, name: &str) -> Result<Value<'js>> {
+    let text = read(ctx, sources, name)?;
+    let refused = |why: String| Exception::throw_message(ctx, &format!("cannot import {name}: {why}"));
+    let value = ctx.json_parse(&*text).map_err(|error| {
+        let said = ctx.catch();
+        // The engine's error has no location.
+        match (json::fault_in_file(&text), said.is_uncatchable_error()) {
+            (_, true) => ctx.throw(said),
+            (Some(why), _) => refused(why),
+            (None, _) => refused(format!("it is not JSON: {error}")),
+        }
+    })?;
+    // Only a warning: a script that already ran with this file must keep running, and the file is part of its
+    // digest.
+    if let Some(why) = json::long_number_in_file(&text) {
+        tracing::warn!("{name}: {why}");
+    }
+    Ok(value)
+}
+
+/// Guesses whether a file is an ES module. A comment can cause a false positive, so use this only after the file
+/// failed to compile as CommonJS.
+fn looks_like_module(name: &str, text: &str) -> bool {
+    let begins = |line: &str| {
+        let word = ["export", "import"].iter().find_map(|word| line.trim_start().strip_prefix(word));
+        word.is_some_and(|rest| rest.starts_with([' ', '{', '*', '\t']))
+    };
+    name.ends_with(".mjs") || text.lines().any(begins)
+}
+
+/// Compiles a CommonJS file into a wrapper function, as Node.js does, but always in strict mode.
+pub(crate) fn compile<'js>(ctx: &Ctx<'js>, name: &str, text: &str) -> Result<Value<'js>> {
+    let mut options = EvalOptions::default();
+    options.filename = Some(name.into());
+    // The wrapper starts on the first line to preserve line numbers. The final newline ends a trailing comment.
+    let body = text.strip_prefix("#!").map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
+    ctx.eval_with_options(format!("(function (exports, require, module, __filename, __dirname) {{{body}\n}})"), options)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "what the engine hands over is owned")]
+fn log(level: u8, text: String, stack: String) {
+    // A message from Conflux itself rather than the script. It is the same for every instance.
+    if stack.is_empty() {
+        return tracing::warn!("{text}");
+    }
+    let at = source_location::of_stack(&stack).unwrap_or_default();
+    match level {
+        0 => tracing::error!(target: "conflux_script::console", at, "{text}"),
+        1 => tracing::warn!(target: "conflux_script::console", at, "{text}"),
+        2 => tracing::info!(target: "conflux_script::console", at, "{text}"),
+        _ => tracing::debug!(target: "conflux_script::console", at, "{text}"),
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A node's heap, whose results take effect.
+    Node,
+    /// A heap of the development check, which does not log. Limits always apply, because it also runs code that no
+    /// node would.
+    Comparison,
+}

@@ -1,0 +1,281 @@
+//! Loading a script into a heap.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use rquickjs::context::EvalOptions;
+use rquickjs::loader::{ImportAttributes, Loader, Resolver};
+use rquickjs::module::Declared;
+use rquickjs::promise::PromiseState;
+use rquickjs::{CatchResultExt, CaughtError, Ctx, Exception, Function, Module, Object, Value};
+
+use crate::base::error::ScriptError;
+use crate::base::error_hints::explain;
+use crate::base::json::quoted;
+use crate::base::options::Options;
+use crate::base::source_location;
+use crate::draft::Refused;
+use crate::draft::types::Drafts;
+use crate::runtime::exports::{Script, function, name, over};
+use crate::runtime::host::{self, Chance, Purpose};
+use crate::source::Sources;
+use crate::source::semantics_version::IMMER_RULES;
+use crate::tree::Tree;
+use crate::world;
+use crate::world::watchdog::{Hit, Limit, Watch};
+
+/// Evaluates the entry file and reads its exports. Returns the script and its initial state.
+pub(crate) fn load_script(
+    ctx: &Ctx<'_>,
+    options: &Options,
+    sources: &Arc<Sources>,
+    (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
+    (shown, purpose): (&dyn Fn(&str) -> String, Purpose),
+) -> Result<(Script, Tree), ScriptError> {
+    let threw = |error: CaughtError<'_>| load_error(&error, sources, watch.hit(), options, shown);
+    make_world(ctx, sources, (chance, watch, drafts), (purpose, options.action_length_max))
+        .catch(ctx)
+        .map_err(threw)?;
+    let entry = sources.entry();
+    let text = sources.read(entry).map_err(|message| ScriptError::Unreadable { path: shown(entry).into(), message })?;
+    let (exports, plain) = match form(ctx, entry, &text) {
+        Form::Module => (evaluate_module(ctx, sources, &text).catch(ctx).map_err(threw)?, false),
+        Form::CommonJs => {
+            let exports = function(ctx, "run").and_then(|run| run.call((entry,)));
+            (Some(exports.catch(ctx).map_err(threw)?), true)
+        }
+    };
+    let Some(exports) = exports else {
+        let message = "it awaits at its top level; a container is loaded synchronously".into();
+        return Err(ScriptError::Shape { file: shown(entry), message });
+    };
+    drafts.immer.configure(sources.rules() == IMMER_RULES, sources.have_mangled_immer());
+    let adopted = adopt(ctx, drafts, (exports, plain, sources.may_have_accessors())).catch(ctx).map_err(threw)?;
+    let (mut script, initial) =
+        adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
+    let Script { places, reducer_place, invariant_place, migrator_place, waker_place, sampler_place, .. } = &mut script;
+    let others = [reducer_place, invariant_place, migrator_place, waker_place, sampler_place];
+    for place in places.iter_mut().chain(others).flatten() {
+        if let Some(original) = sources.unbundled(place) {
+            *place = original;
+        }
+    }
+    Ok((script, initial))
+}
+
+/// Validates a script's exports. The tuple holds the exports, whether the script is CommonJS, and whether it may
+/// create getters. Returns the script and its initial state, or a description of the problem.
+fn adopt<'js>(
+    ctx: &Ctx<'js>,
+    drafts: &Arc<Drafts>,
+    exports: (Value<'js>, bool, bool),
+) -> rquickjs::Result<Result<(Script, Tree), String>> {
+    let adopted: Object<'js> = function(ctx, "adopt")?.call(exports)?;
+    if let Some(problem) = adopted.get("problem")? {
+        return Ok(Err(problem));
+    }
+    let script = Script {
+        methods: adopted.get("names")?,
+        places: adopted.get("places")?,
+        lengths: adopted.get("lengths")?,
+        reducer_place: adopted.get("reducerPlace")?,
+        version: adopted.get("version")?,
+        ignored_version: adopted.get("ignoredVersion")?,
+        invariant_place: adopted.get("invariantPlace")?,
+        has_invariant: adopted.get("invariant")?,
+        has_migrator: adopted.get("migrator")?,
+        migrator_place: adopted.get("migratorPlace")?,
+        waker_place: adopted.get("wakerPlace")?,
+        has_waker: adopted.get("waker")?,
+        sampler_place: adopted.get("samplerPlace")?,
+        has_sampler: adopted.get("sampler")?,
+    };
+    let initial: Value<'js> = adopted.get("initial")?;
+    match drafts.tree(&initial) {
+        Ok(tree) => {
+            if !drafts.seal(&initial, &tree) {
+                function(ctx, "seal")?.call::<_, ()>((initial,))?;
+            }
+            Ok(Ok((script, tree)))
+        }
+        Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+        Err(Refused::NotJson | Refused::ChangeIsLost) => function(ctx, "notInitial")?.call((initial,)).map(Err),
+    }
+}
+
+fn make_world<'js>(
+    ctx: &Ctx<'js>,
+    sources: &Arc<Sources>,
+    (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
+    (purpose, length_max): (Purpose, usize),
+) -> rquickjs::Result<()> {
+    let mut named = EvalOptions::default();
+    named.filename = Some(source_location::WORLD.into());
+    let make: Function<'js> = ctx.eval_with_options(world::TEXT, named)?;
+    let world: Object<'js> =
+        make.call((host::object(ctx, sources, (chance, watch, drafts), (purpose, length_max))?,))?;
+    // This cannot fail: no user data exists yet, so none is borrowed.
+    ctx.store_userdata(world).map_err(|_| rquickjs::Error::Unknown)?;
+    Ok(())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Module,
+    CommonJs,
+}
+
+/// Detects the module format as Node.js does: a file that may be an ES module and does not parse as CommonJS is an
+/// ES module.
+fn form(ctx: &Ctx<'_>, name: &str, text: &str) -> Form {
+    if name.ends_with(".mjs") {
+        return Form::Module;
+    }
+    if name.ends_with(".cjs") || !(text.contains("export") || text.contains("import")) {
+        return Form::CommonJs;
+    }
+    match host::compile(ctx, name, text) {
+        Ok(_) => Form::CommonJs,
+        Err(_) => {
+            drop(ctx.catch());
+            Form::Module
+        }
+    }
+}
+
+/// Returns the module's exports, or `None` if it is waiting on a top-level `await`.
+fn evaluate_module<'js>(ctx: &Ctx<'js>, sources: &Sources, text: &str) -> rquickjs::Result<Option<Value<'js>>> {
+    let name = sources.entry();
+    let declare = |text: &str| Module::declare(ctx.clone(), name, text);
+    let (module, done) = sources.rewritten.hand_over(ctx, (name, text), declare)?.eval()?;
+    match done.state() {
+        PromiseState::Pending => Ok(None),
+        // Returns the rejection as an error.
+        PromiseState::Rejected => done.finish::<Value<'js>>().map(Some),
+        PromiseState::Resolved => Ok(Some(module.namespace()?.into_value())),
+    }
+}
+
+/// Returns the message for a file that caught a limit's error while loading.
+pub(crate) fn went_on(limit: Limit, options: &Options) -> String {
+    format!("while it loaded, it {}", over(limit, options, options.load_time))
+}
+
+fn load_error(
+    error: &CaughtError<'_>,
+    sources: &Sources,
+    hit: Option<Hit>,
+    options: &Options,
+    shown: &dyn Fn(&str) -> String,
+) -> ScriptError {
+    let at = match error {
+        CaughtError::Exception(exception) => exception.stack().as_deref().and_then(source_location::of_stack),
+        _ => None,
+    };
+    let at = shown(&at.unwrap_or_else(|| sources.entry().to_owned()));
+    match hit.map(|hit| hit.limit) {
+        Some(Limit::Time) => {
+            let message = format!("it did not finish loading within {:?}: an endless loop?", options.load_time);
+            return ScriptError::Limit { at, message };
+        }
+        Some(Limit::Memory) => {
+            let message = format!("it needed more than {} MiB of memory to load", options.memory_bytes >> 20);
+            return ScriptError::Limit { at, message };
+        }
+        // An uncaught stack overflow is described by the error itself.
+        Some(Limit::Stack) | None => {}
+    }
+    let exception = match error {
+        CaughtError::Exception(exception) => exception,
+        CaughtError::Value(value) => {
+            let message =
+                format!("threw {} while it loaded, which is not an Error; throw an Error", shown_value(value));
+            return ScriptError::Threw { at, message };
+        }
+        CaughtError::Error(error) => return ScriptError::Threw { at, message: error.to_string() },
+    };
+    let message = exception.message().unwrap_or_default();
+    match message.as_str() {
+        "interrupted" if hit.is_some() => ScriptError::Limit { at, message: went_on(Limit::Stack, options) },
+        _ if message.starts_with("cannot import ") => ScriptError::Unsupported { at, message },
+        _ if name(exception) == "SyntaxError" => {
+            ScriptError::Syntax { at, message: format!("it does not parse: {message}") }
+        }
+        _ => ScriptError::Threw {
+            at,
+            message: explain(&format!("threw while it loaded: {}: {message}", name(exception))),
+        },
+    }
+}
+
+/// Describes a thrown value that is not an `Error`.
+fn shown_value(value: &Value<'_>) -> String {
+    if value.is_null() || value.is_undefined() {
+        return value.type_name().to_owned();
+    }
+    let article = if value.type_name().starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
+    match value.as_string().and_then(|text| text.to_string().ok()) {
+        Some(text) if text.len() <= 200 => quoted(&text),
+        _ => match value.as_number() {
+            Some(number) => number.to_string(),
+            None => format!("{article} {}", value.type_name()),
+        },
+    }
+}
+
+/// Resolves and loads module imports.
+pub(crate) struct Files(pub(crate) Arc<Sources>);
+
+impl Resolver for Files {
+    fn resolve<'js>(
+        &mut self,
+        ctx: &Ctx<'js>,
+        base: &str,
+        name: &str,
+        _: Option<ImportAttributes<'js>>,
+    ) -> rquickjs::Result<String> {
+        self.0.resolve(base, name).map_err(|why| Exception::throw_message(ctx, &why))
+    }
+}
+
+impl Loader for Files {
+    fn load<'js>(
+        &mut self,
+        ctx: &Ctx<'js>,
+        name: &str,
+        _: Option<ImportAttributes<'js>>,
+    ) -> rquickjs::Result<Module<'js, Declared>> {
+        let text = host::read(ctx, &self.0, name)?;
+        if name.ends_with(".json") {
+            let made = Object::new(ctx.clone())?;
+            made.set("value", host::json(ctx, &self.0, name)?)?;
+            return module_of(ctx, name, &made);
+        }
+        if uses_commonjs(&text) && form(ctx, name, &text) == Form::CommonJs {
+            return module_of(ctx, name, &function(ctx, "exported")?.call((name,))?);
+        }
+        self.0.rewritten.hand_over(ctx, (name, &text), |text| Module::declare(ctx.clone(), name, text))
+    }
+}
+
+/// Guesses whether a file without `import` and `export` is a CommonJS module rather than a plain script.
+fn uses_commonjs(text: &str) -> bool {
+    ["exports", "require"].iter().any(|word| text.contains(word))
+}
+
+/// Declares an ES module for existing values. It exports `made.value` as the default, and the properties of
+/// `made.named` that are listed in `made.names`.
+fn module_of<'js>(ctx: &Ctx<'js>, name: &str, made: &Object<'js>) -> rquickjs::Result<Module<'js, Declared>> {
+    let mut text = "const { value, named } = import.meta; export default value;".to_owned();
+    for (nth, name) in made.get::<_, Option<Vec<String>>>("names")?.unwrap_or_default().iter().enumerate() {
+        // The bindings are numbered because a name may be a reserved word.
+        write!(text, "const _{nth} = named.{name}; export {{ _{nth} as {name} }};")
+            .expect("writing to memory cannot fail");
+    }
+    let module = Module::declare(ctx.clone(), name, text)?;
+    let meta = module.meta()?;
+    for part in ["value", "named"] {
+        meta.set(part, made.get::<_, Value>(part)?)?;
+    }
+    Ok(module)
+}

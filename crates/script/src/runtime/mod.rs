@@ -1,0 +1,8 @@
+//! Loads a script into JavaScript heaps and calls it.
+
+pub(crate) mod batch;
+pub(crate) mod exports;
+pub(crate) mod heap;
+pub(crate) mod host;
+pub(crate) mod load;
+pub(crate) mod shared_heap;

@@ -1,0 +1,319 @@
+//! A heap shared between threads, which runs one batch at a time.
+
+#![expect(clippy::disallowed_methods, reason = "a batch has a limit of real time")]
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::time::{Duration, Instant};
+
+use conflux_core::container::ACTION_BYTES_MAX;
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Random, Reduction, Wake, long};
+use serde_json::Value;
+
+use crate::base::argument;
+use crate::base::call::{Action, Method};
+use crate::base::error::ScriptError;
+use crate::base::options::{MIGRATION_TIME, Options};
+use crate::runtime::batch::ScriptDecision;
+use crate::runtime::exports::{Cut, Script, failure, over, placed};
+use crate::runtime::heap::{Ended, Heap};
+use crate::runtime::host::{Purpose, Streams};
+use crate::source::Sources;
+use crate::tree::Tree;
+use crate::world::watchdog::{Limit, Turn};
+
+/// The decisions on a sequence of calls.
+pub(crate) struct Judged {
+    pub(crate) decisions: Vec<ScriptDecision>,
+    /// A limit stopped one of them.
+    pub(crate) cut: bool,
+}
+
+/// Time limits for calls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pace {
+    /// The limit for all calls together.
+    pub(crate) together: Duration,
+    /// The limit for a call that runs alone, as the only one or as a retry after it was stopped with others.
+    pub(crate) alone: Duration,
+}
+
+impl Pace {
+    /// Returns the limits for a batch, which takes at most slightly longer than one call may. The node does nothing
+    /// else meanwhile, and undecided calls go into the next batch.
+    pub(crate) fn of(options: &Options) -> Pace {
+        Pace { together: options.method_time / 4, alone: options.method_time }
+    }
+}
+
+/// The heap behind its lock.
+pub(crate) struct Engine {
+    heap: Mutex<Heap>,
+    options: Options,
+    pub(crate) script: Script,
+    purpose: Purpose,
+}
+
+impl Engine {
+    pub(crate) fn load(
+        sources: &Arc<Sources>,
+        options: &Options,
+        shown: &dyn Fn(&str) -> String,
+        purpose: Purpose,
+    ) -> Result<(Engine, Tree), ScriptError> {
+        let (heap, initial) = Heap::load(sources, options, shown, purpose)?;
+        let script = heap.script.clone();
+        Ok((Engine { heap: Mutex::new(heap), options: options.clone(), script, purpose }, initial))
+    }
+
+    /// Decides calls in order, at least one. Stops early when the time is used up or the batch's size limit is
+    /// reached. A comparison heap also stops at the first limit that is hit.
+    pub(crate) fn decide(
+        &self,
+        state: &mut Tree,
+        batch: &BatchContext,
+        (base, first): (Index, usize),
+        calls: &[Call<Method>],
+        pace: Pace,
+    ) -> Judged {
+        let (started, mut counted) = (Instant::now(), Duration::ZERO);
+        let mut heap = self.enter();
+        heap.chance.set(Streams::Batch(*batch));
+        let mut decisions: Vec<ScriptDecision> = Vec::with_capacity(calls.len());
+        let mut place = base;
+        let (mut late, mut was_cut, mut written) = (false, false, 0);
+        // Calls run one at a time if the current one was stopped after others (`is_retried`), or if an unknown one
+        // hit a limit and continued (`singly`).
+        let (mut is_retried, mut singly) = (false, false);
+        let mut is_swept = false;
+        while decisions.len() < calls.len() && !late {
+            let done = decisions.len();
+            let spent = if self.options.count_steps { counted } else { started.elapsed() };
+            let left = pace.together.saturating_sub(spent);
+            if done > 0 && left.is_zero() && !is_retried {
+                break;
+            }
+            let alone = is_retried || singly || calls.len() - done == 1;
+            let taken = if alone { &calls[done..=done] } else { &calls[done..] };
+            let used = heap.memory.used();
+            let time = if alone { pace.alone } else { left };
+            let ended = heap.decide(state, batch, (place, first + done), taken, true, time);
+            counted += heap.counted;
+            let (outcomes, cut) = match ended {
+                Ended::Whole(outcomes) => (outcomes, None),
+                Ended::Short { outcomes, cut, turn } => (outcomes, Some((cut, turn))),
+                Ended::Unsure => {
+                    if self.purpose == Purpose::Comparison {
+                        return Judged { decisions, cut: true };
+                    }
+                    singly = true;
+                    continue;
+                }
+            };
+            written += outcomes.written;
+            late |= written > ACTION_BYTES_MAX;
+            let actions = outcomes.decisions.iter().filter(|decision| matches!(decision, Decision::Action(_)));
+            place = place.plus(actions.count() as u64);
+            decisions.extend(outcomes.decisions);
+            is_retried = false;
+            let Some((cut, turn)) = cut else {
+                is_swept = false;
+                continue;
+            };
+            if self.purpose == Purpose::Comparison {
+                return Judged { decisions, cut: true };
+            }
+            // Limits apply per call, so a call that was stopped after others is retried alone.
+            if !alone {
+                is_retried = true;
+                continue;
+            }
+            // Garbage from earlier calls must not count against this call.
+            if matches!(cut, Cut::Limit(Limit::Memory, _)) && !std::mem::replace(&mut is_swept, true) {
+                is_retried = heap.swept().saturating_add(self.options.memory_bytes / 16) < used;
+                if is_retried {
+                    continue;
+                }
+            }
+            is_swept = false;
+            late |= matches!(cut, Cut::Limit(Limit::Time, _));
+            was_cut = true;
+            let name = calls[done].method.name();
+            decisions.push(Decision::Failed(self.script.failure_of(cut, name, turn, &self.options)));
+        }
+        Judged { decisions, cut: was_cut }
+    }
+
+    /// Decides one call without reducing.
+    pub(crate) fn judge(
+        &self,
+        state: &Tree,
+        batch: &BatchContext,
+        random: Random,
+        index: Index,
+        call: &Call<Method>,
+    ) -> ScriptDecision {
+        let mut heap = self.enter();
+        heap.chance.set(Streams::One(random));
+        // `index` is that of the next action.
+        let base = Index(index.0.saturating_sub(1));
+        let calls = std::slice::from_ref(call);
+        match heap.decide(&mut state.clone(), batch, (base, 0), calls, false, self.options.method_time) {
+            Ended::Whole(mut outcomes) => outcomes.decisions.pop().expect("a call that was not cut short is decided"),
+            Ended::Short { cut, .. } => {
+                Decision::Failed(self.script.failure_of(cut, call.method.name(), Turn::Method, &self.options))
+            }
+            Ended::Unsure => unreachable!("of one call it is sure"),
+        }
+    }
+
+    pub(crate) fn reduce(
+        &self,
+        state: &mut Tree,
+        batch: &BatchContext,
+        streams: Streams,
+        actions: &[Reduction<'_, Action>],
+    ) -> Result<(), Failure> {
+        let mut heap = self.enter();
+        heap.chance.set(streams);
+        heap.reduce(state, batch, actions, false).map_err(|cut| match cut {
+            Cut::Limit(limit, at) => {
+                placed(Failure { message: exhausted(limit, &self.options), at }, &self.script.reducer_place)
+            }
+            Cut::Other(failure) => placed(failure, &self.script.reducer_place),
+        })
+    }
+
+    /// Like `reduce`, but within the limits of a method, for trial runs. The error says why the run stopped.
+    pub(crate) fn reduce_or_cut(
+        &self,
+        state: &mut Tree,
+        batch: &BatchContext,
+        actions: &[Reduction<'_, Action>],
+    ) -> Result<(), Cut> {
+        let mut heap = self.enter();
+        heap.chance.set(Streams::Batch(*batch));
+        heap.reduce(state, batch, actions, true)
+    }
+
+    /// Whether the script's invariant holds, if it has one.
+    pub(crate) fn holds(&self, state: &Tree) -> Result<(), Broken> {
+        if !self.script.has_invariant {
+            return Ok(());
+        }
+        match self.enter().holds(state) {
+            Ok(said) if said.is_empty() => Ok(()),
+            Ok(message) => Err(Broken { failure: Failure { message, at: None }, is_cut: false }),
+            Err(cut) => {
+                let is_cut = matches!(cut, Cut::Limit(..));
+                Err(Broken { failure: cut.into_failure("invariant", &self.options), is_cut })
+            }
+        }
+    }
+
+    pub(crate) fn migrate(&self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Failure> {
+        self.enter().migrate(state, version, is_limited).map_err(|cut| match cut {
+            Cut::Limit(Limit::Time, at) => {
+                let told = over(Limit::Time, &self.options, MIGRATION_TIME);
+                Failure { message: format!("migrate {told}: an endless loop?"), at }
+            }
+            cut => cut.into_failure("migrate", &self.options),
+        })
+    }
+
+    pub(crate) fn watch_copies(&self) {
+        self.enter().drafts.watch_copies();
+    }
+
+    pub(crate) fn advice(&self) -> Vec<String> {
+        self.enter().drafts.advice()
+    }
+
+    /// Returns the script's next wake-up time and the call to make then.
+    pub(crate) fn next_wake(&self, state: &Tree) -> Result<Option<Wake<Method>>, Failure> {
+        #[derive(serde::Deserialize)]
+        struct Written {
+            at: f64,
+            #[serde(rename = "isWall")]
+            is_wall: bool,
+            call: Vec<Value>,
+        }
+        if !self.script.has_waker {
+            return Ok(None);
+        }
+        let said = self.enter().next_wake(state).map_err(|cut| cut.into_failure("wake", &self.options));
+        let wake = said.and_then(|said| match said.strip_prefix('S').map(serde_json::from_str) {
+            _ if said.is_empty() => Ok(None),
+            Some(Ok(Written { at, is_wall, mut call })) if !call.is_empty() => {
+                let name = call.remove(0);
+                let method = Method::from_call(name.as_str().unwrap_or_default(), call);
+                let method = method.map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?;
+                // The prelude rejects numbers that are out of range.
+                #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
+                let (time_ms, at) = (at.ceil() as u64, Duration::from_secs_f64(at / 1_000.0));
+                Ok(Some(if is_wall { Wake::at_time(time_ms, method) } else { Wake { at, method } }))
+            }
+            _ => Err(failure(&said)),
+        });
+        wake.map_err(|failure| placed(failure, &self.script.waker_place))
+    }
+
+    /// Generates a call with the script's `sample`, or else of a random method. Returns `None` if `sample` yields
+    /// no call.
+    pub(crate) fn sample(&self, random: &mut Random) -> Result<Option<Method>, Failure> {
+        if self.script.has_sampler {
+            return self.invented(Random::new(random.next_u64()));
+        }
+        let nth = random.below(self.script.methods.len() as u64) as usize;
+        let arguments = (0..self.script.lengths.get(nth).copied().unwrap_or(0)).map(|_| Value::sample(random));
+        let arguments = arguments.collect::<Result<Vec<_>, _>>();
+        let mut arguments = arguments.map_err(|error| Failure { message: error.to_string(), at: None })?;
+        arguments.iter_mut().for_each(argument::shorten);
+        Ok(Some(Method::new(&self.script.methods[nth], arguments)))
+    }
+
+    fn invented(&self, random: Random) -> Result<Option<Method>, Failure> {
+        let mut heap = self.enter();
+        heap.chance.set(Streams::One(random));
+        let said = heap.invent().map_err(|cut| cut.into_failure("sample", &self.options));
+        let made = said.and_then(|said| match said.strip_prefix('S') {
+            _ if said.is_empty() => Ok(None),
+            Some(json) => Method::decode(json.as_bytes())
+                .map(Some)
+                .map_err(|error| Failure { message: format!("sample returned {error}"), at: None }),
+            None => Err(failure(&said)),
+        });
+        made.map_err(|failure| placed(failure, &self.script.sampler_place))
+    }
+
+    fn enter(&self) -> MutexGuard<'_, Heap> {
+        // Poisoning would be a bug in this crate. The heap is consistent between calls into it.
+        match self.heap.try_lock() {
+            Ok(heap) => heap,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => {
+                // The thread that holds the lock may take long.
+                long::goes_on();
+                self.heap.lock().unwrap_or_else(PoisonError::into_inner)
+            }
+        }
+    }
+}
+
+/// A violation of the invariant.
+pub(crate) struct Broken {
+    /// The invariant's message and, if it was stopped, the location.
+    pub(crate) failure: Failure,
+    pub(crate) is_cut: bool,
+}
+
+/// Returns the message for a reducer that ran out of resources while no limits applied.
+fn exhausted(limit: Limit, options: &Options) -> String {
+    match limit {
+        Limit::Memory => "there is no memory left for reduce".into(),
+        Limit::Stack => format!(
+            "reduce recursed deeper than {} KiB of stack, twice of what it has where actions are proposed",
+            options.stack_bytes >> 9
+        ),
+        Limit::Time => "reduce was stopped".into(),
+    }
+}

@@ -1,0 +1,439 @@
+//! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
+
+pub(crate) mod getter_scan;
+pub(crate) mod pow_lint;
+pub(crate) mod semantics_version;
+pub(crate) mod spread;
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use conflux_core::{Digest, text};
+
+use crate::base::line_table::LineTable;
+
+use crate::source::semantics_version::{IMMER_RULES, RULES};
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The suffixes that Node.js tries for an import without an extension.
+const ENDINGS: [&str; 6] = ["", ".js", ".mjs", ".cjs", ".json", "/index.js"];
+
+/// The files of one script. Names are relative to the entry file's directory, so they are the same on every node.
+#[derive(Debug)]
+pub(crate) struct Sources {
+    /// The directory to read files from, or `None` if only those in `texts` exist.
+    root: Option<PathBuf>,
+    entry: String,
+    texts: Mutex<BTreeMap<String, Text>>,
+    /// The rewritten texts that the engine runs instead.
+    pub(crate) rewritten: Arc<spread::Texts>,
+    /// Set for a history that an earlier release began, which never has [`IMMER_RULES`].
+    keeps_earlier_rules: bool,
+    lines: OnceLock<Option<LineTable>>,
+}
+
+/// A script's files, as stored in a history.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Edition<T: Ord> {
+    entry: T,
+    files: BTreeMap<T, T>,
+    /// Omitted for [`RULES`], which matches releases that had no other rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rules: Option<u32>,
+}
+
+/// The text of a file. Line endings are normalized to LF, so that a function's source is the same on every node.
+#[derive(Clone, Debug)]
+struct Text {
+    runs: Arc<str>,
+    /// The text with its original line endings, if they differ. Earlier releases computed their digest from it.
+    raw: Option<Arc<str>>,
+}
+
+impl Text {
+    fn new(raw: &str) -> Text {
+        let runs = raw.trim_start_matches('\u{feff}');
+        if !runs.contains('\r') {
+            return Text { runs: runs.into(), raw: None };
+        }
+        let raw = Some(runs.into());
+        Text { runs: runs.replace("\r\n", "\n").replace('\r', "\n").into(), raw }
+    }
+
+    /// Returns the text that counts for the digest. It excludes trailing newlines, which editors add, and a source
+    /// map comment, which compilers add.
+    fn counted(&self) -> &str {
+        let text = self.runs.trim_end_matches('\n');
+        let (before, last) = text.rsplit_once('\n').unwrap_or(("", text));
+        let url = last.strip_prefix("//# sourceMappingURL=");
+        // After a space, backtick or asterisk, the line may contain code.
+        match url.is_some_and(|url| !url.contains([' ', '`', '*'])) {
+            true => before.trim_end_matches('\n'),
+            false => text,
+        }
+    }
+}
+
+impl Sources {
+    /// Uses the file at `path` as the entry file, and its directory as the root.
+    pub(crate) fn on_disk(path: &Path) -> Result<Sources, String> {
+        let path = path.canonicalize().map_err(|error| said(&error))?;
+        let entry = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .ok_or("its file name is missing or not valid UTF-8")?
+            .to_owned();
+        if path.is_dir() {
+            return Err("it is a directory; name the JavaScript file in it".into());
+        }
+        let root = path.parent().map(Path::to_path_buf);
+        Ok(Sources { root, ..Sources::in_memory(&entry, []) })
+    }
+
+    pub(crate) fn in_memory(entry: &str, texts: impl IntoIterator<Item = (String, Arc<str>)>) -> Sources {
+        let texts = texts.into_iter().map(|(name, text)| (name, Text::new(&text))).collect();
+        Sources {
+            root: None,
+            entry: entry.into(),
+            texts: Mutex::new(texts),
+            rewritten: Arc::default(),
+            keeps_earlier_rules: false,
+            lines: OnceLock::new(),
+        }
+    }
+
+    /// Copies the files read so far. The copy never reads from disk.
+    pub(crate) fn copy(&self) -> Sources {
+        Sources {
+            root: None,
+            entry: self.entry.clone(),
+            texts: Mutex::new(self.texts().clone()),
+            rewritten: self.rewritten.clone(),
+            keeps_earlier_rules: self.keeps_earlier_rules,
+            lines: OnceLock::new(),
+        }
+    }
+
+    /// Copies the files, to be run under the rules of earlier releases.
+    pub(crate) fn with_earlier_rules(&self) -> Sources {
+        Sources { keeps_earlier_rules: true, ..self.copy() }
+    }
+
+    /// Returns the rules by which the loaded files run.
+    pub(crate) fn rules(&self) -> u32 {
+        let has_immer = || self.texts().values().any(|text| text.runs.contains("immer-state"));
+        if !self.keeps_earlier_rules && has_immer() { IMMER_RULES } else { RULES }
+    }
+
+    /// Replaces the lines of a bundle in a text by their original files and lines. Returns `None` if the script is not a bundle.
+    pub(crate) fn unbundled(&self, text: &str) -> Option<String> {
+        let lines = self.lines.get_or_init(|| LineTable::of(&self.texts().get(&self.entry)?.runs));
+        Some(lines.as_ref()?.translate(&self.entry, text))
+    }
+
+    /// Serializes the entry file's name and all files as JSON.
+    pub(crate) fn to_edition(&self) -> Vec<u8> {
+        let rules = Some(self.rules()).filter(|rules| *rules != RULES);
+        let texts = self.texts();
+        let files = texts.iter().map(|(name, text)| (&**name, &*text.runs)).collect();
+        serde_json::to_vec(&Edition { entry: &*self.entry, files, rules }).expect("texts are JSON")
+    }
+
+    /// Reads what [`to_edition`](Self::to_edition) wrote.
+    pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, String> {
+        let Edition { entry, files, rules } = serde_json::from_slice::<Edition<String>>(edition)
+            .map_err(|error| format!("it is not a valid edition: {error}"))?;
+        if !files.contains_key(&entry) {
+            return Err(format!("it is not a valid edition: the file {entry:?} is missing"));
+        }
+        if let Some(rules) = rules.filter(|rules| *rules != IMMER_RULES) {
+            return Err(format!(
+                "the script needs rules {rules}, which this release of conflux lacks: start a newer one"
+            ));
+        }
+        let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));
+        Ok(Sources { keeps_earlier_rules: rules.is_none(), ..sources })
+    }
+
+    pub(crate) fn entry(&self) -> &str {
+        &self.entry
+    }
+
+    /// Returns the names of the files read so far.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.texts().keys().cloned().collect()
+    }
+
+    /// Returns the script's identity: a digest of its rules, the entry file's text, and the names and texts of the
+    /// other files in name order. The entry file's name and line endings do not count.
+    pub(crate) fn digest(&self) -> Digest {
+        self.digest_by(self.rules())
+    }
+
+    fn digest_by(&self, rules: u32) -> Digest {
+        let texts = self.texts();
+        let mut hashed = Hashed::default();
+        hashed.add(&format!("conflux-script, rules {rules}"));
+        hashed.add(texts.get(&self.entry).map_or("", Text::counted));
+        for (name, text) in texts.iter().filter(|(name, _)| **name != self.entry) {
+            hashed.add(name);
+            hashed.add(text.counted());
+        }
+        hashed.digest()
+    }
+
+    /// Returns the digests that earlier releases computed for these files, under earlier rules (see
+    /// [`with_earlier_rules`](Self::with_earlier_rules)). Release d724e57 also hashed the entry file's name and the
+    /// line endings. Those may have changed since, so there is one digest for each kind of line ending.
+    pub(crate) fn earlier_digests(&self) -> Vec<Digest> {
+        let by_rules: Vec<_> = (1..self.rules()).map(|rules| self.digest_by(rules)).collect();
+        let texts = self.texts();
+        let digest_of = |show: &dyn Fn(&Text) -> Arc<str>| {
+            let mut hashed = Hashed::default();
+            hashed.add(&self.entry);
+            for (name, text) in texts.iter() {
+                hashed.add(name);
+                hashed.add(&show(text));
+            }
+            hashed.digest()
+        };
+        let mut digests = vec![
+            digest_of(&|text| text.raw.as_ref().unwrap_or(&text.runs).clone()),
+            digest_of(&|text| text.runs.clone()),
+            digest_of(&|text| text.runs.replace('\n', "\r\n").into()),
+        ];
+        digests.extend(by_rules);
+        digests.sort_unstable();
+        digests.dedup();
+        digests
+    }
+
+    /// Resolves an import in the file `base` to a file name.
+    pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, String> {
+        if specifier == "conflux" || specifier.starts_with("conflux/") {
+            return Err(format!(
+                "{base} imports the package conflux: it opens nodes itself, so run it with node. To run its \
+                 container here, put initialState, methods and reduce into a file of their own, and export them"
+            ));
+        }
+        if !specifier.starts_with("./") && !specifier.starts_with("../") {
+            return Err(format!(
+                "cannot import {specifier:?} from {base}: only files beside the script can be imported, by ./ or ../; \
+                 run conflux from its npm package, or bundle packages into one file with: {}",
+                self.bundling(base)
+            ));
+        }
+        let name = self.normalized(base, specifier).ok_or_else(|| {
+            format!("cannot import {specifier:?} from {base}: it lies outside the directory of the script")
+        })?;
+        supported(&name)
+            .map_err(|why| format!("cannot import {specifier:?} from {base}: {why}: {}", self.bundling(base)))?;
+        ENDINGS
+            .iter()
+            .map(|ending| format!("{name}{ending}"))
+            .find(|candidate| self.exists(candidate))
+            .ok_or_else(|| format!("cannot import {specifier:?} from {base}: there is no file {name}"))
+    }
+
+    pub(crate) fn read(&self, name: &str) -> Result<Arc<str>, String> {
+        if let Some(text) = self.texts().get(name) {
+            return Ok(text.runs.clone());
+        }
+        let path = self.path(name).ok_or_else(|| format!("there is no file {name}"))?;
+        let mut bytes = Vec::new();
+        // A special file reports no length and may be endless.
+        let file = std::fs::File::open(&path).map_err(|error| said(&error))?;
+        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| said(&error))?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(format!("it has more than {FILE_BYTES_MAX} bytes, which is the limit for a file"));
+        }
+        let text = Text::new(&text::decode(&bytes).map_err(|error| error.to_string())?);
+        let runs = text.runs.clone();
+        self.texts().insert(name.to_owned(), text);
+        Ok(runs)
+    }
+
+    /// Returns whether the files loaded so far may create getters. See [`accessors`].
+    pub(crate) fn may_have_accessors(&self) -> bool {
+        self.texts().values().any(|text| getter_scan::may_be_in(&text.runs))
+    }
+
+    /// Returns whether a file contains a build of Immer with mangled property names, as its production builds for
+    /// CommonJS and browsers have.
+    pub(crate) fn have_mangled_immer(&self) -> bool {
+        self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
+    }
+
+    /// Returns the location of the first `**` with a fraction. See [`powers`].
+    pub(crate) fn power_of_a_fraction(&self) -> Option<String> {
+        let texts = self.texts();
+        let place = texts
+            .iter()
+            .find_map(|(name, text)| Some(format!("{name}:{}", pow_lint::line_of_a_fraction(&text.runs)?)))?;
+        drop(texts);
+        Some(self.unbundled(&place).unwrap_or(place))
+    }
+
+    /// Returns the command that bundles `file` with its imports.
+    pub(crate) fn bundling(&self, file: &str) -> String {
+        let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
+        format!("npx esbuild {file} --bundle --format=esm --outfile={stem}.bundle.js")
+    }
+
+    fn normalized(&self, base: &str, specifier: &str) -> Option<String> {
+        let mut parts: Vec<&str> = base.split('/').collect();
+        parts.pop();
+        for part in specifier.split('/') {
+            match part {
+                "" | "." => {}
+                ".." => drop(parts.pop()?),
+                part if part.contains(['\\', ':', '\0']) => return None,
+                part => parts.push(part),
+            }
+        }
+        (!parts.is_empty()).then(|| parts.join("/"))
+    }
+
+    fn exists(&self, name: &str) -> bool {
+        self.texts().contains_key(name) || self.path(name).is_some_and(|path| path.is_file())
+    }
+
+    /// Returns the path of a file. A symlink that leads outside the root counts as missing.
+    fn path(&self, name: &str) -> Option<PathBuf> {
+        let root = self.root.as_ref()?;
+        let path = root.join(name).canonicalize().ok()?;
+        path.starts_with(root).then_some(path)
+    }
+
+    fn texts(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Text>> {
+        self.texts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Digest input: a sequence of length-prefixed strings.
+#[derive(Default)]
+struct Hashed(Vec<u8>);
+
+impl Hashed {
+    fn add(&mut self, text: &str) {
+        self.0.extend_from_slice(&(text.len() as u64).to_le_bytes());
+        self.0.extend_from_slice(text.as_bytes());
+    }
+
+    fn digest(&self) -> Digest {
+        Digest::of_bytes(&self.0)
+    }
+}
+
+/// Rejects file types that must first be compiled to JavaScript.
+pub(crate) fn supported(name: &str) -> Result<(), String> {
+    match name.rsplit_once('.') {
+        Some((_, "ts" | "mts" | "cts")) => {
+            Err("it is TypeScript; run conflux from its npm package, or compile it to JavaScript with".into())
+        }
+        Some((_, "tsx" | "jsx")) => Err("it has JSX syntax; compile it to JavaScript with".into()),
+        _ => Ok(()),
+    }
+}
+
+fn said(error: &std::io::Error) -> String {
+    match error.kind() {
+        std::io::ErrorKind::NotFound => "there is no such file".into(),
+        _ => format!("it cannot be read: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sources() -> Sources {
+        let names = ["main.js", "lib/a.js", "lib/b/index.js", "data.json"];
+        Sources::in_memory("main.js", names.map(|name| (name.to_owned(), Arc::from(name))))
+    }
+
+    #[test]
+    fn imports_stay_in_the_directory() {
+        let sources = sources();
+        assert_eq!(sources.resolve("main.js", "./lib/a.js").as_deref(), Ok("lib/a.js"));
+        assert_eq!(sources.resolve("main.js", "./lib/a").as_deref(), Ok("lib/a.js"));
+        assert_eq!(sources.resolve("lib/a.js", "./b").as_deref(), Ok("lib/b/index.js"));
+        assert_eq!(sources.resolve("lib/a.js", "../data.json").as_deref(), Ok("data.json"));
+        for (base, specifier, part) in [
+            ("main.js", "../main.js", "outside"),
+            ("lib/a.js", "../../../etc/passwd", "outside"),
+            ("main.js", "conflux", "run it with node"),
+            ("main.js", "immer", "npx esbuild main.js --bundle"),
+            ("main.js", "/etc/passwd", "by ./ or ../"),
+            ("main.js", "./types.ts", "TypeScript"),
+            ("main.js", "./nothing", "no file nothing"),
+        ] {
+            let error = sources.resolve(base, specifier).unwrap_err();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    fn of(entry: &str, texts: &[(&str, &str)]) -> Sources {
+        Sources::in_memory(entry, texts.iter().map(|(name, text)| ((*name).to_owned(), Arc::from(*text))))
+    }
+
+    #[test]
+    fn the_digest_tells_names_and_texts_apart() {
+        let of = |texts| of("a.js", texts).digest();
+        assert_eq!(of(&[("a.js", "1"), ("b.js", "2")]), of(&[("b.js", "2"), ("a.js", "1")]));
+        assert_ne!(of(&[("a.js", "1")]), of(&[("a.js", "2")]));
+        assert_ne!(of(&[("a.js", "1"), ("b.js", "2")]), of(&[("a.js", "1"), ("c.js", "2")]));
+        assert_ne!(of(&[("a.js", "1"), ("b.js", "2")]), of(&[("a.js", "2"), ("b.js", "1")]));
+        assert_ne!(of(&[("a.js", "12"), ("b", "")]), of(&[("a.js", "1"), ("b", "2")]));
+    }
+
+    #[test]
+    fn a_file_saved_otherwise_is_the_same_script() {
+        let written = of("a.js", &[("a.js", "1\n2\n"), ("b.js", "3\n")]).digest();
+        for (entry, text, imported) in [
+            ("shop.mjs", "1\n2\n", "3\n"),
+            ("a.js", "1\r\n2\r\n", "3\r\n"),
+            ("a.js", "1\r\n2\r\n", "3\n"),
+            ("a.js", "1\r2\r", "3"),
+            ("a.js", "\u{feff}1\n2", "\u{feff}3\n"),
+            ("a.js", "1\n2\n//# sourceMappingURL=a.js.map", "3\n"),
+        ] {
+            assert_eq!(
+                of(entry, &[(entry, text), ("b.js", imported)]).digest(),
+                written,
+                "{entry} {text:?} {imported:?}"
+            );
+        }
+        for other in ["1\n\n2\n", "1 \n2\n", "1\n2\n//# sourceMappingURL=a */ 3"] {
+            assert_ne!(of("a.js", &[("a.js", other), ("b.js", "3\n")]).digest(), written, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn an_edition_is_the_same_script() {
+        let sources = of("a.js", &[("a.js", "1\r\n2\r\n"), ("b.js", "3\n")]);
+        let again = Sources::of_edition(&sources.to_edition()).unwrap();
+        assert_eq!((again.entry(), again.digest()), ("a.js", sources.digest()));
+        for (bad, part) in
+            [("{", "EOF"), (r#"{"entry":"a.js","files":{}}"#, "\"a.js\" is missing"), ("[]", "invalid length")]
+        {
+            let error = Sources::of_edition(bad.as_bytes()).unwrap_err();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn what_the_release_of_d724e57_saved_is_recognized() {
+        // That release's digest of "1\n2\n" in a.js and "3\n" in b.js.
+        let saved = Digest(0x1762_73d6_c15c_c901_82ff_b095_2c53_6ad4);
+        for ends in ["\n", "\r\n"] {
+            let (text, imported) = (format!("1{ends}2{ends}"), format!("3{ends}"));
+            let sources = of("a.js", &[("a.js", &text), ("b.js", &imported)]);
+            assert!(sources.earlier_digests().contains(&saved), "{ends:?}");
+        }
+        assert!(!of("a.js", &[("a.js", "1\n2\n"), ("b.js", "4\n")]).earlier_digests().contains(&saved));
+    }
+}

@@ -1,0 +1,31 @@
+//! The prelude, called `world` in the code: this crate's JavaScript, which each heap evaluates before any user
+//! code.
+
+pub(crate) mod math;
+pub(crate) mod memory;
+pub(crate) mod watchdog;
+
+/// The source of one function that takes the `host` object and returns the functions that Rust calls. The files
+/// share one scope, and are ordered by the dependencies of their `const`s.
+pub(crate) const TEXT: &str = concat!(
+    "(function (host) {\n'use strict';\n",
+    include_str!("standard.js"),
+    include_str!("turn.js"),
+    include_str!("values.js"),
+    include_str!("drafts.js"),
+    include_str!("spread.js"),
+    include_str!("complaint.js"),
+    include_str!("failure.js"),
+    include_str!("batch.js"),
+    include_str!("container.js"),
+    include_str!("modules.js"),
+    include_str!("math.js"),
+    include_str!("date.js"),
+    include_str!("clone.js"),
+    include_str!("console.js"),
+    include_str!("frozen.js"),
+    "return { holds, nextWake, invent, adopt, notInitial, run, trace, methods, methodContext, exported, plainThis, reduce, clock,\n",
+    "  returned, threw, broke, unsettled, changeIsLost, draftState, plainList, shift, unshift, splice,\n",
+    "  slice, concat, whereAmI, keep, seal, sealText, get plain() { return plain; }, get migrate() { return migrator; } };\n",
+    "})",
+);

@@ -1,0 +1,166 @@
+//! Monitors running code: records which limit it hit and stops it, or only reports that it is slow.
+
+#![expect(clippy::disallowed_methods, reason = "a call has a limit of real time")]
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use conflux_core::long;
+
+use crate::world::memory::Memory;
+
+/// How long applying one batch may take before that is reported.
+const APPLY_REPORT: Duration = Duration::from_secs(5);
+
+/// Running code is flagged as long-running after this time, and again each time its duration doubles.
+const LONG: Duration = Duration::from_millis(1);
+
+/// The time charged per interrupt check when steps are counted. The fastest steps take about this long, so counting
+/// never stops code that the clock would allow.
+const COUNTED: Duration = Duration::from_micros(20);
+
+/// The real-time limit that still applies when steps are counted, because some steps are slow.
+const COUNTED_REAL_MAX: Duration = Duration::from_secs(20);
+
+/// The state behind the engine's error hook and its interrupt handler, which runs every few thousand steps.
+///
+/// A limit stays hit until the next run starts, even if the script catches the exception. The effects of a limit
+/// must not become part of an outcome.
+#[derive(Debug)]
+pub(crate) struct Watch {
+    memory: Arc<Memory>,
+    /// Time is counted in steps: see [`Options::count_steps`](crate::Options::count_steps).
+    counts: bool,
+    task: Mutex<Task>,
+}
+
+/// One run of script code.
+#[derive(Clone, Copy, Debug)]
+struct Task {
+    started: Instant,
+    /// The duration after which the run is next flagged as long-running.
+    long_after: Duration,
+    /// Set only on the leader. Without a limit the code must not be stopped, or nodes would diverge.
+    limit: Option<Duration>,
+    /// The warning about a very slow run was logged.
+    is_reported: bool,
+    /// Number of interrupt checks so far.
+    asked: u32,
+    /// Number of times that the code was interrupted. More than one means that an interrupt was swallowed.
+    stops: u32,
+    is_late: bool,
+    /// The kind of function that overflowed the stack.
+    stack: Option<Turn>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Time,
+    Memory,
+    Stack,
+}
+
+/// The kind of script function that is running. The prelude uses the same numbers (`turn.js`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Turn {
+    /// The file is loading, or the function is unknown.
+    Unknown,
+    Method,
+    Reducer,
+    Invariant,
+}
+
+impl Turn {
+    pub(crate) fn of(number: u8) -> Turn {
+        match number {
+            1 => Turn::Method,
+            2 => Turn::Reducer,
+            3 => Turn::Invariant,
+            _ => Turn::Unknown,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hit {
+    pub(crate) limit: Limit,
+    /// The code stopped immediately. Otherwise, what it did afterwards cannot be trusted.
+    pub(crate) is_last: bool,
+    pub(crate) turn: Turn,
+}
+
+impl Task {
+    fn new(limit: Option<Duration>) -> Task {
+        let (started, long_after) = (Instant::now(), LONG);
+        Task { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
+    }
+}
+
+impl Watch {
+    pub(crate) fn new(memory: Arc<Memory>, counts: bool) -> Watch {
+        Watch { memory, counts, task: Mutex::new(Task::new(None)) }
+    }
+
+    /// Starts a run, which is stopped after `limit` or when it hits another limit. With `None` it is never stopped,
+    /// and a very slow run is reported once.
+    pub(crate) fn start(&self, limit: Option<Duration>) {
+        *self.task() = Task::new(limit);
+    }
+
+    /// The interrupt handler. Returns whether the running code must stop.
+    pub(crate) fn stops(&self) -> bool {
+        let mut task = *self.task();
+        task.asked = task.asked.saturating_add(1);
+        let runs = task.started.elapsed();
+        if runs >= task.long_after {
+            task.long_after *= 2;
+            long::goes_on();
+        }
+        if task.limit.is_none() && runs >= APPLY_REPORT && !task.is_reported {
+            task.is_reported = true;
+            tracing::warn!("a script has been applying one batch for {APPLY_REPORT:?}; it is still running");
+        }
+        task.is_late = self.is_late(&task) || task.limit.is_some() && self.counts && runs >= COUNTED_REAL_MAX;
+        let stops = task.limit.is_some() && (task.is_late || self.memory.was_hit() || task.stack.is_some());
+        task.stops += u32::from(stops);
+        *self.task() = task;
+        stops
+    }
+
+    /// Returns whether the time limit has passed. Native code may go long without an interrupt check, so this is
+    /// also called between calls.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_late(&self.task())
+    }
+
+    fn is_late(&self, task: &Task) -> bool {
+        let ran = if self.counts { COUNTED.saturating_mul(task.asked) } else { task.started.elapsed() };
+        task.limit.is_some_and(|limit| ran >= limit)
+    }
+
+    /// Returns the duration of the run, measured in steps.
+    pub(crate) fn counted(&self) -> Duration {
+        COUNTED.saturating_mul(self.task().asked)
+    }
+
+    pub(crate) fn stack_was_hit(&self, turn: Turn) {
+        self.task().stack.get_or_insert(turn);
+    }
+
+    /// The limit that was hit since the code started.
+    pub(crate) fn hit(&self) -> Option<Hit> {
+        let task = *self.task();
+        if self.memory.was_hit() {
+            Some(Hit { limit: Limit::Memory, is_last: false, turn: Turn::Unknown })
+        } else if let Some(turn) = task.stack {
+            Some(Hit { limit: Limit::Stack, is_last: false, turn })
+        } else {
+            task.is_late.then_some(Hit { limit: Limit::Time, is_last: task.stops == 1, turn: Turn::Unknown })
+        }
+    }
+
+    fn task(&self) -> MutexGuard<'_, Task> {
+        self.task.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

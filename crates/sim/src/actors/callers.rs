@@ -1,0 +1,403 @@
+//! Simulated callers. They perform calls on all nodes, wait for or drop the answers, query outcomes and retry
+//! elsewhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux::process::Process;
+use conflux::{
+    ClusterTime, Container, Found, PastOutcome, PerformHandle, Performed, Prediction, Random, RequestId, Role,
+};
+use futures_util::FutureExt;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::base::names::name;
+use crate::base::random::{chance, pick};
+use crate::check::{Given, forgotten, late, linearizable, provisional, read_late, shown, undecided, waited_out};
+use crate::cluster::World;
+use crate::plan::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
+use crate::record::observations::Claim;
+use crate::subject::observed::{Observed, Tagged, Trail};
+use crate::trace::lane::Lane;
+
+/// For one call in this many, the caller takes the request id at the start and queries the outcome while the call is in
+/// flight.
+const NAMED: u64 = 16;
+
+/// A call with a caller-chosen id states the time of its first attempt if its tag is a multiple of this.
+const SAYING_FIRST_TRY: u64 = 4;
+
+/// The task that issues each request at its scheduled time, or as soon after as a node is up.
+pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
+    let begun = Instant::now();
+    let asks = world.schedule.asks.clone();
+    for ask in asks {
+        sleep_until(begun + ask.at).await;
+        let node = somebody(&world, ask.what.node).await;
+        act(&world, &ask, node);
+    }
+}
+
+/// Returns `wanted` or the next node that is up, waiting if there is none.
+async fn somebody<C: Container>(world: &World<C>, wanted: usize) -> usize {
+    let nodes = world.schedule.settings.nodes;
+    loop {
+        let is_up = |node: &usize| world.node(*node).is_some();
+        if let Some(node) = (0..nodes).map(|step| (wanted + step) % nodes).find(is_up) {
+            return node;
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+fn act<C: Container>(world: &Arc<World<C>>, ask: &Timed<Ask>, node: usize) {
+    let Ask { deed, chosen, padding, seed, .. } = ask.what;
+    match deed {
+        Deed::Read => drop(tokio::spawn(read(world.clone(), node))),
+        Deed::Look => look(world, node),
+        Deed::Perform | Deed::Propose | Deed::Drop => {
+            let mut random = Random::new(seed);
+            let tag = 2 * ask.number as u64;
+            let padding = world.known().huge.take().unwrap_or(padding);
+            let Some(method) = method(world, tag, padding, &mut random) else { return };
+            let chosen = chosen.then(|| format!("ask-{}", ask.number));
+            let try_ = Call {
+                world: world.clone(),
+                node,
+                deed,
+                patience: ask.what.patience,
+                method,
+                chosen,
+                first: Instant::now(),
+                first_try: None,
+                random,
+            };
+            try_.begin();
+        }
+    }
+}
+
+pub(crate) fn method<C: Container>(
+    world: &World<C>,
+    tag: u64,
+    padding: u32,
+    random: &mut Random,
+) -> Option<Tagged<C::Method>> {
+    let container = world.known().history.store().container().clone();
+    let value = world.subject.call(&container.inner, random).unwrap_or_else(|wrong| {
+        world.note(wrong);
+        None
+    })?;
+    Some(Tagged { tag, seen: Trail::default(), value, padding })
+}
+
+/// A perform that is about to begin.
+struct Call<C: Container> {
+    world: Arc<World<C>>,
+    node: usize,
+    deed: Deed,
+    patience: Duration,
+    method: Tagged<C::Method>,
+    chosen: Option<String>,
+    /// When the request id was first used.
+    first: Instant,
+    /// The cluster time before the first attempt, if the caller states it. Such a call may be retried at any time.
+    first_try: Option<ClusterTime>,
+    random: Random,
+}
+
+type Predicted<C> = Result<
+    (Prediction<Observed<C>>, PerformHandle<Observed<C>>),
+    conflux::PerformError<Tagged<<C as Container>::Rejection>>,
+>;
+
+impl<C: Container> Call<C> {
+    /// Starts the call if the node is open.
+    fn begin(mut self) {
+        let world = self.world.clone();
+        let Some((node, opening)) = world.node(self.node) else { return };
+        let mut wish = node.perform(self.method.clone()).timeout(self.patience);
+        if let Some(id) = &self.chosen {
+            wish = wish.request_id(id.as_str());
+            if self.first_try.is_some() || self.method.tag.is_multiple_of(SAYING_FIRST_TRY) {
+                wish = wish.first_tried(*self.first_try.get_or_insert_with(|| node.time()));
+            }
+        }
+        drop(node);
+        let number = world.began(&self.method, self.node, opening, self.chosen.clone());
+        let process = world.process(self.node);
+        match self.deed {
+            Deed::Propose => {
+                // Poll immediately, so that calls are ordered the same way as their recorded attempts.
+                let mut proposed = Box::pin(wish.proposed());
+                let predicted = (&mut proposed).now_or_never();
+                tokio::spawn(self.wait_proposed(number, process, async move {
+                    match predicted {
+                        Some(predicted) => predicted,
+                        None => proposed.await,
+                    }
+                }));
+            }
+            Deed::Drop => {
+                // After one poll the call is queued and runs even if the future is dropped.
+                let mut wish = Box::pin(wish);
+                match (&mut wish).now_or_never() {
+                    Some(answer) => world.told(number, self.method.tag, Claim::of::<C>(&answer)),
+                    None => world.count("call dropped"),
+                }
+                world.stopped_waiting();
+            }
+            _ => {
+                let started = wish.start();
+                // A call whose id was taken ends with its session. Other calls continue.
+                if self.method.tag.is_multiple_of(NAMED)
+                    && let Some(id) = started.request_id()
+                {
+                    world.has_session(opening, id);
+                    tokio::spawn(ask(world, number, id.clone(), Random::new(self.method.tag)));
+                }
+                tokio::spawn(self.wait(number, process, started));
+            }
+        }
+    }
+
+    /// Reports a missed deadline as a violation, unless the caller's node has died.
+    fn late(&self, number: usize, process: &Process, what: &str) {
+        if process.is_dead() {
+            self.world.count("caller dead");
+            return self.world.stopped_waiting();
+        }
+        self.world.note(late(number, what, self.patience));
+        self.world.stopped_waiting();
+    }
+
+    /// Collects the circumstances of an attempt at the time of its answer.
+    fn given(&self, number: usize, claim: &Claim) -> Given {
+        let settings = &self.world.schedule.settings;
+        let known = self.world.known();
+        let (one, slot) = (&known.tries[number], &known.slots[self.node]);
+        let restored = known.logs.shelves[slot.disk.number].restored;
+        let store = known.history.store();
+        let session_is_over = settings.short_sessions
+            && match claim {
+                Claim::Unknown { id: RequestId::Call(session, _) } => {
+                    restored && store.sessions().key(session).is_none()
+                }
+                // The answer does not identify the session.
+                Claim::Unknown { .. } => restored,
+                _ => true,
+            };
+        let by_snapshots = store.sessions().chosen_forgotten_by_snapshots(store.stamps().elapsed);
+        let is_before = |forgotten| self.first_try.is_some_and(|time| time.elapsed() < forgotten);
+        let of_opening = slot.node.as_ref().filter(|_| slot.opening == one.opening);
+        let dead = slot.life.as_ref().is_none_or(|life| life.process.is_dead());
+        Given {
+            after: Duration::from_micros(self.world.trace.now() - one.began),
+            patience: self.patience,
+            chosen: self.chosen.is_some(),
+            may_be_forgotten: is_before(store.sessions().chosen_forgotten()) || (restored && is_before(by_snapshots)),
+            may_be_doubted: is_before(by_snapshots),
+            session_is_over,
+            // A node tells its callers that it is stopping before its status shows it.
+            node_ended: dead
+                || known.slots[self.node].life.as_ref().is_some_and(|life| known.is_outdated(life.program))
+                || !slot.excuses.is_empty()
+                || of_opening.is_none_or(|node| node.status().role == Role::Stopped),
+        }
+    }
+
+    async fn wait(self, number: usize, process: Process, started: PerformHandle<Observed<C>>) {
+        match answer_within(&self.world, self.node, self.patience, started).await {
+            Some(answer) => self.answered(number, &answer),
+            None => self.late(number, &process, "answer"),
+        }
+    }
+
+    async fn wait_proposed(self, number: usize, process: Process, predicted: impl Future<Output = Predicted<C>>) {
+        match answer_within(&self.world, self.node, self.patience, predicted).await {
+            None => self.late(number, &process, "prediction"),
+            Some(Err(error)) => self.answered(number, &Err(error)),
+            Some(Ok((_, started))) => {
+                self.world.count("predicted");
+                self.wait(number, process, started).await;
+            }
+        }
+    }
+
+    fn answered(mut self, number: usize, answer: &Performed<Observed<C>>) {
+        let claim = Claim::of::<C>(answer);
+        let given = self.given(number, &claim);
+        self.world.check(waited_out(number, &claim, given));
+        if self.method.padding > HUGE && matches!(claim, Claim::Decided { .. }) {
+            self.world.count("huge-call");
+        }
+        let question = claim.question();
+        let never = matches!(claim, Claim::NeverProposed { .. });
+        self.world.told(number, self.method.tag, claim);
+        self.world.stopped_waiting();
+        if let Some(id) = question {
+            tokio::spawn(ask(self.world.clone(), number, id, Random::new(self.random.next_u64())));
+        } else if !never && !chance(&mut self.random, 10) {
+            return;
+        }
+        if self.chosen.is_some() {
+            tokio::spawn(self.again());
+        }
+    }
+
+    /// Retries the call with the same id on a random node. Sometimes reuses the id for a different call, as a faulty
+    /// caller would.
+    async fn again(mut self) {
+        let is_late = self.first_try.is_some() && chance(&mut self.random, 50);
+        sleep(Duration::from_millis(self.random.below(if is_late { 30_000 } else { 1500 }))).await;
+        let open = self.world.open_nodes();
+        let is_too_late = self.first_try.is_none() && self.first.elapsed() > RETRY_MAX;
+        if is_too_late || !self.world.is_going() || open.is_empty() {
+            return;
+        }
+        self.node = pick(&mut self.random, &open);
+        // After an upgrade, an id refers to the call that first used it, whatever call is sent with it.
+        if chance(&mut self.random, 15) && !self.world.has_editions() {
+            self.method.tag |= 1;
+            self.method.padding = 1;
+        }
+        self.deed = Deed::Perform;
+        self.world.count("id tried again");
+        self.random = Random::new(self.random.next_u64());
+        self.begin();
+    }
+}
+
+/// Waits for `answer` until its deadline, which is extended while the node is paused.
+async fn answer_within<C: Container, T>(
+    world: &World<C>,
+    node: usize,
+    patience: Duration,
+    answer: impl Future<Output = T>,
+) -> Option<T> {
+    let mut answer = std::pin::pin!(answer);
+    if let Ok(answer) = timeout(patience + Duration::from_millis(5), &mut answer).await {
+        return Some(answer);
+    }
+    let until = Instant::now() + Duration::from_secs(10);
+    while world.known().slots[node].stands_still && Instant::now() < until {
+        if let Ok(answer) = timeout(Duration::from_millis(50), &mut answer).await {
+            return Some(answer);
+        }
+    }
+    timeout(Duration::from_millis(20), &mut answer).await.ok()
+}
+
+/// Queries the outcome of an attempt on a random node.
+async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, mut random: Random) {
+    sleep(Duration::from_millis(random.below(3000))).await;
+    let open = world.open_nodes();
+    if open.is_empty() {
+        return;
+    }
+    let at = pick(&mut random, &open);
+    let Some((node, _)) = world.node(at) else { return };
+    let tag = world.known().tries[number].tag;
+    let is_chosen = matches!(id, RequestId::Chosen(_));
+    // Caller-chosen ids expire.
+    let decided = !is_chosen && world.known().history.fates.contains_key(&tag);
+    let process = world.process(at);
+    let deadline = world.schedule.settings.deadline();
+    let asked = answer_within(&world, at, deadline, node.outcome(&id)).await;
+    drop(node);
+    let performed = match asked {
+        Some(Ok(PastOutcome::Decided(performed))) => performed,
+        Some(Ok(PastOutcome::Undecided)) => {
+            world.count("asked again: open");
+            return world.check(undecided(tag, decided));
+        }
+        Some(Ok(PastOutcome::Forgotten)) => {
+            world.count("asked again: forgotten");
+            let may_be = match &id {
+                RequestId::Call(session, number) => {
+                    matches!(world.known().history.store().sessions().find(session, *number), Found::Forgotten)
+                }
+                RequestId::Chosen(_) => false,
+            };
+            if !is_chosen {
+                world.known().history.told_forgotten(tag);
+            }
+            return world.check(forgotten(tag, may_be));
+        }
+        Some(Err(_)) => return,
+        None if process.is_dead() => return,
+        None => return world.note(late(number, "answer to whoever asks again", deadline)),
+    };
+    let claim = Claim::of::<C>(&performed);
+    world.count("asked again: decided");
+    world.say(Lane::Node(at), format_args!("is asked for perform {number}: {claim}"));
+    let tag = {
+        let known = world.known();
+        let Some(tag) = about(&known.tries, number, &claim) else { return };
+        tag
+    };
+    let checked = crate::check::answered(tag, &claim, &world.known().history.fates);
+    world.check(checked);
+    let mut known = world.known();
+    known.told = known.told.max(claim.index().unwrap_or(0));
+    if known.tries[number].tag == tag {
+        known.tries[number].claims.push(claim);
+    }
+}
+
+/// Returns the tag of the call that an outcome query refers to. If two calls used one id, the outcome is that of the
+/// first, so an answer without a tag is ambiguous and yields `None`.
+fn about(tries: &[crate::record::observations::Try], asked: usize, claim: &Claim) -> Option<u64> {
+    let own = tries[asked].tag;
+    match claim {
+        Claim::Decided { tag: Some(tag), .. } => Some(*tag),
+        _ => {
+            let chosen = tries[asked].chosen.as_ref();
+            let mut same = tries.iter().filter(|one| chosen.is_some() && one.chosen.as_ref() == chosen);
+            same.all(|one| one.tag == own).then_some(own)
+        }
+    }
+}
+
+/// Runs and checks a linearizable read.
+async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
+    let Some((node, _)) = world.node(at) else { return };
+    let told = world.known().told;
+    let process = world.process(at);
+    let deadline = world.schedule.settings.deadline();
+    let read = answer_within(&world, at, deadline, node.linearizable_state()).await;
+    drop(node);
+    if read.is_none() && !process.is_dead() {
+        world.note(read_late(name(at), deadline));
+    }
+    if let Some(Ok(state)) = read {
+        let (index, trail) = (state.index().0, state.trail);
+        world.count("linearizable read");
+        world.say(Lane::Node(at), format_args!("is read at {index}"));
+        let checked = linearizable(name(at), index, told)
+            .and_then(|()| shown(name(at), index, trail, &world.known().history.trails));
+        world.check(checked);
+        let mut known = world.known();
+        known.told = known.told.max(index);
+    }
+}
+
+/// Checks a node's provisional state against its log.
+fn look<C: Container>(world: &Arc<World<C>>, at: usize) {
+    let Some((node, _)) = world.node(at) else { return };
+    let committed = node.state().index().0;
+    let ahead = node.provisional_state();
+    let known = world.known();
+    let shelf = &known.logs.shelves[known.slots[at].disk.number];
+    let upto = shelf.present.committed.map(|id| id.index);
+    // The expected state is only known if the node has caught up with the history and applied all it knows to be
+    // committed.
+    if committed != known.history.index() || upto != known.logs.committed.last().map(|line| line.id.index) {
+        return;
+    }
+    let tail: Vec<_> = shelf.present.lines.iter().filter(|line| Some(line.id.index) > upto).cloned().collect();
+    let expected = known.history.ahead(tail.iter());
+    drop(known);
+    world.count(if tail.is_empty() { "provisional: nothing ahead" } else { "provisional: a tail" });
+    world.check(provisional(name(at), (ahead.index().0, ahead.trail), expected));
+}

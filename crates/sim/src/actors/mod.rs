@@ -1,0 +1,6 @@
+//! The tasks that act on the simulated cluster.
+
+pub(crate) mod callers;
+pub(crate) mod nemesis;
+pub(crate) mod operator;
+pub(crate) mod subscribers;

@@ -1,0 +1,82 @@
+//! Reserves ("seizes") a node for one fault, so that no other fault interferes, and kills it.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use conflux::Container;
+use conflux::disk::Keep;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::World;
+use crate::cluster::slot::{Excuse, Life};
+use crate::plan::fault::{Fault, kept};
+use crate::trace::lane::Lane;
+
+pub(crate) fn announce<C: Container>(world: &World<C>, fault: &Fault) {
+    world.say(Lane::World, format_args!("{fault}"));
+    world.trace.begin_span(fault.seed, fault.kind.name(), format_args!("{fault}"));
+}
+
+/// Returns the slot of the guest: the extra node that joins and leaves.
+pub(crate) fn guest<C: Container>(world: &World<C>) -> usize {
+    world.schedule.settings.nodes
+}
+
+/// Reserves an open node, unless it is already reserved. Other tasks then neither kill nor open it.
+pub(crate) fn seize<C: Container>(world: &World<C>, node: usize) -> Option<Life> {
+    let mut known = world.known();
+    let slot = known.slots.get_mut(node)?;
+    if slot.busy || slot.node.is_none() {
+        return None;
+    }
+    slot.busy = true;
+    slot.life.clone()
+}
+
+/// Like `seize`, but waits until the node is available.
+pub(crate) async fn seize_when_free<C: Container>(world: &World<C>, node: usize) -> Life {
+    loop {
+        if let Some(life) = seize(world, node) {
+            return life;
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Allows a node to stop, or fail to open, for the given reason.
+pub(crate) fn excuse<C: Container>(world: &World<C>, node: usize, why: Excuse) {
+    world.known().slots[node].excuses.insert(why);
+}
+
+/// Kills a node immediately.
+pub(crate) fn kill<C: Container>(world: &World<C>, node: usize, life: &Life, keep: Keep) {
+    world.say(Lane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
+    *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
+    life.process.kill();
+    // Dropping the last clone closes the node, which must not happen while the world is locked.
+    let dead = world.known().slots[node].node.take();
+    drop(dead);
+}
+
+/// Waits for a process to crash. Returns `false` on timeout.
+pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life: &Life) -> bool {
+    let until = Instant::now() + Duration::from_secs(2);
+    while !life.process.is_dead() {
+        if Instant::now() > until {
+            return false;
+        }
+        sleep(Duration::from_millis(2)).await;
+    }
+    world.say(Lane::Node(node), format_args!("is dead"));
+    let dead = world.known().slots[node].node.take();
+    drop(dead);
+    true
+}
+
+/// Reserves the guest slot. Returns `false` if it is in use.
+pub(crate) fn take_guest<C: Container>(world: &World<C>) -> bool {
+    let mut known = world.known();
+    let free = !std::mem::replace(&mut known.guest, true);
+    known.slots[guest(world)].busy |= free;
+    free
+}

@@ -1,0 +1,147 @@
+//! The promises that the simulation checks, and their violations.
+
+use std::fmt;
+
+/// A property that the simulation checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "each is named by its text")]
+pub enum Promise {
+    OneHistory,
+    ExactValidation,
+    Durable,
+    ExactlyOnce,
+    RealTime,
+    HonestRejections,
+    Reads,
+    Subscriptions,
+    Provisional,
+    NothingByHand,
+    SafeMembership,
+    HostileBytes,
+    ElectionSafety,
+    OneVote,
+    LogMatching,
+    LeaderCompleteness,
+    StateMachineSafety,
+    QuorumDurability,
+    OrderOfIndexes,
+    WholeDisks,
+    Liveness,
+    Invariant,
+    Samples,
+    CallsEnd,
+    Upgrades,
+    Timers,
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Promise::OneHistory => "promise 1, one history",
+            Promise::ExactValidation => "promise 2, exact validation",
+            Promise::Durable => "promise 3, durable",
+            Promise::ExactlyOnce => "promise 4, exactly once, in order",
+            Promise::RealTime => "the rule that a perform takes effect between its start and its answer",
+            Promise::HonestRejections => "promise 5, honest rejections",
+            Promise::Reads => "promise 6, reads",
+            Promise::Subscriptions => "promise 7, subscriptions have no holes",
+            Promise::Provisional => "promise 8, provisional state is what it says",
+            Promise::NothingByHand => "promise 9, nothing to retry by hand",
+            Promise::SafeMembership => "promise 10, safe membership",
+            Promise::HostileBytes => "promise 11, hostile bytes are harmless",
+            Promise::ElectionSafety => "election safety (Raft, figure 3)",
+            Promise::OneVote => "one vote a term, and never back (Raft, 5.2)",
+            Promise::LogMatching => "log matching (Raft, figure 3)",
+            Promise::LeaderCompleteness => "leader completeness (Raft, figure 3)",
+            Promise::StateMachineSafety => "state machine safety (Raft, figure 3)",
+            Promise::QuorumDurability => "the rule that what is committed is on the disks of a majority",
+            Promise::OrderOfIndexes => "purged <= snapshot <= applied <= committed <= last",
+            Promise::WholeDisks => "the rule that a disk holds what it said it holds",
+            Promise::Liveness => "the rule that the cluster serves after the faults",
+            Promise::Invariant => "the container's own invariant",
+            Promise::Samples => "the rule that the container generates calls",
+            Promise::CallsEnd => "the rule that the container's calls terminate",
+            Promise::Upgrades => "the rules of upgrades",
+            Promise::Timers => "the rule that timers are late by at most the time without a leader",
+        })
+    }
+}
+
+/// A violation of a promise.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wrong {
+    /// The broken promise.
+    pub promise: Promise,
+    /// A description of what happened.
+    pub what: String,
+}
+
+impl Wrong {
+    pub(crate) fn new(promise: Promise, what: impl Into<String>) -> Wrong {
+        Wrong { promise, what: what.into() }
+    }
+
+    /// Returns whether two violations appear to be the same, so that shrinking does not switch to a different one. Most
+    /// promises break in only one way, but a container has several invariants and a node has many reasons to stop.
+    pub(crate) fn is_like(&self, other: &Wrong) -> bool {
+        let by_words = matches!(self.promise, Promise::Liveness | Promise::Invariant);
+        self.promise == other.promise && (!by_words || self.reads_like(other))
+    }
+
+    /// Returns whether two messages have the same wording, ignoring node names and numbers.
+    pub(crate) fn reads_like(&self, other: &Wrong) -> bool {
+        self.words().eq(other.words())
+    }
+
+    fn words(&self) -> impl Iterator<Item = &str> {
+        let line = self.what.lines().next().unwrap_or_default();
+        line.split(|letter: char| !letter.is_alphabetic()).filter(|word| word.len() > 1).take(WORDS)
+    }
+}
+
+/// The number of leading words that identify a violation. The rest of a message describes the nodes.
+const WORDS: usize = 8;
+
+impl fmt::Display for Wrong {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.promise, self.what)
+    }
+}
+
+pub(crate) type Checked = Result<(), Wrong>;
+
+/// Returns `Ok(())` if the condition holds, or else a violation of the promise with the formatted message.
+macro_rules! hold {
+    ($promise:ident, $holds:expr, $($what:tt)+) => {
+        if $holds {
+            Ok(())
+        } else {
+            Err($crate::base::violation::Wrong::new($crate::base::violation::Promise::$promise, format!($($what)+)))
+        }
+    };
+}
+pub(crate) use hold;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_invariant_is_another_failure() {
+        let invariant = |what: &str| Wrong::new(Promise::Invariant, what);
+        let twice = invariant("at 17: key 3 is held twice\n  the state: 4");
+        assert!(twice.is_like(&invariant("at 5: key 1 is held twice")));
+        assert!(!twice.is_like(&invariant("at 5: key 1 is held by nobody")));
+        let stuck = |how: &str| {
+            Wrong::new(
+                Promise::Liveness,
+                format!("a does not become a voter again, within 20s after the faults: {how}"),
+            )
+        };
+        assert!(stuck("b is down").is_like(&stuck("c leads")));
+        assert!(!stuck("b is down").is_like(&Wrong::new(Promise::Liveness, "the run does not end")));
+        let read = |what: &str| Wrong::new(Promise::Reads, what);
+        assert!(read("a is read at 3").is_like(&read("b went back")), "a promise of ours is one");
+    }
+}

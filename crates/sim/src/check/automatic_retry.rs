@@ -1,0 +1,68 @@
+//! Promise 9: every perform is answered by its deadline and does not give up earlier. For example, it waits for a
+//! leader to be elected.
+
+use std::time::Duration;
+
+use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::record::observations::Claim;
+
+/// The violation for an answer or prediction that missed its deadline.
+pub(crate) fn late(number: usize, what: &str, patience: Duration) -> Wrong {
+    Wrong::new(Promise::NothingByHand, format!("perform {number} has no {what} after its deadline, {patience:?}"))
+}
+
+/// The violation for a linearizable read that returned neither a state nor an error by its deadline.
+pub(crate) fn read_late(name: &str, deadline: Duration) -> Wrong {
+    Wrong::new(Promise::NothingByHand, format!("{name} does not answer a read by its deadline, {deadline:?}"))
+}
+
+/// The circumstances of an attempt at the time of its answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Given {
+    /// How long the answer took.
+    pub(crate) after: Duration,
+    /// The attempt's timeout.
+    pub(crate) patience: Duration,
+    /// Whether the caller chose the request id.
+    pub(crate) chosen: bool,
+    /// The caller stated the time of the first attempt, and the node cannot rule out that the id has expired since.
+    pub(crate) may_be_forgotten: bool,
+    /// Like `may_be_forgotten`, for a leader, which may have started from a snapshot.
+    pub(crate) may_be_doubted: bool,
+    /// The session has expired, as far as can be known. For an unknown outcome, the node must also have loaded a
+    /// snapshot.
+    pub(crate) session_is_over: bool,
+    /// The node had been closed, killed or stopped.
+    pub(crate) node_ended: bool,
+}
+
+/// The immediate error from an overloaded node. A run never reaches the cluster's limit on caller-chosen ids.
+const NO_ROOM: &str = "this node is overloaded";
+
+/// The error for a request id that the leader did not accept.
+const PASSED_OVER: &str = "the leader did not accept the request id";
+
+/// Checks that an unknown outcome or a refusal is only reported at the deadline, or earlier for a valid reason.
+pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked {
+    let Given { after, patience, .. } = given;
+    let in_time = after >= patience;
+    let fair = match claim {
+        Claim::Decided { .. } => true,
+        Claim::NeverProposed { reason } => {
+            let session_over = given.session_is_over && reason.contains("its session expired");
+            let passed_over = given.may_be_doubted && reason.starts_with(PASSED_OVER);
+            in_time || session_over || passed_over || reason.starts_with(NO_ROOM)
+        }
+        // The outcome of a sent call is unknown if its session has since expired.
+        Claim::Unknown { .. } => in_time || given.session_is_over || given.may_be_forgotten,
+        Claim::NotVisible { .. } => in_time,
+        Claim::Conflict => given.chosen,
+        Claim::Closed { .. } => given.node_ended,
+    };
+    hold!(NothingByHand, fair, "perform {number} was told '{claim}' after {after:?}, its deadline is {patience:?}")
+}
+
+/// Checks that no perform is still waiting at the end of the run.
+pub(crate) fn all_answered(waiting: u64) -> Checked {
+    hold!(NothingByHand, waiting == 0, "{waiting} performs are never answered")
+}

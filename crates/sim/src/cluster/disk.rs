@@ -1,0 +1,148 @@
+//! A disk wrapper that reports every write and acknowledgment to the simulation.
+
+use std::sync::Arc;
+
+use conflux::Container;
+use conflux::disk::{
+    Change, Disk, DiskError, Done, Draft, Finished, Incidents, Journal, KeptSnapshot, Opened, SnapshotBytes,
+    SnapshotHead,
+};
+
+use crate::cluster::disk_watch::DiskWatch;
+use crate::record::disk_logs::{Log, Noted, Taken};
+
+pub(crate) struct WatchedDisk<C: Container> {
+    pub(crate) inner: Arc<dyn Disk>,
+    pub(crate) watch: Arc<DiskWatch<C>>,
+}
+
+impl<C: Container> Disk for WatchedDisk<C> {
+    fn open(&self, node: &str) -> Result<Opened, DiskError> {
+        let (contents, inner) = self.inner.open(node)?;
+        self.watch.opened(&Log::of(&contents));
+        if let Some(identity) = &contents.identity {
+            self.watch.handed(&Noted::of(&Change::Identity(identity.clone())));
+            self.watch.durable();
+        }
+        Ok((contents, Arc::new(WatchedJournal { inner, watch: self.watch.clone() })))
+    }
+
+    fn blocks(&self) -> bool {
+        self.inner.blocks()
+    }
+}
+
+struct WatchedJournal<C: Container> {
+    inner: Arc<dyn Journal>,
+    watch: Arc<DiskWatch<C>>,
+}
+
+impl<C: Container> Journal for WatchedJournal<C> {
+    fn write(&self, change: Change, done: Done) {
+        self.watch.handed(&Noted::of(&change));
+        let watch = self.watch.clone();
+        let done: Done = Box::new(move |result| {
+            if result.is_ok() {
+                watch.durable();
+            }
+            done(result);
+        });
+        self.inner.write(change, done);
+    }
+
+    fn write_now(&self, change: Change) -> Result<(), DiskError> {
+        self.watch.handed(&Noted::of(&change));
+        self.inner.write_now(change).inspect(|()| self.watch.durable())
+    }
+
+    fn draft(&self, head: SnapshotHead) -> Result<Box<dyn Draft>, DiskError> {
+        let taken = Taken::of(&head);
+        Ok(Box::new(WatchedDraft {
+            inner: Some(self.inner.draft(head)?),
+            taken,
+            is_begun: false,
+            watch: self.watch.clone(),
+        }))
+    }
+
+    fn snapshot(&self) -> Option<KeptSnapshot> {
+        self.inner.snapshot()
+    }
+
+    fn failure(&self) -> Option<DiskError> {
+        self.inner.failure()
+    }
+
+    fn blocks(&self) -> bool {
+        self.inner.blocks()
+    }
+
+    fn incidents(&self) -> Option<&dyn Incidents> {
+        self.inner.incidents()
+    }
+
+    fn metrics(&self) -> Option<conflux::metrics::DiskMetrics> {
+        self.inner.metrics()
+    }
+
+    fn close(&self) {
+        self.inner.close();
+    }
+}
+
+struct WatchedDraft<C: Container> {
+    /// `None` once it is finished.
+    inner: Option<Box<dyn Draft>>,
+    taken: Taken,
+    is_begun: bool,
+    watch: Arc<DiskWatch<C>>,
+}
+
+impl<C: Container> Draft for WatchedDraft<C> {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
+        if !std::mem::replace(&mut self.is_begun, true) && conflux::snapshot::carries_code(bytes) {
+            self.watch.writes_code();
+        }
+        self.inner.as_mut().expect("it is finished once").write(bytes)
+    }
+
+    fn finish(mut self: Box<Self>) -> Result<Arc<dyn Finished>, DiskError> {
+        let inner = self.inner.take().expect("it is finished once").finish();
+        let inner = inner.inspect_err(|_| self.watch.gives_up())?;
+        Ok(Arc::new(WatchedFinished { inner, taken: self.taken.clone(), watch: self.watch.clone() }))
+    }
+}
+
+impl<C: Container> Drop for WatchedDraft<C> {
+    fn drop(&mut self) {
+        if self.inner.is_some() {
+            self.watch.gives_up();
+        }
+    }
+}
+
+struct WatchedFinished<C: Container> {
+    inner: Arc<dyn Finished>,
+    taken: Taken,
+    watch: Arc<DiskWatch<C>>,
+}
+
+impl<C: Container> std::fmt::Debug for WatchedFinished<C> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+impl<C: Container> Finished for WatchedFinished<C> {
+    fn bytes(&self) -> Arc<dyn SnapshotBytes> {
+        self.inner.bytes()
+    }
+
+    fn keep(&self) -> Result<bool, DiskError> {
+        let kept = self.inner.keep().inspect_err(|_| self.watch.gives_up())?;
+        if kept {
+            self.watch.keeps(&self.taken);
+        }
+        Ok(kept)
+    }
+}

@@ -1,0 +1,345 @@
+//! The reference history: the committed log, replayed outside the cluster. Each method is run again on the state before
+//! its batch (promise 2), and the container's invariant is checked on every state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conflux::container::holds;
+use conflux::disk::EntryId;
+use conflux::level::SettledFiles;
+use conflux::{
+    Applied, Batch, Call, CallNumber, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
+    Record, SessionId, SessionKey, Store, Verdict,
+};
+
+use crate::base::display;
+use crate::base::violation::{Checked, Promise, Wrong};
+use crate::check::{
+    Editions, ExactlyOnce, Fates, Judged, comes_to_the_same, judged_on, one_by_one, stays_over, unreadable,
+    what_was_asked,
+};
+use crate::record::disk_logs::{Line, Voters};
+use crate::record::observations::Fate;
+use crate::subject::Subject;
+use crate::subject::observed::{Marked, Observed, Tagged, Trail, is_woken};
+use crate::subject::program::Program;
+
+/// Marks an upgrade in `History::actions`. No call has this tag.
+const UPGRADE: u64 = u64::MAX;
+
+pub(crate) struct History<C: Container> {
+    /// The container that ran the last batch.
+    container: Arc<Observed<C>>,
+    store: Store<Observed<C>>,
+    /// The trail of every state, starting with the initial one.
+    pub(crate) trails: Vec<Trail>,
+    /// The tag of every committed action, in order.
+    pub(crate) actions: Vec<u64>,
+    /// The outcomes of calls.
+    pub(crate) fates: Fates,
+    /// Calls that were reported as forgotten before they had an outcome.
+    over: BTreeSet<u64>,
+    pub(crate) once: ExactlyOnce,
+    pub(crate) editions: Editions,
+    /// The store's settled files before the last batch.
+    settled: SettledFiles,
+    /// The entry of the last upgrade.
+    pub(crate) upgraded_by: Option<EntryId>,
+    voters: Voters,
+    /// The digest of each call as its caller sent it.
+    pub(crate) asked: BTreeMap<u64, Digest>,
+    /// How many batches were applied, and how many skipped.
+    pub(crate) applied: u64,
+    pub(crate) skipped: u64,
+    /// How many calls from `wake` took effect.
+    pub(crate) woken: u64,
+    /// Trace lines for commits, until the disk watcher takes them.
+    pub(crate) news: Vec<String>,
+    pub(crate) failures: Failures,
+    subject: Subject<C>,
+    /// A description of each call, for messages.
+    words: BTreeMap<u64, String>,
+}
+
+/// The calls that failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Failures {
+    /// The number of failed calls.
+    pub calls: u64,
+    /// A description of the first failed call and its failure.
+    pub first: Option<String>,
+}
+
+impl Failures {
+    pub(crate) fn add(&mut self, other: &Failures) {
+        self.calls += other.calls;
+        if self.first.is_none() {
+            self.first.clone_from(&other.first);
+        }
+    }
+}
+
+impl<C: Container> History<C> {
+    pub(crate) fn new(container: Arc<Observed<C>>, subject: Subject<C>) -> Self {
+        let store = Store::new(container.clone());
+        History {
+            container,
+            store,
+            trails: vec![Trail::default()],
+            actions: Vec::new(),
+            fates: Fates::default(),
+            over: BTreeSet::new(),
+            once: ExactlyOnce::default(),
+            editions: Editions::default(),
+            settled: SettledFiles::default(),
+            upgraded_by: None,
+            voters: Voters::new(),
+            asked: BTreeMap::new(),
+            applied: 0,
+            skipped: 0,
+            woken: 0,
+            news: Vec::new(),
+            failures: Failures::default(),
+            subject,
+            words: BTreeMap::new(),
+        }
+    }
+
+    /// Records a call as its caller sent it. Returns `true` if it was sent before.
+    pub(crate) fn asks(&mut self, tag: u64, method: &C::Method) -> bool {
+        // A method that cannot be encoded fails its call.
+        if let Ok(digest) = method.digest() {
+            self.asked.insert(tag, digest);
+        }
+        self.words.insert(tag, display::call(method)).is_some()
+    }
+
+    /// Records that a call with a single request id was reported as forgotten.
+    pub(crate) fn told_forgotten(&mut self, tag: u64) {
+        if !self.fates.contains_key(&tag) {
+            self.over.insert(tag);
+        }
+    }
+
+    /// Returns the description of a call.
+    pub(crate) fn words(&self, tag: u64) -> &str {
+        self.words.get(&tag).map_or("unknown", String::as_str)
+    }
+
+    /// Returns the index of the last action.
+    pub(crate) fn index(&self) -> u64 {
+        self.actions.len() as u64
+    }
+
+    pub(crate) fn store(&self) -> &Store<Observed<C>> {
+        &self.store
+    }
+
+    /// Checks the invariant on the initial state.
+    pub(crate) fn begin(&self) -> Checked {
+        let state = &self.store.state().state;
+        holds(&*self.container.inner, state).map_err(|broken| {
+            Wrong::new(Promise::Invariant, format!("at 0: {broken}\n  the initial state: {}", display::state(state)))
+        })
+    }
+
+    /// Applies and checks a newly committed entry. `order` maps a call's tag to its opening and attempt number.
+    pub(crate) fn follow(&mut self, line: &Line, order: impl Fn(u64) -> Option<(u64, usize)>) -> Checked {
+        if let Some(voters) = &line.voters {
+            self.voters.clone_from(voters);
+        }
+        let Some(bytes) = &line.batch else { return Ok(()) };
+        let batch = Batch::<Observed<C>>::decode(bytes).map_err(|error| unreadable(line.id, &error.to_string()))?;
+        let (before, container) = (self.store.state().clone(), self.store.container().clone());
+        self.settled.clone_from(self.store.settled_files());
+        let mut sessions = Vec::new();
+        self.note_sessions(&batch, &mut sessions);
+        let mut outcomes = Vec::new();
+        let applied =
+            self.store.apply(&batch, |session, number, outcome| outcomes.push((session, number, outcome.clone())));
+        let changes = match applied {
+            Ok(Applied::Skipped) => {
+                self.skipped += 1;
+                return Ok(());
+            }
+            Ok(Applied::Changes(changes)) => changes,
+            Err(halt) => {
+                let promise = match halt {
+                    Halt::Diverged { .. } | Halt::Divided { .. } | Halt::Reducer { .. } => Promise::OneHistory,
+                    _ => Promise::ExactValidation,
+                };
+                return Err(Wrong::new(promise, format!("batch {}: {halt}", batch.header.id)));
+            }
+        };
+        self.applied += 1;
+        self.note_sessions(&batch, &mut sessions);
+        for (session, number, outcome) in &outcomes {
+            if let Outcome::Failed { failure, .. } = outcome
+                && let Some(tag) = self.tag_of(&sessions, *session, *number)
+            {
+                self.failed(tag, failure)?;
+            }
+        }
+        if changes.is_upgrade() {
+            return self.upgraded(line.id);
+        }
+        self.container = container;
+        self.judge_again(&batch, &before, &sessions)?;
+        self.walk(&before, &changes, &order)?;
+        for (session, number, outcome) in &outcomes {
+            if let Some(tag) = self.tag_of(&sessions, *session, *number)
+                && let Some(fate) = fate_of(outcome)
+            {
+                stays_over(tag, self.over.contains(&tag))?;
+                self.fates.entry(tag).or_default().insert(fate);
+            }
+        }
+        Ok(())
+    }
+
+    fn upgraded(&mut self, by: EntryId) -> Checked {
+        self.trails.push(self.store.state().trail);
+        self.actions.push(UPGRADE);
+        self.upgraded_by = Some(by);
+        let (index, edition) = (self.index(), self.store.container().program.runs());
+        self.news.push(format!("{index} is an upgrade to edition {edition}"));
+        if self.store.editions().last().is_some_and(|edition| &*edition.by == "conflux") {
+            let is_script = matches!(self.store.container().program, Program::Script(_));
+            Editions::unsettled(edition, is_script && self.settled.contains(self.store.code()))?;
+            self.editions.by_itself(edition, self.voters.iter().flatten().map(|(name, _)| &**name))?;
+        }
+        self.editions.committed(index, edition)
+    }
+
+    fn failed(&mut self, tag: u64, failure: &Failure) -> Checked {
+        let what = format!("{}: {failure}", self.words(tag));
+        self.news.push(format!("call {tag} failed: {failure}"));
+        if self.subject.is_fatal(failure) {
+            return Err(Wrong::new(Promise::CallsEnd, what));
+        }
+        self.failures.calls += 1;
+        self.failures.first.get_or_insert(what);
+        Ok(())
+    }
+
+    /// Records the sessions of a batch's calls. Called before and after applying it, as a batch may open and end
+    /// sessions.
+    fn note_sessions(&self, batch: &Batch<Observed<C>>, sessions: &mut Vec<(SessionKey, SessionId)>) {
+        for record in batch.records.iter() {
+            if let Record::Call { session, .. } = record
+                && !sessions.iter().any(|(known, _)| known == session)
+                && let Some(known) = self.store.sessions().get(*session)
+            {
+                sessions.push((*session, known.id().clone()));
+            }
+        }
+    }
+
+    fn tag_of(&self, sessions: &[(SessionKey, SessionId)], session: SessionKey, number: CallNumber) -> Option<u64> {
+        let (_, id) = sessions.iter().find(|(known, _)| *known == session)?;
+        Some(self.container.decided.get(id, number)?.tag)
+    }
+
+    /// Promise 2: running a batch's methods on the state before it reproduces its verdicts.
+    fn judge_again(
+        &self,
+        batch: &Batch<Observed<C>>,
+        before: &Arc<Marked<C::State>>,
+        sessions: &[(SessionKey, SessionId)],
+    ) -> Checked {
+        let id = batch.header.id;
+        let mut judged = Vec::new();
+        let mut calls = Vec::new();
+        for record in batch.records.iter() {
+            let Record::Call { session, number, verdict, .. } = record else { continue };
+            if matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
+                continue;
+            }
+            let known = sessions.iter().find(|(known, _)| known == session).map(|(_, id)| id.clone());
+            let method = known.as_ref().and_then(|session| self.container.decided.get(session, *number));
+            let (Some(session), Some(method)) = (known, method) else {
+                let what = format!("batch {id} has call {} of {session:?}, which no leader decided", number.0);
+                return Err(Wrong::new(Promise::ExactValidation, what));
+            };
+            if !is_woken(method.tag) {
+                what_was_asked(method.tag, self.asked.get(&method.tag).copied(), method.value.digest().ok())?;
+            }
+            let origin = Origin { session: session.clone(), number: *number };
+            calls.push(Call { method, origin });
+            judged.push(Judged { session, number: *number, verdict });
+        }
+        if calls.is_empty() {
+            return Ok(());
+        }
+        let mut state = Marked::clone(before);
+        let Decided { decisions, .. } =
+            batch.with_context(|context| self.container.decide_batch(&mut state, context, calls));
+        comes_to_the_same::<C>(id, &judged, &decisions)
+    }
+
+    /// Reduces the actions one by one and checks each intermediate state.
+    fn walk(
+        &mut self,
+        before: &Arc<Marked<C::State>>,
+        changes: &Changes<Observed<C>>,
+        order: &impl Fn(u64) -> Option<(u64, usize)>,
+    ) -> Checked {
+        let mut state = Marked::clone(before);
+        for change in changes.iter() {
+            let Tagged { tag, seen, .. } = &*change.action;
+            let there = state.trail;
+            let index = change.index;
+            judged_on(index, *seen, there)?;
+            let action = display::action(&*change.action);
+            if let Err(failure) = change.reduce(&self.container, &mut state) {
+                let what = format!("the reducer failed at {index}, but not on the leader: {failure}");
+                return Err(Wrong::new(Promise::OneHistory, what));
+            }
+            self.trails.push(state.trail);
+            self.actions.push(*tag);
+            self.once.took_effect(*tag, index.0, order(*tag))?;
+            self.woken += u64::from(is_woken(*tag));
+            self.news.push(format!("{index} is call {tag}: {action}"));
+            if let Err(broken) = holds(&*self.container.inner, &state.state) {
+                // Recompute the previous state, which is cheaper than copying every state.
+                let mut earlier = Marked::clone(before);
+                for change in changes.iter().take_while(|earlier| earlier.index < index) {
+                    let _ = change.reduce(&self.container, &mut earlier);
+                }
+                let mut what = format!(
+                    "at {index}: {broken}\n  by call {tag}, {}, whose action is {action}\n  before: {}\n  after:  {}",
+                    self.words(*tag),
+                    display::state(&earlier.state),
+                    display::state(&state.state)
+                );
+                if self.subject.make().is_ok_and(|other| holds(&*other, &state.state).is_ok()) {
+                    what += "\n  in a fresh container it holds: the invariant looks at more than the state";
+                }
+                return Err(Wrong::new(Promise::Invariant, what));
+            }
+        }
+        one_by_one(state.trail, self.store.state().trail)
+    }
+
+    /// Returns the index and trail after applying an uncommitted log tail on top of the history.
+    pub(crate) fn ahead<'a>(&self, tail: impl Iterator<Item = &'a Line>) -> (u64, Trail) {
+        let mut store = self.store.clone();
+        for bytes in tail.filter_map(|line| line.batch.as_ref()) {
+            if let Ok(batch) = Batch::<Observed<C>>::decode(bytes) {
+                // A batch that cannot be applied only stops the node once it is committed.
+                let _ = store.apply(&batch, |_, _, _| {});
+            }
+        }
+        (store.index().0, store.state().trail)
+    }
+}
+
+fn fate_of<C: Container>(outcome: &Outcome<C>) -> Option<(Fate, u64)> {
+    match outcome {
+        Outcome::Committed { index, .. } => Some((Fate::Action, index.0)),
+        Outcome::Nothing { index } => Some((Fate::Nothing, index.0)),
+        Outcome::Rejected { index, .. } => Some((Fate::Rejected, index.0)),
+        Outcome::Failed { index, .. } => Some((Fate::Failed, index.0)),
+        Outcome::Void | Outcome::Conflict => None,
+    }
+}

@@ -1,0 +1,520 @@
+//! The simulated cluster and everything observed about it.
+
+pub(crate) mod disk;
+pub(crate) mod disk_watch;
+pub(crate) mod history;
+pub(crate) mod network;
+pub(crate) mod slot;
+pub(crate) mod start_node;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux::disk::{Losses, SimulatedFiles};
+#[cfg(test)]
+use conflux::observe::MemberId;
+use conflux::process::Process;
+use conflux::{Container, FileDisk, MemoryChannel, MemoryDisk, Node, Random, RequestId, Role};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use crate::base::display;
+use crate::base::names::{name, number};
+use crate::base::violation::{Checked, Promise, Wrong};
+use crate::check::step::Step;
+use crate::check::{
+    RaftChecks, SafeMembership, Stand, answered, has_a_rival, heard, in_real_time, shown, stopped, went_on,
+};
+use crate::cluster::history::History;
+use crate::cluster::network::{Weather, distance};
+use crate::cluster::slot::{DIRECTORY, Excuse, Medium, Slot, SlotDisk, is_excused};
+use crate::plan::schedule::{Schedule, TAGS_AT_THE_END};
+#[cfg(test)]
+use crate::record::disk_logs::Line;
+use crate::record::disk_logs::{DiskNumber, Logs, Noted, Shelf};
+use crate::record::observations::{Claim, Heard, Listener, Try};
+use crate::subject::Subject;
+use crate::subject::observed::{Calls, Observed, Tagged};
+use crate::subject::program::Program;
+use crate::trace::Trace;
+use crate::trace::counters::Tally;
+use crate::trace::lane::Lane;
+
+pub(crate) struct World<C: Container> {
+    pub(crate) schedule: Schedule,
+    pub(crate) subject: Subject<C>,
+    pub(crate) channel: MemoryChannel,
+    pub(crate) trace: Arc<Trace>,
+    pub(crate) decided: Arc<Calls<C>>,
+    /// Notified when a promise is broken.
+    pub(crate) alarm: Arc<Notify>,
+    known: Mutex<Known<C>>,
+}
+
+pub(crate) struct Known<C: Container> {
+    pub(crate) slots: Vec<Slot<C>>,
+    pub(crate) logs: Logs,
+    raft: RaftChecks,
+    membership: SafeMembership,
+    pub(crate) history: History<C>,
+    pub(crate) tries: Vec<Try>,
+    /// The attempt number of each call, or `None` if it has several attempts.
+    tried: BTreeMap<u64, Option<usize>>,
+    /// For each call, the highest index reported before its first attempt.
+    told_before: BTreeMap<u64, u64>,
+    /// The entries that leaders proposed, each with its proposer.
+    #[cfg(test)]
+    pub(crate) proposed: Vec<(MemberId, Line)>,
+    pub(crate) listeners: Vec<Listener>,
+    pub(crate) tally: Tally,
+    pub(crate) wrong: Option<Wrong>,
+    /// The highest index reported to any caller.
+    pub(crate) told: u64,
+    /// Whether calls and faults are still being generated.
+    pub(crate) going: bool,
+    /// The number of performs that are waiting for an answer.
+    pub(crate) waiting: u64,
+    /// Whether a fault that changes the membership or destroys a disk is in progress.
+    pub(crate) members_change: bool,
+    /// A disk was taken out, and will be put in again.
+    pub(crate) has_disk_aside: bool,
+    pub(crate) weather: Weather,
+    /// The padding for the next call, in bytes.
+    pub(crate) huge: Option<u32>,
+    /// Whether the guest slot, for a node that joins and leaves, is in use.
+    pub(crate) guest: bool,
+    /// The program that the operator deployed last.
+    pub(crate) deployed: Program,
+    pub(super) openings: u64,
+    leaders: BTreeMap<usize, u64>,
+    /// The number of the session of each opening.
+    sessions: BTreeMap<u64, u64>,
+}
+
+impl<C: Container> World<C> {
+    pub(crate) fn founded_by(&self) -> Program {
+        self.subject.founded_by(self.schedule.seed)
+    }
+
+    /// Whether the cluster is founded at the lowest format level, as by an earlier release.
+    pub(crate) fn starts_low(&self) -> bool {
+        self.founded_by() == Program::Released || self.schedule.seed % 3 == 2
+    }
+
+    /// Whether the cluster is upgraded now and then.
+    pub(crate) fn has_editions(&self) -> bool {
+        self.founded_by() != Program::Fixed
+    }
+
+    pub(crate) fn new(schedule: Schedule, subject: Subject<C>, trace: Arc<Trace>) -> Result<Arc<Self>, String> {
+        let channel = MemoryChannel::seeded(schedule.seed);
+        let decided = Arc::<Calls<C>>::default();
+        let program = subject.founded_by(schedule.seed);
+        let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
+        let known = Known {
+            slots: Vec::new(),
+            logs: Logs::default(),
+            raft: RaftChecks::default(),
+            membership: SafeMembership::default(),
+            history: History::new(container, subject.clone()),
+            tries: Vec::new(),
+            tried: BTreeMap::new(),
+            told_before: BTreeMap::new(),
+            #[cfg(test)]
+            proposed: Vec::new(),
+            listeners: Vec::new(),
+            tally: Tally::default(),
+            wrong: None,
+            told: 0,
+            going: true,
+            waiting: 0,
+            members_change: false,
+            has_disk_aside: false,
+            weather: Weather::new(distance(schedule.seed), channel.clone()),
+            huge: None,
+            guest: false,
+            deployed: program,
+            openings: 0,
+            leaders: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+        };
+        let world =
+            World { subject, channel, trace, decided, alarm: Arc::default(), known: Mutex::new(known), schedule };
+        // One extra slot for a node that joins and leaves: see [`FaultKind::Join`](crate::FaultKind::Join).
+        for node in 0..=world.schedule.settings.nodes {
+            let disk = world.new_disk();
+            // Wall clocks differ between nodes: only informational timestamps may depend on them.
+            let ahead = world.random(1000 + node as u64).below(7_200_000);
+            world.known().slots.push(Slot {
+                node: None,
+                life: None,
+                opening: 0,
+                disk,
+                next_death: None,
+                busy: node < world.schedule.settings.nodes,
+                stands_still: false,
+                excuses: BTreeSet::new(),
+                clock_ms: Arc::new(AtomicI64::new(ahead as i64)),
+                version_ahead: 0,
+                program,
+                unseated: false,
+                index: 0,
+            });
+        }
+        let world = Arc::new(world);
+        // Release the lock first, because `check` takes it.
+        let begun = world.known().history.begin();
+        world.check(begun);
+        Ok(world)
+    }
+
+    /// Locks the state. Never hold the guard across an await or a call into a node that might call back.
+    pub(crate) fn known(&self) -> MutexGuard<'_, Known<C>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn count(&self, what: &'static str) {
+        self.known().tally.count(what);
+    }
+
+    pub(crate) fn say(&self, lane: Lane, what: std::fmt::Arguments<'_>) {
+        self.trace.say(lane, what);
+    }
+
+    /// Records a violation. Only the first is kept, because later ones may just be its consequences.
+    pub(crate) fn note(&self, wrong: Wrong) {
+        {
+            let mut known = self.known();
+            if known.wrong.is_some() {
+                return;
+            }
+            known.wrong = Some(wrong.clone());
+        }
+        self.say(Lane::World, format_args!("BROKEN: {wrong}"));
+        self.alarm.notify_one();
+    }
+
+    pub(crate) fn check(&self, checked: Checked) {
+        if let Err(wrong) = checked {
+            self.note(wrong);
+        }
+    }
+
+    pub(crate) fn is_going(&self) -> bool {
+        self.known().going
+    }
+
+    /// Returns a separate random number stream for the purpose `what`.
+    pub(crate) fn random(&self, what: u64) -> Random {
+        let mut random = Random::new(self.schedule.seed);
+        Random::new(random.next_u64() ^ what.wrapping_mul(0xd6e8_feb8_6659_fd93))
+    }
+
+    pub(crate) fn new_disk(&self) -> SlotDisk {
+        let number = {
+            let mut known = self.known();
+            let number = known.logs.shelves.len();
+            known.logs.shelves.push(Shelf::default());
+            number
+        };
+        let settings = &self.schedule.settings;
+        let medium = if settings.in_memory {
+            Medium::Memory(MemoryDisk::new())
+        } else {
+            let files = SimulatedFiles::new(self.random(10_000 + number as u64).next_u64());
+            let disk = FileDisk::simulated(files.clone(), DIRECTORY, settings.disk_latency).segment_bytes(32 * 1024);
+            Medium::Files(files, disk)
+        };
+        SlotDisk { number, medium }
+    }
+
+    pub(crate) fn node(&self, node: usize) -> Option<(Node<Observed<C>>, u64)> {
+        let known = self.known();
+        let slot = &known.slots[node];
+        slot.node.clone().map(|node| (node, slot.opening))
+    }
+
+    /// The process of a node that is open.
+    pub(crate) fn process(&self, node: usize) -> Process {
+        let known = self.known();
+        Process::clone(&known.slots[node].life.as_ref().expect("a node that is open lives").process)
+    }
+
+    /// Returns the numbers of the open nodes.
+    pub(crate) fn open_nodes(&self) -> Vec<usize> {
+        let known = self.known();
+        (0..known.slots.len()).filter(|node| known.slots[*node].node.is_some()).collect()
+    }
+
+    pub(crate) fn leader(&self) -> Option<usize> {
+        let nodes: Vec<_> = self.known().slots.iter().map(|slot| slot.node.clone()).collect();
+        let leads = |node: &Option<Node<_>>| node.as_ref().is_some_and(|node| node.status().role == Role::Leader);
+        nodes.iter().position(leads)
+    }
+
+    /// Counts the writes that crashes have lost or torn on a node's disk since the last call.
+    pub(crate) fn count_losses(&self, node: usize) {
+        let mut known = self.known();
+        if let Medium::Files(files, _) = &known.slots[node].disk.medium {
+            let Losses { writes, torn } = files.take_losses();
+            known.tally.add_times("unsynced write lost", writes);
+            known.tally.add_times("write torn", torn);
+        }
+    }
+
+    /// Records a perform that is about to start and returns its attempt number.
+    pub(crate) fn began(&self, method: &Tagged<C::Method>, node: usize, opening: u64, chosen: Option<String>) -> usize {
+        let tag = method.tag;
+        let mut known = self.known();
+        known.tally.count("perform");
+        let again = known.history.asks(tag, &method.value);
+        let words = known.history.words(tag).to_owned();
+        let number = known.tries.len();
+        known.waiting += 1;
+        known.tried.entry(tag).and_modify(|only| *only = None).or_insert(Some(number));
+        let told = known.told;
+        known.told_before.entry(tag).or_insert(told);
+        let began = self.trace.now();
+        known.tries.push(Try { tag, node, opening, chosen: chosen.clone(), began, answered: None, claims: Vec::new() });
+        drop(known);
+        self.trace.say_begun(
+            node,
+            number,
+            format_args!(
+                "perform {number} is call {tag}{}{}{}: {words}",
+                if tag < TAGS_AT_THE_END { format!(" of ask {}", tag / 2) } else { String::new() },
+                if again { " once more" } else { "" },
+                chosen.map_or_else(String::new, |id| format!(", as {id}"))
+            ),
+        );
+        number
+    }
+
+    /// Records and checks the answer to an attempt of the call `tag`.
+    pub(crate) fn told(&self, number: usize, tag: u64, claim: Claim) {
+        let mut guard = self.known();
+        let known = &mut *guard;
+        let Try { node, opening, began, .. } = known.tries[number];
+        known.tally.count(claim.kind());
+        let before = known.told_before.get(&tag).copied().unwrap_or(0);
+        let checked = answered(tag, &claim, &known.history.fates)
+            .and_then(|()| in_real_time(tag, began, before, &claim))
+            .and_then(|()| has_a_rival(number, &claim, &known.tries));
+        known.told = known.told.max(claim.index().unwrap_or(0));
+        let now = self.trace.now();
+        known.tries[number].answered.get_or_insert(now);
+        known.tries[number].claims.push(claim.clone());
+        let shows = known.slots[node].node.as_ref().filter(|_| known.slots[node].opening == opening).cloned();
+        drop(guard);
+        self.trace.say_answered(node, number, format_args!("perform {number}: {claim}"));
+        self.check(checked);
+        // A node sees the effect of its own perform immediately, unless the answer was `NotVisible`.
+        if let (Some(node), Some(told)) = (shows, claim.index())
+            && !matches!(claim, Claim::NotVisible { .. })
+        {
+            let index = node.state().index().0;
+            self.check(went_on(node.id(), told, index));
+        }
+    }
+
+    /// Records the session of an opening's calls. A new session means that the previous one expired.
+    pub(crate) fn has_session(&self, opening: u64, id: &RequestId) {
+        let RequestId::Call(session, _) = id else { return };
+        let mut known = self.known();
+        if known.sessions.insert(opening, session.number).is_some_and(|before| before != session.number) {
+            known.tally.count("session expired");
+        }
+    }
+
+    pub(crate) fn stopped_waiting(&self) {
+        self.known().waiting -= 1;
+    }
+
+    /// Records and checks an event that a subscriber received.
+    pub(crate) fn heard(&self, listener: usize, what: &Heard) {
+        let mut guard = self.known();
+        let known = &mut *guard;
+        let checked = heard(&mut known.listeners[listener], what, &known.history.actions, &known.history.trails);
+        match what {
+            Heard::Began { .. } => {}
+            Heard::Change { index, .. } => known.told = known.told.max(*index),
+            Heard::Reset { index, .. } => {
+                known.told = known.told.max(*index);
+                known.tally.count("subscription: reset");
+            }
+        }
+        drop(guard);
+        match what {
+            Heard::Change { index, tag, state, .. } => {
+                self.say(Lane::Listeners, format_args!("{listener} hears {index}: call {tag}, {state}"));
+            }
+            Heard::Reset { index, state } => {
+                self.say(Lane::Listeners, format_args!("{listener} begins anew at {index}, {state}"));
+            }
+            Heard::Began { after } => self.say(Lane::Listeners, format_args!("{listener} listens from {after} on")),
+        }
+        self.check(checked);
+    }
+
+    /// The task that periodically checks the status and state of each node.
+    pub(crate) async fn watch(self: Arc<Self>) {
+        while !self.subject.is_stopped() {
+            for node in self.open_nodes() {
+                if let Some((opened, opening)) = self.node(node) {
+                    self.look(node, &opened, opening);
+                }
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+        self.alarm.notify_one();
+    }
+
+    fn look(&self, node: usize, opened: &Node<Observed<C>>, opening: u64) {
+        let status = opened.status();
+        let state = opened.state();
+        let (index, trail) = (state.index().0, state.trail);
+        drop(state);
+        let mut guard = self.known();
+        let known = &mut *guard;
+        let slot = &mut known.slots[node];
+        let is_dead = slot.life.as_ref().is_none_or(|life| life.process.is_dead());
+        if slot.node.is_none() || slot.opening != opening || is_dead {
+            return;
+        }
+        let before = std::mem::replace(&mut slot.index, index);
+        let checked =
+            went_on(name(node), before, index).and_then(|()| shown(name(node), index, trail, &known.history.trails));
+        let by_itself = status.stopped.filter(|why| !is_excused(&slot.excuses, why));
+        let by_itself = by_itself.filter(|why| !known.is_left_behind(node, why));
+        let leads = status.role == Role::Leader;
+        let new_leader = leads && known.leaders.insert(node, status.term) != Some(status.term);
+        if new_leader {
+            known.tally.count("leader change");
+        }
+        drop(guard);
+        if new_leader {
+            self.say(Lane::Node(node), format_args!("leads term {}", status.term));
+        }
+        self.check(checked);
+        if let Some(why) = by_itself {
+            let mut wrong = stopped(name(node), &why);
+            if wrong.promise == Promise::OneHistory
+                && let Some(differs) = self.difference(node, opened)
+            {
+                wrong.what.push_str(&differs);
+            }
+            self.note(wrong);
+        }
+    }
+
+    /// Describes how a node's state differs from another node's at the same index, or from the committed state.
+    fn difference(&self, node: usize, opened: &Node<Observed<C>>) -> Option<String> {
+        let own = opened.state();
+        let others = self.open_nodes().into_iter().filter(|other| *other != node);
+        let of_other = others.into_iter().find_map(|other| {
+            let state = self.node(other)?.0.state();
+            let is_there = state.index() == own.index();
+            Some((name(other), display::difference(&own.state, &state.state).filter(|_| is_there)?))
+        });
+        let (whose, differs) = match of_other {
+            Some(found) => found,
+            None => {
+                let known = self.known();
+                let store = known.history.store();
+                let is_there = store.index() == own.index();
+                ("what is committed", display::difference(&own.state, &store.state().state).filter(|_| is_there)?)
+            }
+        };
+        Some(format!("\n  at {}, its state | that of {whose}: {differs}", own.index()))
+    }
+}
+
+impl<C: Container> Known<C> {
+    /// Returns the position of the committed history.
+    pub(crate) fn stand(&self) -> Stand {
+        let store = self.history.store();
+        Stand { index: self.history.index(), trail: store.state().trail, digest: store.digest().ok() }
+    }
+
+    /// Whether the cluster has upgraded to an edition that a program cannot run.
+    pub(crate) fn is_outdated(&self, program: Program) -> bool {
+        self.history.editions.last().is_some_and(|edition| !program.follows_to(edition))
+    }
+
+    /// Returns whether a node's program is outdated and its error message `why` says so.
+    pub(crate) fn is_left_behind(&self, node: usize, why: &str) -> bool {
+        let slot = &self.slots[node];
+        let is_outdated = slot.life.as_ref().is_some_and(|life| self.is_outdated(life.program));
+        is_outdated && slot.version_ahead == 0 && Excuse::Edition.explains(why)
+    }
+
+    /// Gives an outdated node the program that its message asks for.
+    pub(crate) fn bring_up_to_date(&mut self, node: usize) {
+        let slot = &mut self.slots[node];
+        slot.program = match (slot.program, self.history.editions.last()) {
+            (Program::Rust { .. }, Some(edition)) => Program::rust(edition - 1, edition),
+            _ => Program::Script(0),
+        };
+    }
+
+    /// Checks a vote that a node sends.
+    pub(crate) fn cast(&self, from: &str, vote: &conflux::observe::Vote) -> Checked {
+        let slot = &self.slots[number(from)];
+        self.raft.cast(from, self.logs.shelves[slot.disk.number].member.as_ref(), vote)
+    }
+
+    /// Returns a call's opening and attempt number, if it has only one attempt.
+    fn order(tried: &BTreeMap<u64, Option<usize>>, tries: &[Try], tag: u64) -> Option<(u64, usize)> {
+        let number = tried.get(&tag).copied().flatten()?;
+        Some((tries[number].opening, number))
+    }
+
+    /// Checks a disk's vote once it is durable.
+    pub(crate) fn voted(&mut self, disk: DiskNumber) -> Checked {
+        let shelf = &self.logs.shelves[disk];
+        match (&shelf.member, &shelf.durable.vote) {
+            (Some(member), Some(vote)) => self.raft.voted(member, vote),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks and records a change submitted to a disk.
+    pub(crate) fn handed(&mut self, disk: DiskNumber, node: usize, noted: &Noted) -> Checked {
+        let shelf = &mut self.logs.shelves[disk];
+        if let Noted::Identity(Some(incarnation)) = noted {
+            let member = (name(node).into(), *incarnation);
+            self.membership.named(&member, disk)?;
+            shelf.member = Some(member);
+        }
+        if let Some(member) = shelf.member.clone() {
+            let log = &self.logs.shelves[disk].present;
+            self.raft.step(&Step { logs: &self.logs, member: &member, log, noted })?;
+        }
+        let shelf = &mut self.logs.shelves[disk];
+        #[cfg(test)]
+        if let (Noted::Append(lines), Some(member), Some(vote)) = (noted, &shelf.member, &shelf.present.vote)
+            && vote.leads
+            && vote.candidate == *member
+        {
+            let own = lines.iter().filter(|line| line.id.term == vote.term);
+            self.proposed.extend(own.map(|line| (member.clone(), line.clone())));
+        }
+        shelf.handed += 1;
+        shelf.present.take(noted);
+        shelf.waiting.push_back(noted.clone());
+        if let Noted::Committed(id) = noted {
+            let from = self.logs.committed.len() as u64;
+            let log = &self.logs.shelves[disk].present;
+            // Stop at a gap. A node that has those entries will report them.
+            let lines: Vec<_> = (from..=id.index).map_while(|index| log.at(index).cloned()).collect();
+            for line in lines {
+                let (tried, tries) = (&self.tried, &self.tries);
+                self.history.follow(&line, |tag| Self::order(tried, tries, tag))?;
+                self.logs.committed.push(line);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Opens the nodes of a run, on disks and in processes that fail as the schedule says.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use conflux::disk::{Disk, DiskError, Keep};
+use conflux::process::Process;
+use conflux::{Container, Node, NodeBuilder, OpenError, Retention};
+use tokio::time::{Instant, sleep};
+
+use crate::base::names::name;
+use crate::check::{opening_ended, stopped};
+use crate::cluster::World;
+use crate::cluster::disk::WatchedDisk;
+use crate::cluster::disk_watch::DiskWatch;
+use crate::cluster::slot::{Death, Life, Medium, NextDeath, SlotDisk, Strikes, is_excused};
+use crate::plan::fault::kept;
+use crate::plan::schedule::{SHORT_CHOSEN_ID, SHORT_SESSION};
+use crate::subject::observed::Observed;
+use crate::subject::program::Program;
+use crate::trace::lane::Lane;
+
+impl<C: Container> World<C> {
+    /// Opens the node in a slot, retrying after crashes. Returns `false` if the node fails to open, which is a
+    /// violation unless it has an excuse.
+    pub(crate) async fn open(self: &Arc<Self>, node: usize) -> bool {
+        loop {
+            self.count_losses(node);
+            let (life, builder, opening) = self.prepare(node);
+            let opened = life.process.spawn(builder.open()).await;
+            // Cancel any crash that was scheduled for startup.
+            self.spare(node, &life);
+            match opened {
+                Ok(Ok(opened)) if life.process.is_dead() => {
+                    drop(opened);
+                    self.say(Lane::Node(node), format_args!("dies as it has opened"));
+                    self.count("died as it opened");
+                }
+                Ok(Ok(opened)) => {
+                    let index = opened.state().index().0;
+                    self.say(Lane::Node(node), format_args!("is open (opening {opening}), at {index}"));
+                    let mut known = self.known();
+                    let slot = &mut known.slots[node];
+                    (slot.node, slot.opening, slot.busy, slot.index) = (Some(opened), opening, false, index);
+                    return true;
+                }
+                // The previous process is still shutting down.
+                Ok(Err(OpenError::Disk(DiskError::InUse { .. }) | OpenError::Channel(_))) => {}
+                Ok(Err(_)) | Err(_) if life.process.is_dead() => {
+                    self.say(Lane::Node(node), format_args!("dies as it opens"));
+                    self.count("died as it opened");
+                }
+                Ok(Err(error)) if self.known().is_left_behind(node, &error.to_string()) => {
+                    self.say(Lane::Node(node), format_args!("needs the new program: {error}"));
+                    self.count("old program refused");
+                    self.known().bring_up_to_date(node);
+                }
+                Ok(Err(error)) => {
+                    self.say(Lane::Node(node), format_args!("does not open: {error}"));
+                    if !is_excused(&self.known().slots[node].excuses, &error.to_string()) {
+                        self.note(stopped(name(node), &error.to_string()));
+                    }
+                    return false;
+                }
+                Err(error) => {
+                    self.note(opening_ended(name(node), &error.to_string()));
+                    return false;
+                }
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Cancels a node's scheduled crash and disk faults.
+    pub(crate) fn spare(&self, node: usize, life: &Life) {
+        life.process.spare();
+        if let Medium::Files(files, _) = &self.known().slots[node].disk.medium {
+            files.heal();
+        }
+    }
+
+    fn prepare(self: &Arc<Self>, node: usize) -> (Life, NodeBuilder<Observed<C>>, u64) {
+        let (disk, opening, clock_ms, version_ahead, next_death) = {
+            let mut known = self.known();
+            known.openings += 1;
+            let opening = known.openings;
+            let slot = &mut known.slots[node];
+            (slot.disk.clone(), opening, slot.clock_ms.clone(), slot.version_ahead, slot.next_death.take())
+        };
+        let death = Arc::new(Death { keep: Mutex::new(Keep::Everything), by_disk: AtomicBool::new(false) });
+        let process = Arc::new(Process::new({
+            let (death, channel, medium) = (death.clone(), self.channel.clone(), disk.medium.clone());
+            move || {
+                channel.detach(name(node));
+                if let Medium::Files(files, _) = &medium
+                    && !death.by_disk.load(Ordering::Relaxed)
+                {
+                    files.crash(*death.keep.lock().unwrap_or_else(PoisonError::into_inner));
+                }
+            }
+        }));
+        if let Medium::Files(files, _) = &disk.medium {
+            // The process owns the files, so a strong reference would form a cycle.
+            let (process, death) = (Arc::downgrade(&process), death.clone());
+            files.at_crash(move || {
+                death.by_disk.store(true, Ordering::Relaxed);
+                if let Some(process) = process.upgrade() {
+                    process.kill();
+                }
+            });
+        }
+        if let Some(NextDeath { at, nth, keep }) = next_death {
+            self.say(Lane::Node(node), format_args!("is to die as it opens, and its disk keeps {}", kept(keep)));
+            *death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
+            match (at, &disk.medium) {
+                (Strikes::AtDisk, Medium::Files(files, _)) => files.crash_at(1 + nth, keep),
+                _ => process.kill_after(nth),
+            }
+        }
+        let program = self.known().slots[node].program;
+        self.known().history.editions.started(name(node), program.runs());
+        let life = Life { process, death, program };
+        self.known().slots[node].life = Some(life.clone());
+        let builder = self.builder(node, &disk, opening, clock_ms, version_ahead);
+        (life, builder, opening)
+    }
+
+    fn builder(
+        self: &Arc<Self>,
+        node: usize,
+        disk: &SlotDisk,
+        opening: u64,
+        clock_ms: Arc<AtomicI64>,
+        version_ahead: u32,
+    ) -> NodeBuilder<Observed<C>> {
+        let settings = &self.schedule.settings;
+        // This already succeeded once, for the history.
+        let inner = self.subject.make().expect("the container could be made once");
+        // A node of a different version takes no part in upgrades.
+        let program = if version_ahead == 0 { self.known().slots[node].program } else { Program::Fixed };
+        let plain = Observed::plain(inner, self.decided.clone(), program);
+        // Both settings must give the same results.
+        let copies_at_once = opening % 2 == 1;
+        let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, ..plain };
+        let inner: Arc<dyn Disk> = match &disk.medium {
+            Medium::Memory(disk) => Arc::new(disk.clone()),
+            Medium::Files(_, disk) => Arc::new(disk.clone()),
+        };
+        let watch = Arc::new(DiskWatch { world: Arc::downgrade(self), node, disk: disk.number, opening });
+        let begun = Instant::now();
+        let begun_ms = self.trace.now() / 1000;
+        let mut builder = Node::builder(container, name(node))
+            .channel(self.channel.clone())
+            .disk(WatchedDisk { inner, watch })
+            .seed(self.random(2_000_000 + opening).next_u64())
+            .wall_clock(move || {
+                let ahead = clock_ms.load(Ordering::Relaxed);
+                (1_800_000_000_000 + begun_ms + begun.elapsed().as_millis() as u64).saturating_add_signed(ahead)
+            })
+            .election_timeout(
+                Duration::from_millis(settings.election_ms.0),
+                Duration::from_millis(settings.election_ms.1),
+            )
+            .heartbeat_interval(Duration::from_millis(settings.heartbeat_ms))
+            .default_deadline(settings.deadline())
+            .in_flight_max(settings.in_flight_max)
+            .compaction(settings.compaction.0, settings.compaction.1)
+            .history(settings.history)
+            .digest_every(settings.digest_every);
+        if self.starts_low() {
+            builder = builder.lowest_format_level();
+        }
+        if settings.short_sessions {
+            let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);
+            builder = builder.retention(Retention { session, chosen_id, ..Retention::default() });
+        }
+        // With only a cluster size, fewer than three nodes would not wait for each other.
+        match settings.named || settings.nodes < 3 {
+            true => builder.founders((0..settings.nodes).map(name)),
+            false => builder.cluster_size(settings.nodes),
+        }
+    }
+}

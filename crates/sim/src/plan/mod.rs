@@ -1,0 +1,4 @@
+//! The settings and faults that a seed determines.
+
+pub(crate) mod fault;
+pub(crate) mod schedule;

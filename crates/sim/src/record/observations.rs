@@ -1,0 +1,127 @@
+//! Records of what callers and subscribers observed.
+
+use std::fmt;
+
+use conflux::{Container, Done, PerformError, Performed, RequestId};
+
+use crate::subject::observed::{Observed, Tagged, Trail};
+
+/// One attempt to perform a call.
+pub(crate) struct Try {
+    /// Identifies the call within the run. All attempts of a call share it.
+    pub(crate) tag: u64,
+    pub(crate) node: usize,
+    /// Which opening (start) of the node was used, numbered across all nodes.
+    pub(crate) opening: u64,
+    pub(crate) chosen: Option<String>,
+    /// When the attempt was started and answered, in microseconds.
+    pub(crate) began: u64,
+    pub(crate) answered: Option<u64>,
+    /// Everything reported about the attempt: its answer and the results of later queries.
+    pub(crate) claims: Vec<Claim>,
+}
+
+/// The actual or reported outcome of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fate {
+    Action,
+    Nothing,
+    Rejected,
+    Failed,
+}
+
+/// An answer that a caller received about a call.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Claim {
+    /// The call was decided. `index` is that of its action, or of the state it was decided on.
+    Decided { fate: Fate, index: u64, tag: Option<u64> },
+    /// The call will never take effect.
+    NeverProposed { reason: String },
+    /// The outcome is not known yet.
+    Unknown { id: RequestId },
+    /// Committed, and not visible on its node yet.
+    NotVisible { id: RequestId, index: u64 },
+    /// The request id was used for a different call.
+    Conflict,
+    /// The node was closed. If there is an id, the call may already have been sent.
+    Closed { id: Option<RequestId> },
+}
+
+impl Claim {
+    pub(crate) fn of<C: Container>(performed: &Performed<Observed<C>>) -> Claim {
+        let decided = |fate, index: &conflux::Index, tag| Claim::Decided { fate, index: index.0, tag };
+        let tag = |tagged: &Tagged<_>| Some(tagged.tag);
+        match performed {
+            Ok(Done { index, action: Some(action) }) => decided(Fate::Action, index, Some(action.tag)),
+            Ok(Done { index, action: None }) => decided(Fate::Nothing, index, None),
+            Err(PerformError::Rejected { rejection, index }) => decided(Fate::Rejected, index, tag(rejection)),
+            Err(PerformError::Failed { index, .. }) => decided(Fate::Failed, index, None),
+            Err(PerformError::NeverProposed { reason }) => Claim::NeverProposed { reason: reason.clone() },
+            Err(PerformError::Unknown { request_id }) => Claim::Unknown { id: request_id.clone() },
+            Err(PerformError::NotVisible { request_id, index }) => {
+                Claim::NotVisible { id: request_id.clone(), index: index.0 }
+            }
+            Err(PerformError::Conflict { .. }) => Claim::Conflict,
+            Err(PerformError::Closed { request_id }) => Claim::Closed { id: request_id.clone() },
+        }
+    }
+
+    /// Returns the index of the call's action, or of the state it was decided on.
+    pub(crate) fn index(&self) -> Option<u64> {
+        match self {
+            Claim::Decided { index, .. } | Claim::NotVisible { index, .. } => Some(*index),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Claim::Decided { fate: Fate::Action, .. } => "answer: done",
+            Claim::Decided { fate: Fate::Nothing, .. } => "answer: nothing to do",
+            Claim::Decided { fate: Fate::Rejected, .. } => "answer: rejected",
+            Claim::Decided { fate: Fate::Failed, .. } => "answer: failed",
+            Claim::NeverProposed { .. } => "answer: never proposed",
+            Claim::Unknown { .. } => "answer: unknown",
+            Claim::NotVisible { .. } => "answer: not visible",
+            Claim::Conflict => "answer: conflict",
+            Claim::Closed { .. } => "answer: closed",
+        }
+    }
+
+    /// Returns the id with which to query the outcome, if the outcome is still open.
+    pub(crate) fn question(&self) -> Option<RequestId> {
+        match self {
+            Claim::Unknown { id } | Claim::NotVisible { id, .. } | Claim::Closed { id: Some(id) } => Some(id.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.kind())?;
+        match self {
+            Claim::Unknown { id } | Claim::Closed { id: Some(id) } => write!(f, ", {id}"),
+            Claim::NeverProposed { reason } => write!(f, ", {reason}"),
+            _ => self.index().map_or(Ok(()), |index| write!(f, " at {index}")),
+        }
+    }
+}
+
+/// One subscriber, across the nodes it listened to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Listener {
+    /// The last index that the subscriber received.
+    pub(crate) last: Option<u64>,
+}
+
+/// An event that a subscriber observes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Heard {
+    /// The subscription started after this index.
+    Began { after: u64 },
+    /// An action, and the state that it led to.
+    Change { previous: u64, index: u64, tag: u64, state: Trail },
+    /// A state that replaces missed actions.
+    Reset { index: u64, state: Trail },
+}

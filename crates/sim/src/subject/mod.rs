@@ -1,0 +1,78 @@
+//! The subject of a simulation: a container and the calls made to it.
+
+pub(crate) mod observed;
+pub(crate) mod program;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use conflux::container::sampled;
+use conflux::panics::caught;
+use conflux::{Container, Failure, Random};
+
+use crate::base::violation::{Promise, Wrong};
+use crate::subject::program::Program;
+
+type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
+type Fatal = Arc<dyn Fn(&Failure) -> bool + Send + Sync>;
+type Draw<C> = Arc<dyn Fn(&mut Random) -> <C as Container>::Method + Send + Sync>;
+
+/// A container factory and a call generator.
+pub(crate) struct Subject<C: Container> {
+    make: Make<C>,
+    /// Generates calls. If `None`, the container's own samples are used.
+    pub(crate) draw: Option<Draw<C>>,
+    /// Selects the call failures that end a run.
+    pub(crate) fatal: Option<Fatal>,
+    /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
+    pub(crate) has_upgrades: bool,
+    /// Set to stop the simulation early.
+    pub(crate) stopped: Arc<AtomicBool>,
+}
+
+impl<C: Container> Clone for Subject<C> {
+    fn clone(&self) -> Self {
+        Subject {
+            make: self.make.clone(),
+            draw: self.draw.clone(),
+            fatal: self.fatal.clone(),
+            has_upgrades: self.has_upgrades,
+            stopped: self.stopped.clone(),
+        }
+    }
+}
+
+impl<C: Container> Subject<C> {
+    /// `make` is called for each node, and each time it is opened.
+    pub(crate) fn new(make: impl Fn() -> Result<Arc<C>, String> + Send + Sync + 'static) -> Self {
+        Subject { make: Arc::new(make), draw: None, fatal: None, has_upgrades: false, stopped: Arc::default() }
+    }
+
+    /// The program that founds the cluster in the run of a seed.
+    pub(crate) fn founded_by(&self, seed: u64) -> Program {
+        if self.has_upgrades { Program::of_seed(seed) } else { Program::Fixed }
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_fatal(&self, failure: &Failure) -> bool {
+        self.fatal.as_ref().is_some_and(|fatal| fatal(failure))
+    }
+
+    pub(crate) fn make(&self) -> Result<Arc<C>, String> {
+        (self.make)()
+    }
+
+    /// Generates a call. Returns `None` if there is nothing to call this time.
+    pub(crate) fn call(&self, container: &C, random: &mut Random) -> Result<Option<C::Method>, Wrong> {
+        let broken = |error: String| Wrong::new(Promise::Samples, error);
+        match &self.draw {
+            Some(draw) => {
+                caught("drawing a call", || draw(random)).map(Some).map_err(|failure| broken(failure.to_string()))
+            }
+            None => sampled(container, random).map_err(broken),
+        }
+    }
+}

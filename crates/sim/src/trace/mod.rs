@@ -1,0 +1,182 @@
+//! The trace of a run. Events are hashed in order. The last ones are always kept, and all of them on request.
+
+pub(crate) mod counters;
+pub(crate) mod lane;
+pub(crate) mod perfetto;
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::Write;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use conflux::channel::Fate;
+use tokio::time::Instant;
+
+use crate::subject::observed::fnv;
+use crate::trace::lane::Lane;
+use crate::trace::perfetto::{Arrow, View};
+
+/// The number of lines kept for a failure report, separately for messages and for other events.
+const TAIL: usize = 40;
+
+pub(crate) struct Trace {
+    begun: Instant,
+    told: Mutex<TraceBuffer>,
+}
+
+struct TraceBuffer {
+    hash: u64,
+    /// How many lines so far.
+    said: u64,
+    /// The last lines with their numbers: first other events, then the far more frequent messages.
+    tails: [VecDeque<(u64, String)>; 2],
+    /// The full trace for a viewer, if requested.
+    view: Option<View>,
+    print: bool,
+}
+
+thread_local! {
+    /// The trace of this thread's current run.
+    static RUNNING: RefCell<Weak<Trace>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Adds log output from a node or container to the trace of this thread's current run, if that trace is printed or
+/// kept. The text is not hashed, so logging cannot change a run's hash.
+pub fn log(text: &str) {
+    let running = RUNNING.with_borrow(Weak::upgrade);
+    if let Some(trace) = running {
+        trace.put(Lane::Log, text, false);
+    }
+}
+
+impl Trace {
+    /// Directs this thread's [log output](log) to this trace.
+    pub(crate) fn listen(self: &Arc<Self>) {
+        RUNNING.set(Arc::downgrade(self));
+    }
+
+    /// If `view` is set, all events are kept for [`view`](Self::view).
+    pub(crate) fn new(view: bool, print: bool) -> Self {
+        let told =
+            TraceBuffer { hash: fnv(&[]), said: 0, tails: Default::default(), view: view.then(View::default), print };
+        Trace { begun: Instant::now(), told: Mutex::new(told) }
+    }
+
+    /// Simulated microseconds since the run began.
+    pub(crate) fn now(&self) -> u64 {
+        self.begun.elapsed().as_micros() as u64
+    }
+
+    pub(crate) fn say(&self, lane: Lane, what: fmt::Arguments<'_>) {
+        self.put(lane, &what.to_string(), true);
+    }
+
+    /// Traces the start of a perform. A viewer shows an arrow from here to its answer.
+    pub(crate) fn say_begun(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
+        self.say(Lane::Node(node), what);
+        if let Some(view) = &mut self.lock().view {
+            view.begin(Arrow::Perform(perform));
+        }
+    }
+
+    /// Traces the answer to a perform.
+    pub(crate) fn say_answered(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
+        self.say(Lane::Node(node), what);
+        if let Some(view) = &mut self.lock().view {
+            view.end(&Arrow::Perform(perform));
+        }
+    }
+
+    /// Traces what happens to a message. A viewer shows it in the lanes of its sender and receiver.
+    pub(crate) fn message(&self, (from, to): (usize, usize), frame: &Bytes, what: &str, fate: Fate) {
+        let (sender, receiver) = (Lane::Node(from), Lane::Node(to));
+        let becomes = match fate {
+            Fate::Delivered => "is there",
+            Fate::UnderWay => "is under way",
+            Fate::Lost => "is lost",
+            Fate::Arrived => "arrives",
+            _ => "finds nobody",
+        };
+        self.say(Lane::Network, format_args!("{} to {}: {what}, {becomes}", sender.name(), receiver.name()));
+        let now = self.now();
+        let mut told = self.lock();
+        let Some(view) = &mut told.view else { return };
+        let arrow = Arrow::Message(from, to, frame.as_ptr() as usize);
+        if fate.is_sending() {
+            let lost = if fate == Fate::Lost { ", lost" } else { "" };
+            view.put(sender, now, format!("to {}: {what}{lost}", receiver.name()));
+            view.begin(arrow.clone());
+        }
+        if matches!(fate, Fate::Delivered | Fate::Arrived) {
+            view.put(receiver, now, format!("from {}: {what}", sender.name()));
+            view.end(&arrow);
+        }
+    }
+
+    fn put(&self, lane: Lane, what: &str, counts: bool) {
+        let now = self.now();
+        let line = format!("{:>9.3} {:>9}  {what}", now as f64 / 1e6, lane.name());
+        let mut told = self.lock();
+        if counts {
+            told.hash = (told.hash ^ fnv(line.as_bytes())).wrapping_mul(0x0000_0100_0000_01b3);
+        }
+        if told.print {
+            // The reader may have closed the pipe.
+            let _ = writeln!(std::io::stdout().lock(), "{line}");
+        }
+        if lane != Lane::Network
+            && let Some(view) = &mut told.view
+        {
+            view.put(lane, now, what.to_owned());
+        }
+        if !counts {
+            return;
+        }
+        told.said += 1;
+        let number = told.said;
+        let tail = &mut told.tails[usize::from(lane == Lane::Network)];
+        if tail.len() == TAIL {
+            tail.pop_front();
+        }
+        tail.push_back((number, line));
+    }
+
+    /// Starts a span for a viewer, identified by `key`.
+    pub(crate) fn begin_span(&self, key: u64, name: &'static str, what: fmt::Arguments<'_>) {
+        let now = self.now();
+        if let Some(view) = &mut self.lock().view {
+            view.begin_span(key, name, now, what.to_string());
+        }
+    }
+
+    /// Ends the span with this key, if there is one.
+    pub(crate) fn end_span(&self, key: u64) {
+        let now = self.now();
+        if let Some(view) = &mut self.lock().view {
+            view.end_span(key, now);
+        }
+    }
+
+    pub(crate) fn hash(&self) -> u64 {
+        self.lock().hash
+    }
+
+    pub(crate) fn tail(&self) -> Vec<String> {
+        let told = self.lock();
+        let mut lines: Vec<&(u64, String)> = told.tails.iter().flatten().collect();
+        lines.sort_unstable();
+        lines.into_iter().map(|(_, line)| line.clone()).collect()
+    }
+
+    /// Takes the full trace and formats it for a viewer. Returns `None` if it was not kept.
+    pub(crate) fn view(&self, title: &str) -> Option<String> {
+        let view = self.lock().view.take()?;
+        Some(view.text(title))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, TraceBuffer> {
+        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
