@@ -84,7 +84,7 @@ fn the_state_goes_on_in_the_edited_code() {
     for part in [
         "app.js was edited and reloaded; continuing with the state at index 3\n",
         "new methods: tag\n",
-        "gone: clear\n",
+        "removed methods: clear\n",
     ] {
         assert!(said.contains(part), "{part:?} is not in\n{said}");
     }

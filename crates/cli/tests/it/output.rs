@@ -35,7 +35,7 @@ fn a_closed_output_ends_it_quietly_and_a_full_one_is_told() {
 
 #[test]
 fn no_input_is_read_without_bound() {
-    conflux(&["dev", "/dev/zero"], "").refused_with(&["/dev/zero", "bytes"]);
+    conflux(&["dev", "/dev/zero"], "").refused_with(&["/dev/zero", "must be a regular file"]);
     conflux(&["check", &container("words.js"), "/dev/zero"], "")
         .ended_with(1)
         .prints(&["the input is not a list of lines"]);

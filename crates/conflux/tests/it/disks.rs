@@ -109,7 +109,7 @@ async fn is_found_out(cluster: &mut Cluster, mut nodes: Vec<Node<Numbers>>, old:
     let stopped = tokio::time::timeout(Duration::from_secs(10), watch.find(|status| status.stopped.clone())).await;
     let stopped = stopped.unwrap_or_else(|_| panic!("{:?}", old.status())).expect("it says why");
     assert!(stopped.contains("the data are an older copy of this node's data"), "{stopped}");
-    assert!(stopped.contains("a says: it had acknowledged entry"), "{stopped}");
+    assert!(stopped.contains("a reports: it had acknowledged entry"), "{stopped}");
     old.close().await;
     perform(&nodes[0], 10..15).await;
     let new = cluster.open(2).await;

@@ -201,5 +201,5 @@ fn what_a_container_leaves_of_its_state_is_damage() {
     let (before, digest) = saved.split_at(saved.len() - 16);
     let longer = [before, &[0], digest].concat();
     let error = Store::restore(Arc::new(Engine), &longer).err().expect("a byte is left").to_string();
-    assert!(error.contains("bytes that follow the state of a snapshot holds 1"), "{error}");
+    assert!(error.contains("bytes that follow the state of a snapshot: 1"), "{error}");
 }
