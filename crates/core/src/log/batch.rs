@@ -250,12 +250,11 @@ impl<C: Container> Batch<C> {
         let room = count.min(RECORDS_AT_ONCE);
         let (mut records, mut actions) = (Vec::with_capacity(room), Together::with_capacity(room));
         let mut last = None;
-        for left in (0..count).rev() {
-            let record = Record::decode(&mut reader, &mut last, &mut actions)?;
-            if record.addendum().is_some() != (left == 0 && bytes[0] == WITH_ADDENDUM) {
-                return Err(CodecError::invalid("a batch", "its addendum is missing or misplaced").into());
-            }
-            records.push(record);
+        for _ in 0..count {
+            records.push(Record::decode(&mut reader, &mut last, &mut actions)?);
+        }
+        if records.last().and_then(Record::addendum).is_some() != (bytes[0] == WITH_ADDENDUM) {
+            return Err(CodecError::invalid("a batch", "its addendum is missing or misplaced").into());
         }
         actions.end();
         reader.end()?;
@@ -300,6 +299,14 @@ impl<C: Container> Batch<C> {
 
 /// The maximum number of records for which decoding preallocates.
 const RECORDS_AT_ONCE: usize = 4096;
+
+/// Decodes an addendum, which must be the last record of its batch.
+#[cold]
+fn last_addendum(reader: &mut Reader<'_>) -> Result<Roster, CodecError> {
+    let addendum = Addendum::decode(reader)?;
+    reader.clone().end()?;
+    Ok(Roster::of_addendum(addendum))
+}
 
 fn decode_header(reader: &mut Reader<'_>) -> Result<Header, CodecError> {
     match reader.u8("the layout of a batch")? {
@@ -422,7 +429,7 @@ impl<C: Container> Record<C> {
             SWEEP => Record::Sweep { sessions_before: elapsed(reader)?, ids_before: elapsed(reader)? },
             ROSTER => Record::Roster(Roster::decode(reader)?),
             UPGRADE => Record::Roster(Roster::of_upgrade(Upgrade::decode(reader)?)),
-            ADDENDUM => Record::Roster(Roster::of_addendum(Addendum::decode(reader)?)),
+            ADDENDUM => Record::Roster(last_addendum(reader)?),
             kind @ (CALL | NEXT) => {
                 let position = match last.filter(|_| kind == NEXT).and_then(Position::next) {
                     Some(next) => next,

@@ -55,6 +55,17 @@ fn a_higher_level_is_refused_with_the_next_step() {
 }
 
 #[test]
+fn an_addendum_must_be_the_last_record_of_its_layout() {
+    let mut batch = keyed(&opened(Board), 0, 0, vec![call(1, 1, None, Method::Claim(1))]);
+    let mut bytes = batch.encode().expect("it is written");
+    assert!(Batch::<Board>::decode(&bytes).is_ok());
+    bytes[0] -= 1;
+    assert!(Batch::<Board>::decode(&bytes).is_err(), "the earlier layout has no addendum");
+    batch.records.reverse();
+    assert!(Batch::<Board>::decode(&batch.encode().expect("it is written")).is_err());
+}
+
+#[test]
 fn large_outcomes_are_dropped_and_their_calls_do_not_run_again() {
     let mut store = recorder().for_new_cluster();
     for number in 1..=40 {
