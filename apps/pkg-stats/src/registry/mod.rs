@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::http::{Response, StatusCode, header};
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
@@ -165,9 +165,7 @@ impl Registry {
         }
         // The search leaves out deprecated and new packages. Not every registry has this list.
         let path = format!("-/user/{}/package", utf8_percent_encode(name, PLAIN));
-        if let Ok((Fetched::Found(owned), _)) =
-            self.ask::<BTreeMap<String, IgnoredAny>>(&self.search, &path, None).await
-        {
+        if let Ok((Fetched::Found(owned), _)) = self.ask::<BTreeMap<String, String>>(&self.search, &path, None).await {
             let others = owned.into_keys().filter(|name| is_name(name) && !names.contains(name));
             let room = (search::USER_MAX as usize).saturating_sub(all.packages.len());
             all.packages.extend(others.take(room).map(|name| Summary { name, ..Summary::default() }));
