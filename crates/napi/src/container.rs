@@ -225,7 +225,7 @@ impl Container for JsContainer {
     }
 
     fn sample(&self, _: &mut Random) -> Result<Option<Method>, String> {
-        Err("calls cannot be generated for a container in an application".into())
+        Err("random calls cannot be generated for a container that runs inside Node".into())
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<JsState, PayloadError> {

@@ -17,7 +17,7 @@ const CONSOLE: &str = "conflux_script::console";
 /// Findings of the development check are reported separately, once instead of once per node.
 const CHECK: &str = "conflux_script::check";
 
-/// Only the log of a server shows these. Other commands report upgrades themselves.
+/// The log target of upgrades. Only a server's log shows them; other commands report upgrades themselves.
 const UPGRADES: &str = "conflux::upgrades";
 
 /// Targets of notices that also appear in the node's status.

@@ -377,7 +377,7 @@ pub enum DiskError {
 
 fn advice_on_place(what: &str) -> &'static str {
     if what == ON_ANOTHER_MACHINE {
-        ". If a container gets a different /etc/machine-id at each start, set the machine's name with `machine`"
+        ". If /etc/machine-id changes at each start, as under Docker, set the machine's name with `machine`"
     } else {
         ""
     }

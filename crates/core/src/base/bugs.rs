@@ -30,7 +30,7 @@ pub enum Bug {
     /// A truncation removes one more entry from the disk than from the log, so the next append leaves a gap (3; log
     /// matching).
     HoleAfterTruncate,
-    /// Resent entries that a follower already has truncate the log after them (3; leader completeness).
+    /// A follower that receives entries again truncates its log after them (3; leader completeness).
     StaleAppendTruncates,
     /// Corruption in durable data is mistaken for a torn tail and truncated (3).
     DamageTakenForTear,

@@ -69,8 +69,8 @@ impl<C: Container> Outcome<C> {
         Outcome::Failed { index: Index(0), failure: FORGOTTEN.clone() }
     }
 
-    /// Returns whether this is a placeholder for the dropped outcome of a repeated call. That call either took effect
-    /// or never will.
+    /// Returns whether this is the placeholder for a retried call whose outcome is no longer stored. The call either
+    /// has taken effect or never will.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
         matches!(self, Outcome::Failed { index: Index(0), failure } if *failure == *FORGOTTEN)

@@ -137,9 +137,8 @@ impl<C: Container> Store<C> {
         Self::restore_by(container, bytes, Code::Same)
     }
 
-    /// Like `restore`, for a snapshot that other code may have saved. With `Code::Changed` the digest is not compared,
-    /// because the same state has a different digest in a different shape. The caller must then ensure the integrity of
-    /// the bytes.
+    /// Like `restore`, for a snapshot that another version of the container may have saved. `Code::Changed` skips the
+    /// digest check, because changing the state's type changes its digest. The caller must then verify the bytes.
     ///
     /// # Errors
     /// Fails if the bytes are damaged, have another layout, or contain values that this container cannot decode.

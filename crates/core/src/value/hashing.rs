@@ -15,7 +15,7 @@ pub(crate) struct HashingWriter<'a> {
     output: &'a mut dyn Write,
     outline: Outline,
     buffer: Vec<u8>,
-    /// The original error, which serde's error would obscure.
+    /// The first error from hashing or writing. It is kept here because serde wraps it in its own error type.
     failed: Option<PayloadError>,
 }
 

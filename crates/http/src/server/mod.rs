@@ -158,7 +158,8 @@ pub async fn serve(
     Ok(())
 }
 
-/// Returns the routes for connections beyond the limit. `/healthz` passes, or a healthy node would be restarted. `/readyz` does not.
+/// Returns the routes for connections beyond the limit. `/healthz` and `/metrics` pass, so that a healthy node is not
+/// restarted and can be watched. `/readyz` does not.
 fn refusing(router: Router, message: String) -> Router {
     Router::new().fallback(move |request: Request<Body>| {
         let (mut router, message) = (router.clone(), message.clone());

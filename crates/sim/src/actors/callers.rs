@@ -101,7 +101,7 @@ struct Call<C: Container> {
     chosen: Option<String>,
     /// When the request id was first used.
     first: Instant,
-    /// The cluster time before the first attempt, if the caller states it. Such a call may be retried at any time.
+    /// The cluster time before the first attempt, if the caller sends it. If set, `RETRY_MAX` does not apply.
     first_try: Option<ClusterTime>,
     random: Random,
 }

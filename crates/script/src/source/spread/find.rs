@@ -390,7 +390,7 @@ impl Finder<'_> {
 }
 
 impl Item<'_> {
-    /// Returns whether the item's key cannot be an object, and can be set by assignment.
+    /// Returns whether the item's key is a literal name or number, so that `object[key] = value` can set it.
     fn has_plain_key(&self, text: &str) -> bool {
         match self {
             Item::Spread(_) => false,
