@@ -61,7 +61,7 @@ fn an_addendum_must_be_the_last_record_of_its_layout() {
     assert!(Batch::<Board>::decode(&bytes).is_ok());
     bytes[0] -= 1;
     assert!(Batch::<Board>::decode(&bytes).is_err(), "the earlier layout has no addendum");
-    batch.records.reverse();
+    batch.records = batch.records.iter().rev().cloned().collect::<Vec<_>>().into();
     assert!(Batch::<Board>::decode(&batch.encode().expect("it is written")).is_err());
 }
 
