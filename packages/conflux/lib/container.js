@@ -98,6 +98,12 @@ function freezeAll(value) {
   Object.freeze(value)
 }
 
+/** @param {string} origin @param {number} index @param {Batch} batch @param {number} nth */
+function reducerContext(origin, index, { time, elapsed, seed }, nth) {
+  const { random, uuid } = randomOf(seed, nth, REDUCE)
+  return { index, time, elapsed, origin, random, uuid }
+}
+
 /** Why a reducer did not lead to a state. */
 class Broken extends Error {}
 
@@ -212,13 +218,13 @@ class Container {
   }
 
   /** @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth */
-  #judged(state, origin, [name, ...args], index, { time, elapsed, seed }, nth) {
+  #judged(state, origin, call, index, batch, nth) {
+    const name = call[0]
     const method = this.#methods.get(name)
     if (method === undefined) return failed(`${name} is not a registered method`)
     let said
     try {
-      const { random, uuid } = randomOf(seed, nth, DECIDE)
-      said = this.#call(method, state, args, { time, elapsed, index, origin, random, uuid, reject })
+      said = this.#call(method, state, origin, call.slice(1), index, batch, nth)
     } catch (error) {
       return this.#refused(name, error)
     }
@@ -241,11 +247,17 @@ class Container {
     return failed(`${name} returned an action of ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
   }
 
-  /** @param {Function} method @param {any} state @param {any[]} args @param {object} world */
-  #call(method, state, args, world) {
-    if (this.#withContext) return method({ state, ...world }, ...args)
+  /**
+   * Calls a method. The contexts are written out, because spreading an object costs more than a typical method.
+   *
+   * @param {Function} method @param {any} state @param {string} origin @param {any[]} args @param {number} index @param {Batch} batch
+   * @param {number} nth
+   */
+  #call(method, state, origin, args, index, { time, elapsed, seed }, nth) {
+    const { random, uuid } = randomOf(seed, nth, DECIDE)
+    if (this.#withContext) return method({ state, time, elapsed, index, origin, random, uuid, reject }, ...args)
     const getState = () => state
-    return method.apply({ getProvisionalState: getState, getState, ...world }, args)
+    return method.apply({ getProvisionalState: getState, getState, time, elapsed, index, origin, random, uuid, reject }, args)
   }
 
   /**
@@ -253,11 +265,11 @@ class Container {
    *
    * @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  stateAfterMethod(state, origin, [name, ...args], index, { time, elapsed, seed }, nth) {
+  stateAfterMethod(state, origin, [name, ...args], index, batch, nth) {
     const method = /** @type {Function} */ (this.#methods.get(name))
     try {
       return reduced(state, (draft) => {
-        this.#call(method, draft, args, { time, elapsed, index, origin, ...randomOf(seed, nth, DECIDE), reject })
+        this.#call(method, draft, origin, args, index, batch, nth)
         return draft
       })
     } catch {
@@ -290,15 +302,11 @@ class Container {
    * @param {any} state @param {any} action @param {string} origin @param {number} index @param {Batch} batch @param {number} nth
    * @param {boolean} isLegacy
    */
-  next(state, action, origin, index, { time, elapsed, seed }, nth, isLegacy) {
-    const context = () => {
-      const { random, uuid } = randomOf(seed, nth, REDUCE)
-      return { index, time, elapsed, origin, random, uuid }
-    }
+  next(state, action, origin, index, batch, nth, isLegacy) {
     try {
-      if (isLegacy) return this.#legacyNext(state, action, context())
+      if (isLegacy) return this.#legacyNext(state, action, reducerContext(origin, index, batch, nth))
       if (isObject(action)) freezeAll(action)
-      return reduced(state, (draft) => this.#reduce(draft, action, context()), DRAFT_OPTIONS)
+      return reduced(state, (draft) => this.#reduce(draft, action, reducerContext(origin, index, batch, nth)), DRAFT_OPTIONS)
     } catch (error) {
       throw broken('reduce', error)
     }

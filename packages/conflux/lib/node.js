@@ -104,7 +104,7 @@ class ConfluxNode {
     const last = isFunction(callback) ? callback : isFunction(options) ? options : isFunction(args) ? args : undefined
     const promise = new Promise((resolve, reject) => {
       const given = typeof options === 'object' ? options ?? {} : { timeout: options }
-      checkNames('perform', given, ['timeout', 'requestId'])
+      if (given === options) checkNames('perform', given, ['timeout', 'requestId'])
       const call = this.#describedCall(name, typeof args === 'function' ? [] : args ?? [], given)
       if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', 'the node is closed')
       this.#lastCall = (this.#lastCall % TIMEOUT_MS_MAX) + 1
