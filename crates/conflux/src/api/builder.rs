@@ -14,9 +14,9 @@ use crate::channel::{Channel, ChannelError};
 use crate::disk::{Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
-use crate::node::core::Options;
+use crate::node::discovery::peers::Founders;
+use crate::node::handle::Options;
 use crate::node::instance::Instance;
-use crate::node::membership::peers::Founders;
 use crate::raft::{Compaction, DiskImage, Unfit};
 use crate::stop::Stop;
 

@@ -26,7 +26,8 @@ use crate::calls::outcome::{Done, Forgotten, Heard, PerformError, Performed, Pre
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
-use crate::node::membership::reconfigure::{MemberError, MemberStatus};
+use crate::node::leader_requests::MemberError;
+use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::replica::subscription::Next;

@@ -20,7 +20,8 @@ use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::{Status, StatusWatch};
 use crate::node::instance::Instance;
-use crate::node::membership::reconfigure::{MemberError, MemberStatus};
+use crate::node::leader_requests::MemberError;
+use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::read::ReadError;
 use crate::replica::local::Local;
 use crate::replica::subscription::{Actions, Event, Guard, Subscription};
@@ -137,7 +138,7 @@ impl<C: Container> Node<C> {
         {
             return Ok(PastOutcome::Decided(answer(outcome, || id.clone())));
         }
-        self.core().read_barrier(self.deadline()).await?;
+        self.core().reader.read_barrier(self.deadline()).await?;
         let store = self.handle.instance.local.store();
         let found: Found<C> = match id {
             RequestId::Call(session, number) => store.sessions().find(session, *number),
@@ -162,7 +163,7 @@ impl<C: Container> Node<C> {
     /// leaders. These actions may never be committed.
     #[must_use]
     pub fn provisional_state(&self) -> Snapshot<C::State> {
-        let uncommitted = self.core().engine.uncommitted();
+        let uncommitted = self.core().node.engine.uncommitted();
         let store = self.handle.instance.local.ahead(&uncommitted);
         Snapshot::new(store.state().clone(), store.index())
     }
@@ -172,7 +173,7 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails if no leader answers before the default deadline.
     pub async fn linearizable_state(&self) -> Result<Snapshot<C::State>, ReadError> {
-        self.core().read_barrier(self.deadline()).await?;
+        self.core().reader.read_barrier(self.deadline()).await?;
         Ok(self.state())
     }
 
@@ -182,7 +183,7 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails if no leader answers before the default deadline.
     pub async fn linearizable_index(&self) -> Result<Index, ReadError> {
-        self.core().read_barrier(self.deadline()).await?;
+        self.core().reader.read_barrier(self.deadline()).await?;
         Ok(self.handle.instance.local.store().index())
     }
 
@@ -220,8 +221,8 @@ impl<C: Container> Node<C> {
         let core = self.core();
         // Read the time before the cluster id. If the node joins in between, the result is too early rather than too
         // late.
-        let elapsed = core.published.news_now().elapsed;
-        ClusterTime::new(core.cluster(), elapsed)
+        let elapsed = core.node.published.news_now().elapsed;
+        ClusterTime::new(core.node.cluster(), elapsed)
     }
 
     /// Returns how long the cluster has served: approximately the [`Context::elapsed`](conflux_core::Context::elapsed)
@@ -231,7 +232,7 @@ impl<C: Container> Node<C> {
     /// is open.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.core().published.clock().read(tokio::time::Instant::now())
+        self.core().node.published.clock().read(tokio::time::Instant::now())
     }
 
     /// Streams the committed state, now and after changes, until the node is closed. Unlike a
@@ -264,7 +265,7 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails, with the reason, unless a leader with a majority answers within `time`.
     pub async fn serves(&self, time: Duration) -> Result<(), ReadError> {
-        self.core().read_barrier(time).await
+        self.core().reader.read_barrier(time).await
     }
 
     /// Returns the node's status.
@@ -289,7 +290,7 @@ impl<C: Container> Node<C> {
     /// Replication progress is available only on the leader.
     #[must_use]
     pub fn members(&self) -> Vec<MemberStatus> {
-        self.core().members()
+        self.core().membership.members()
     }
 
     /// Gives `name` a seat: the node with that name becomes a voter once it has joined and caught up. Waits for that
@@ -321,7 +322,7 @@ impl<C: Container> Node<C> {
     }
 
     async fn change_members(&self, change: RosterChange) -> Result<(), MemberError> {
-        self.core().change_members(change, self.deadline()).await
+        self.core().membership.change_members(change, self.deadline()).await
     }
 
     /// Transfers leadership to the named voter, or to any voter that has caught up. Returns the new leader's name.
@@ -329,7 +330,7 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails if that node cannot lead now, or no other node leads before the default deadline.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<NodeName, MemberError> {
-        self.core().hand_over(to.map(NodeName::from), self.deadline()).await
+        self.core().membership.hand_over(to.map(NodeName::from), self.deadline()).await
     }
 
     /// Returns the actions after `last`, or from now on if it is `None`.
@@ -373,13 +374,13 @@ impl<C: Container> Node<C> {
     /// Returns the node's id.
     #[must_use]
     pub fn id(&self) -> &NodeName {
-        &self.core().me().name
+        &self.core().node.me().name
     }
 
     /// Returns the default deadline of a perform.
     #[must_use]
     pub fn deadline(&self) -> Duration {
-        self.core().options.deadline
+        self.core().node.options.deadline
     }
 
     /// Waits until the node stops by itself, and returns the reason. Closing the node does not resolve this future.
@@ -395,7 +396,7 @@ impl<C: Container> Node<C> {
     /// # }
     /// ```
     pub async fn stopped(&self) -> String {
-        self.core().stopped_by_itself().await
+        self.core().node.stopped_by_itself().await
     }
 
     /// Closes the node. A leader first transfers leadership, if another node can lead. The node then refuses new calls,

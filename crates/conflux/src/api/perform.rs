@@ -126,7 +126,11 @@ impl<C: Container> Perform<C> {
 /// Returns the digest that distinguishes calls with the same request id.
 fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Result<Digest, PayloadError> {
     // Avoid the store lock, which reducers hold. Only a container with two versions has its own fingerprint.
-    if node.core.other.is_none() { method.digest() } else { node.local.container().fingerprint(method) }
+    if node.core.node.program.is_earlier.is_none() {
+        method.digest()
+    } else {
+        node.local.container().fingerprint(method)
+    }
 }
 
 /// Validates a call and queues it.
@@ -146,15 +150,15 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
     };
     // A program with two versions may know calls that its cluster does not. A leader that runs the earlier program
     // would misread them.
-    let has_fingerprint = chosen.is_some() || node.core.other.is_some();
+    let has_fingerprint = chosen.is_some() || node.core.node.program.is_earlier.is_some();
     let call = match has_fingerprint.then(|| fingerprint(&node, &method)).transpose() {
         Ok(call) => call,
         Err(error) => return refuse(format!("the call cannot be sent: {error}")),
     };
     let chosen = chosen.zip(call).map(|(id, call)| Box::new(ChosenId { id, call }));
     // The deadline must pass before the call's session can expire.
-    let longest = node.core.options.retention.session / 4;
-    let deadline = Instant::now() + timeout.unwrap_or(node.core.options.deadline).min(longest);
+    let longest = node.core.node.options.retention.session / 4;
+    let deadline = Instant::now() + timeout.unwrap_or(node.core.node.options.deadline).min(longest);
     let id = chosen.as_ref().map(|chosen| chosen.id.clone());
     match node.calls.begin(method, chosen, first_try, deadline, predict) {
         Ok((numbers, answer)) => {

@@ -128,13 +128,13 @@ impl<C: Container> Node<C> {
     /// Returns the editions that the cluster has run, as far as this node knows. The current one is last.
     #[must_use]
     pub fn editions(&self) -> Vec<Edition> {
-        self.core().published.running().editions.clone()
+        self.core().node.published.running().editions.clone()
     }
 
     /// Returns the running code, if the history carries it. See [`Container::edition`].
     #[must_use]
     pub fn edition(&self) -> Option<Arc<[u8]>> {
-        self.core().published.running().carried.clone()
+        self.core().node.published.running().carried.clone()
     }
 
     /// Upgrades the cluster to another edition, and waits until this node runs it. Does nothing if the cluster already
@@ -148,7 +148,7 @@ impl<C: Container> Node<C> {
     /// run it. Also fails if no leader completes the upgrade in time.
     pub async fn upgrade(&self, edition: NewEdition) -> Result<Edition, UpgradeError> {
         self.catch_up().await?;
-        let running = self.core().published.running();
+        let running = self.core().node.published.running();
         if let (What::Former, [.., before, left, present]) = (&edition.what, &running.editions[..])
             && edition.tested_on == Some(left.code)
             && (before.version, before.code) == (present.version, present.code)
@@ -165,8 +165,11 @@ impl<C: Container> Node<C> {
         });
         let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
-        let (id, since) = (self.core().next_batch().1, since.unwrap_or_else(|| running.since()));
-        self.core().upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without }).await
+        let (id, since) = (self.core().node.next_batch().1, since.unwrap_or_else(|| running.since()));
+        self.core()
+            .upgrades
+            .upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without })
+            .await
     }
 
     /// Reports what an upgrade would change, by trying it on a copy of this node's state.
@@ -179,14 +182,14 @@ impl<C: Container> Node<C> {
         let tried = process::off_task(move || node.tried(&code)).await;
         let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let to = Source { version: trial.version, code: trial.code };
-        Ok(UpgradeTrial { obstacle: self.core().upgrade_obstacle(to, &edition.without).await, ..trial })
+        Ok(UpgradeTrial { obstacle: self.core().upgrades.upgrade_obstacle(to, &edition.without).await, ..trial })
     }
 
     /// Returns the [format level](crate::level) of the history as far as this node knows, or `None` before the first
     /// batch.
     #[must_use]
     pub fn format_level(&self) -> Option<u8> {
-        self.core().published.news_now().level
+        self.core().node.published.news_now().level
     }
 
     /// Raises the history to [`FORMAT_LEVEL`](crate::FORMAT_LEVEL) now. Earlier releases of conflux cannot run the
@@ -199,15 +202,15 @@ impl<C: Container> Node<C> {
     /// Fails if a member is down or runs an earlier release, or no leader answers in time.
     pub async fn raise_format_level(&self) -> Result<(), UpgradeError> {
         self.catch_up().await?;
-        self.core().request_level().await?;
+        self.core().upgrades.request_level().await?;
         self.catch_up().await
     }
 
     /// Waits for a read barrier. A lagging node would mistake an earlier edition for the current one.
     async fn catch_up(&self) -> Result<(), UpgradeError> {
-        let patience = self.core().options.deadline;
-        self.core().read_barrier(patience).await.map_err(|error| match error {
-            ReadError::Deadline(..) => UpgradeError::Deadline(patience, self.core().waiting_for()),
+        let patience = self.core().node.options.deadline;
+        self.core().reader.read_barrier(patience).await.map_err(|error| match error {
+            ReadError::Deadline(..) => UpgradeError::Deadline(patience, self.core().health.waiting_for()),
             ReadError::Closed => UpgradeError::Closed,
         })
     }
@@ -220,13 +223,13 @@ impl<C: Container> Node<C> {
             }
             What::Code(code) => return Ok(code.clone()),
             What::Former => {
-                (self.core().published.running().former.clone(), "there is no edition before the current one")
+                (self.core().node.published.running().former.clone(), "there is no edition before the current one")
             }
-            What::StartedWith if self.core().has_earlier_files() => {
+            What::StartedWith if self.core().upgrades.has_earlier_files() => {
                 (None, "this node was started with files that the cluster ran earlier: name the file to upgrade to")
             }
             What::StartedWith => {
-                (self.core().own_edition.clone(), "this node can only run its own code: start the new program")
+                (self.core().node.program.edition.clone(), "this node can only run its own code: start the new program")
             }
         };
         code.ok_or_else(|| UpgradeError::Refused(none.into()))

@@ -21,8 +21,8 @@ impl Core {
             let core = core.upgrade().filter(|_| Wire::is_whole_answer(&message) && process::current() == process);
             let Some(core) = core else { return Some(message) };
             let from = message.from.clone();
-            if core.wire.accept(message).is_ok() {
-                core.quorum.hear(&from);
+            if core.node.wire.accept(message).is_ok() {
+                core.health.quorum.hear(&from);
             }
             None
         });
@@ -31,7 +31,7 @@ impl Core {
     /// The task that receives messages in order and answers them.
     pub(crate) async fn receive_messages(self: Arc<Self>, mut inbox: Inbox) {
         self.handle_inline(&inbox);
-        let engine = self.engine.clone();
+        let engine = self.node.engine.clone();
         let mut answers = ResponderPool::new(move || engine.responder());
         loop {
             tokio::select! {
@@ -40,15 +40,15 @@ impl Core {
                     let Some(message) = message else { return };
                     let from = message.from.clone();
                     let chunk_of = Wire::kind_of_chunk(&message);
-                    let accepted = self.wire.accept(message);
+                    let accepted = self.node.wire.accept(message);
                     let arrival = match accepted {
-                        Ok(Some(arrival)) if self.is_from_like(&arrival) => arrival,
+                        Ok(Some(arrival)) if self.discovery.is_from_like(&arrival) => arrival,
                         Ok(Some(_)) => continue,
                         Ok(None) => {
                             // Responses count as contact too: in an idle cluster, a leader receives nothing else.
-                            self.quorum.hear(&from);
-                            if chunk_of.is_some_and(|kind| self.engine.hear_chunk(&from, kind)) {
-                                self.post(&from, kind::RECEIVING, Bytes::new());
+                            self.health.quorum.hear(&from);
+                            if chunk_of.is_some_and(|kind| self.node.engine.hear_chunk(&from, kind)) {
+                                self.node.post(&from, kind::RECEIVING, Bytes::new());
                             }
                             continue;
                         }
@@ -57,8 +57,8 @@ impl Core {
                             continue;
                         }
                     };
-                    self.quorum.hear(&from);
-                    self.welcome(arrival.head.cluster);
+                    self.health.quorum.hear(&from);
+                    self.discovery.welcome(arrival.head.cluster);
                     let bytes = arrival.body.len();
                     if !Engine::answers(arrival.head.kind) {
                         self.handle(arrival);
@@ -74,57 +74,58 @@ impl Core {
         }
     }
 
-    fn handle(self: &Arc<Self>, arrival: Arrival) {
-        let cluster = self.cluster();
+    fn handle(&self, arrival: Arrival) {
+        let cluster = self.node.cluster();
         match arrival.head.kind {
-            kind::HELLO | kind::PROPOSE | kind::IS_ON | kind::JOIN => self.meet(arrival),
+            kind::HELLO | kind::PROPOSE | kind::IS_ON | kind::JOIN => self.discovery.meet(arrival),
             // All other messages are only for members of the same cluster.
             _ if cluster == 0 || arrival.head.cluster != cluster => {}
-            kind::EDITION => self.answer_edition(arrival),
-            kind::DEPLOY => self.hear_deploy(&arrival),
-            kind::RECEIVING => self.engine.is_receiving(&arrival.from),
-            kind::RESUME => self.answer_resume(arrival),
-            kind::OLDER => self.hear_older(&arrival),
-            kind::ROSTER | kind::HAND_OVER | kind::UPGRADE | kind::LEVEL => self.serve_members(arrival),
+            kind::EDITION => self.upgrades.answer_edition(arrival),
+            kind::DEPLOY => self.upgrades.hear_deploy(&arrival),
+            kind::RECEIVING => self.node.engine.is_receiving(&arrival.from),
+            kind::RESUME => self.membership.answer_resume(arrival),
+            kind::OLDER => self.membership.hear_older(&arrival),
+            kind::ROSTER | kind::HAND_OVER => self.requests.serve(self.membership.clone(), arrival),
+            kind::UPGRADE | kind::LEVEL => self.requests.serve(self.upgrades.clone(), arrival),
             kind::CALLS => {
                 if let Ok(calls) = Calls::decode(&arrival.body)
                     && calls.session.node == arrival.from
                     // The origin resends them to the leader. Queued on a follower, they would only use memory.
-                    && self.engine.leading().is_some()
+                    && self.node.engine.leading().is_some()
                 {
-                    self.inbound.push(calls, arrival.body.len());
+                    self.mailbox.inbound.push(calls, arrival.body.len());
                 }
             }
             kind::EXPECT => {
                 if let Ok(Expect { session, next }) = Expect::decode(&arrival.body) {
-                    self.calls.rewind(Some(&session), Some(next));
+                    self.node.calls.rewind(Some(&session), Some(next));
                 }
             }
-            kind::LEADING => self.calls.rewind(None, None),
+            kind::LEADING => self.node.calls.rewind(None, None),
             kind::DECIDED => {
                 if let Ok(DecidedCalls { session, first, places }) = DecidedCalls::decode(&arrival.body) {
-                    self.calls.decided(&session, first, &places);
+                    self.node.calls.decided(&session, first, &places);
                 }
             }
             kind::PREDICTED => {
                 if let Ok(Predicted { session, number, verdict }) = Predicted::decode(&arrival.body) {
-                    self.calls.predicted(&session, number, &verdict);
+                    self.node.calls.predicted(&session, number, &verdict);
                 }
             }
             kind::COMPARED => {
                 if let Ok(compared) = Compared::decode(&arrival.body) {
-                    self.hear_compared(arrival.from, compared);
+                    self.divergence.hear_compared(arrival.from, compared);
                 }
             }
-            kind::DIGEST_AT => self.answer_digest(arrival),
+            kind::DIGEST_AT => self.divergence.answer_digest(arrival),
             kind::STATE_WANTED => {
                 if let Ok(wanted) = StateWanted::decode(&arrival.body) {
-                    self.give_state(arrival.from, wanted);
+                    self.divergence.give_state(arrival.from, wanted);
                 }
             }
             kind::RESHAPED => {
                 if let Ok(StateWanted { incarnation }) = StateWanted::decode(&arrival.body) {
-                    self.hear_reshaped(arrival.from, incarnation);
+                    self.divergence.hear_reshaped(arrival.from, incarnation);
                 }
             }
             other => tracing::debug!("got a message of unknown kind {other:?} from {}", arrival.from),

@@ -55,9 +55,9 @@ pub enum CompactError {
 impl Core {
     /// Takes a backup that includes everything committed before this call.
     pub(crate) async fn back_up(&self) -> Result<Backup, TakeError> {
-        self.read_barrier(self.options.deadline).await?;
-        let store = self.replica.freeze();
-        let (cluster, generation, index) = (self.cluster(), store.generation(), store.index());
+        self.reader.read_barrier(self.node.options.deadline).await?;
+        let store = self.node.replica.freeze();
+        let (cluster, generation, index) = (self.node.cluster(), store.generation(), store.index());
         // The state may be large, so serialize it off the threads that handle messages.
         let saved = crate::base::process::off_task(move || store.save());
         let saved = saved.await.map_err(|error| TakeError::Save(error.to_string()))?;
@@ -67,12 +67,12 @@ impl Core {
 
     /// Takes a snapshot of everything applied so far, and trims the log.
     pub(crate) async fn compact_now(&self) -> Result<Compacted, CompactError> {
-        if let Some(stopped) = self.stopped.borrow().clone() {
+        if let Some(stopped) = self.node.stopped.borrow().clone() {
             return Err(CompactError::Stopped(stopped));
         }
         let begun = Instant::now();
         *self.first_snapshot.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        let done = self.engine.compact_now(|| self.published.index()).await;
+        let done = self.node.engine.compact_now(|| self.node.published.index()).await;
         let (bytes, log_entries, index) = done.map_err(|stop| CompactError::Stopped(stop.to_string()))?;
         Ok(Compacted { index, bytes, log_entries, took: begun.elapsed() })
     }
@@ -85,8 +85,8 @@ impl Core {
     /// Writes an incident file beside the data when the node stops. Returns its path.
     pub(crate) async fn leave_incident(&self, why: &str) -> Result<PathBuf, String> {
         let incident = self.record_within(LEFT_BYTES_MAX, Some(why)).await.map_err(|error| error.to_string())?;
-        let journal = self.keeper.journal().clone();
-        let kept = off_task(self.keeper.journal(), move || {
+        let journal = self.node.keeper.journal().clone();
+        let kept = off_task(self.node.keeper.journal(), move || {
             let incidents = journal.incidents().ok_or(DiskError::Closed)?;
             incidents.keep(incident.taken_ms, &incident.pieces())
         });
@@ -96,15 +96,15 @@ impl Core {
     /// `why` is the reason for a stop that the status does not show yet.
     async fn record_within(&self, bytes_max: u64, why: Option<&str>) -> Result<Incident, RecordError> {
         let status = self.status();
-        let (recorded, store) = self.engine.record(|| self.replica.freeze());
+        let (recorded, store) = self.node.engine.record(|| self.node.replica.freeze());
         let Recorded { applied, committed, purged, entries, snapshot } = recorded;
         let of_log: u64 = entries.iter().map(|entry| entry.bytes.len() as u64).sum();
         let bytes = of_log.saturating_add(snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes.length()));
         if bytes > bytes_max {
             return Err(RecordError::TooLarge { bytes, bytes_max });
         }
-        let (taken_ms, source) = (self.options.wall_clock.now_ms(), self.source());
-        let (me, cluster) = (self.me().clone(), self.cluster());
+        let (taken_ms, source) = (self.node.options.wall_clock.now_ms(), self.node.source());
+        let (me, cluster) = (self.node.me().clone(), self.node.cluster());
         let told = json!({
             "id": &*status.id, "incarnation": status.incarnation.to_string(), "role": status.role.to_string(),
             "term": status.term, "leader": status.leader.as_deref(), "index": status.index.0,

@@ -7,26 +7,18 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::{Container, Digest, Incarnation, NodeName, Random};
 use tokio::sync::Notify;
 
-use crate::base::notice::Notice;
-use crate::base::offload::Offload;
 use crate::base::watch;
 use crate::calls::call_queue::CallQueue;
 use crate::channel::Attachment;
 use crate::disk::Opened;
-use crate::identity::{Keeper, follows};
+use crate::identity::Keeper;
 use crate::member::Member;
-use crate::message::Source;
-use crate::node::core::{Core, Options};
-use crate::node::divergence::tally::Comparison;
-use crate::node::health::quorum::Quorum;
-use crate::node::health::unreachable::Unreachable;
-use crate::node::membership::join_queue::Joining;
-use crate::node::membership::peers::{Founders, Meeting};
-use crate::node::propose::inbound::Inbound;
-use crate::node::propose::marks::Marks;
-use crate::node::read::queue::Reads;
-use crate::node::upgrade::request::{StartedWith, Upgrading};
-use crate::node::upgrade::schema::Shapes;
+use crate::node::core::Core;
+use crate::node::discovery::peers::Founders;
+use crate::node::discovery::schema::Shapes;
+use crate::node::handle::{Handle, Options};
+use crate::node::program::Program;
+use crate::node::propose::sequencer::Sequencer;
 use crate::raft::{ClusterId, Engine, beginning};
 use crate::replica::local::Local;
 use crate::stop::Stop;
@@ -94,71 +86,36 @@ impl<C: Container> Instance<C> {
         if bugs::is(Bug::DoubleApplyAfterRestart) {
             local.apply_again();
         }
-        // Cached because every hello needs them, and reducers hold the store lock.
-        let (source, codes) = {
-            let mut codes = container.earlier_codes();
-            // The other members may know only the digest that this node joined with.
-            let joined = identity.source.map(|source| source.code).filter(|code| codes.contains(code));
-            codes.push(container.code());
-            (Source { version: container.version(), code: joined.unwrap_or_else(|| container.code()) }, codes)
-        };
-        let other = container.other_version().map(|_| {
-            let container = container.clone();
-            Box::new(move |it: Source| container.for_history(it.version, it.code).is_some()) as _
-        });
-        let (stopped, _) = watch::channel(None);
-        let core = Arc::new(Core {
-            meeting: Meeting::new(founders, Random::new(random.next_u64())),
-            joining: Joining::default(),
-            upgrading: Upgrading::new(wake.clone()),
-            marks: Marks::new(wake.clone()),
-            quorum: Quorum::default(),
-            unreachable: Unreachable::default(),
-            comparison: Comparison::default(),
-            reads: Reads::default(),
-            clock_notice: Notice::default(),
-            waking_notice: Notice::default(),
-            is_wake_failing: AtomicBool::new(false),
-            inbound: Inbound::new(wake.clone()),
-            meters: Arc::default(),
-            first_snapshot: Mutex::default(),
-            batches: Mutex::new((0, Random::new(random.next_u64()))),
-            deciding: Offload::in_tasks(),
-            comparing: Offload::in_tasks(),
-            started_with: StartedWith { source, follows: follows(&*container), methods: container.methods() },
-            other,
-            own_code: container.code(),
-            own_edition: container.edition(),
-            codes,
-            shapes,
-            tasks: Mutex::default(),
-            stopping: AtomicBool::new(false),
-            halting: AtomicBool::new(false),
-            closing: tokio::sync::Mutex::new(false),
-            engine: Arc::new(engine),
+        let founding = (founders, Random::new(random.next_u64()));
+        let node = Handle {
             options,
+            program: Program::of(&container, &identity),
             keeper,
             wire,
+            engine: Arc::new(engine),
             published: local.published.clone(),
             replica: local.clone(),
             calls: calls.clone(),
             cluster,
             wake,
-            stopped,
-        });
+            batches: Mutex::new((0, Random::new(random.next_u64()))),
+            stopped: watch::channel(None).0,
+            halting: AtomicBool::new(false),
+        };
+        let core = Arc::new(Core::new(node, founding, shapes));
         // The node must still have the source that it joined with, or its batches as leader would stop all other nodes.
         // A snapshot takes precedence, because the cluster may have upgraded since.
         if !has_snapshot {
             identity.check_source(&*container)?;
             if let Some(joined) = identity.source.filter(|_| identity.cluster != 0) {
-                core.begin_as(joined);
+                core.discovery.begin_as(joined);
             }
         }
-        core.finish_founding().await?;
+        core.discovery.finish_founding().await?;
         // From here on everything runs in tasks.
         local.let_go_aside();
-        let instance = Instance { core, local, calls };
-        instance.core.start(inbox, Box::pin(instance.clone().propose_batches()));
-        Ok(instance)
+        let sequencer = Sequencer { proposer: core.proposer.clone(), local: local.clone(), calls: calls.clone() };
+        core.start(inbox, Box::pin(sequencer.propose_batches()));
+        Ok(Instance { core, local, calls })
     }
 }

@@ -1,14 +1,23 @@
 //! The tasks that combine a replica and a Raft engine into a node.
+//!
+//! [`core::Core`] assembles the components. Each has its own folder, owns its state, and reaches the layers below
+//! through [`handle::Handle`].
 
 pub(crate) mod core;
-pub(crate) mod dispatch;
-pub(crate) mod divergence;
+pub(crate) mod discovery;
+mod dispatch;
+mod divergence;
 pub(crate) mod export;
+pub(crate) mod handle;
 pub(crate) mod health;
 pub(crate) mod instance;
+pub(crate) mod leader_requests;
+mod mailbox;
 pub(crate) mod membership;
-pub(crate) mod propose;
+mod program;
+mod propose;
 pub(crate) mod read;
-pub(crate) mod shutdown;
-pub(crate) mod tasks;
+mod report;
+mod shutdown;
+mod tasks;
 pub(crate) mod upgrade;

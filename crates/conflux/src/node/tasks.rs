@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::base::process;
 use crate::channel::Inbox;
 use crate::node::core::Core;
+use crate::node::discovery::peers::REFUSED_HEARTBEATS;
 use crate::stop::Stop;
 
 /// The delay before a new node without any calls takes its first snapshot.
@@ -21,21 +22,21 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 impl Core {
     /// Starts all tasks. The sequencer is passed in because it depends on the container type.
-    pub(super) fn start(self: &Arc<Self>, inbox: Inbox, sequencer: BoxFuture<'static, ()>) {
+    pub(super) fn start(self: &Arc<Self>, inbox: Inbox, sequencer: BoxFuture<'static, Result<(), Stop>>) {
         let tasks = vec![
             process::spawn(self.clone().supervise(self.clone().receive_messages(inbox))),
-            process::spawn(self.clone().supervise(sequencer)),
-            process::spawn(self.clone().supervise(self.clone().forward_calls())),
+            process::spawn(self.clone().supervise(self.clone().halt_on_error(sequencer))),
+            process::spawn(self.clone().supervise(self.proposer.clone().forward_calls())),
             process::spawn(self.clone().supervise(self.clone().watch_deadlines())),
             process::spawn(self.clone().supervise(self.clone().found_or_join())),
-            process::spawn(self.clone().supervise(self.clone().drive_members())),
+            process::spawn(self.clone().supervise(self.membership.clone().drive_members())),
             process::spawn(self.clone().supervise(self.clone().compact_log())),
             process::spawn(self.clone().supervise(self.clone().send_commit_updates())),
             process::spawn(self.clone().supervise(self.clone().keep_pace())),
-            process::spawn(self.clone().supervise(self.clone().serve_reads())),
-            process::spawn(self.clone().supervise(self.clone().compare())),
-            process::spawn(self.clone().supervise(self.clone().follow_deploys())),
-            process::spawn(self.clone().supervise(self.clone().resume())),
+            process::spawn(self.clone().supervise(self.reader.clone().serve_reads())),
+            process::spawn(self.clone().supervise(self.clone().halt_on_error(self.divergence.clone().compare()))),
+            process::spawn(self.clone().supervise(self.upgrades.clone().follow_deploys())),
+            process::spawn(self.clone().supervise(self.membership.clone().resume())),
         ];
         *self.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
     }
@@ -45,8 +46,8 @@ impl Core {
         let ended = AssertUnwindSafe(task).catch_unwind().await;
         let stop = match ended {
             Err(panic) => Stop::Engine(Failure::of_panic("a task of the node", &*panic).message),
-            Ok(()) => self.published.stopped().or_else(|| self.disk_failure()).unwrap_or_else(|| {
-                Stop::Engine(self.engine.stopped().unwrap_or_else(|| "the channel was closed".into()))
+            Ok(()) => self.node.published.stopped().or_else(|| self.node.disk_failure()).unwrap_or_else(|| {
+                Stop::Engine(self.node.engine.stopped().unwrap_or_else(|| "the channel was closed".into()))
             }),
         };
         if !self.stopping.load(Ordering::Acquire) {
@@ -54,15 +55,44 @@ impl Core {
         }
     }
 
+    async fn halt_on_error(self: Arc<Self>, task: impl Future<Output = Result<(), Stop>> + Send) {
+        if let Err(stop) = task.await {
+            self.halt_and_record(&stop);
+        }
+    }
+
+    /// Founds or joins a cluster, and afterwards runs the periodic checks.
+    async fn found_or_join(self: Arc<Self>) {
+        let (heartbeat, meeting) = (self.node.options.timing.heartbeat, &self.discovery.meeting);
+        loop {
+            meeting.forget_refused(heartbeat * REFUSED_HEARTBEATS);
+            if self.node.disk_failure().is_some() {
+                // Ending the task stops the node. Tasks that wait for the disk may never see the failure, and an idle
+                // node makes no write that would fail.
+                return;
+            }
+            self.health.look_for_unreachable();
+            match self.node.cluster() {
+                0 => self.discovery.seek_cluster(heartbeat * 2).await,
+                cluster => {
+                    self.discovery.keep_contact(cluster).await;
+                    self.divergence.report_reshaped();
+                    self.health.look_around(|patience| meeting.elsewhere(patience));
+                    tokio::time::sleep(heartbeat * 10).await;
+                }
+            }
+        }
+    }
+
     async fn watch_deadlines(self: Arc<Self>) {
         loop {
-            let earliest = self.calls.earliest();
+            let earliest = self.node.calls.earliest();
             let far = Instant::now() + Duration::from_secs(3600);
             tokio::select! {
                 biased;
-                () = self.calls.sooner().notified() => {}
+                () = self.node.calls.sooner().notified() => {}
                 () = tokio::time::sleep_until(earliest.unwrap_or(far)) => {
-                    self.calls.expire(Instant::now(), &|| self.waiting_for());
+                    self.node.calls.expire(Instant::now(), &|| self.health.waiting_for());
                 }
             }
         }
@@ -72,40 +102,40 @@ impl Core {
         loop {
             tokio::select! {
                 biased;
-                () = self.published.applied.notified() => {}
-                () = self.engine.retry_snapshot() => {}
+                () = self.node.published.applied.notified() => {}
+                () = self.node.engine.retry_snapshot() => {}
                 // Save the code even before the first call, because the next start may have different files.
-                () = tokio::time::sleep(FIRST_PAUSE), if self.published.unsaved().is_some() => {}
+                () = tokio::time::sleep(FIRST_PAUSE), if self.node.published.unsaved().is_some() => {}
             }
-            if let Some(running) = self.published.unsaved()
-                && self.engine.has_applied()
-                && !self.engine.is_snapshot_postponed()
+            if let Some(running) = self.node.published.unsaved()
+                && self.node.engine.has_applied()
+                && !self.node.engine.is_snapshot_postponed()
             {
                 // The snapshot gives the code to a node that restarts with different files. After an upgrade, it also
                 // removes the need for the earlier code.
                 let saved = match running.editions.len() {
-                    0 | 1 => match self.engine.snapshot_now().await {
+                    0 | 1 => match self.node.engine.snapshot_now().await {
                         Ok(last) => {
                             *self.first_snapshot.lock().unwrap_or_else(PoisonError::into_inner) = last;
                             true
                         }
                         Err(_) => false,
                     },
-                    _ => self.compact_now().await.is_ok() && self.engine.purge_first().await,
+                    _ => self.compact_now().await.is_ok() && self.node.engine.purge_first().await,
                 };
                 if saved {
-                    self.published.set_saved(&running);
+                    self.node.published.set_saved(&running);
                 }
             }
-            self.engine.compact().await;
+            self.node.engine.compact().await;
         }
     }
 
     async fn send_commit_updates(self: Arc<Self>) {
-        match self.engine.send_commit_updates().await {}
+        match self.node.engine.send_commit_updates().await {}
     }
 
     async fn keep_pace(self: Arc<Self>) {
-        match self.engine.keep_pace().await {}
+        match self.node.engine.keep_pace().await {}
     }
 }

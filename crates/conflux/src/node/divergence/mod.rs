@@ -18,11 +18,14 @@ use bytes::Bytes;
 use conflux_core::{Digest, Halt, Incarnation, Index, NodeName};
 use tokio::time::{Instant, timeout};
 
+use crate::base::offload::Offload;
 use crate::base::{process, watch};
 use crate::member::Member;
 use crate::message::{Checkpoint, Compared, Message, StateWanted};
-use crate::node::core::Core;
-use crate::node::divergence::tally::{Finding, SILENT_TIME, at, keep};
+use crate::node::divergence::tally::{Comparison, Finding, SILENT_TIME, at, keep};
+use crate::node::handle::Handle;
+use crate::node::health::Health;
+use crate::node::membership::Membership;
 use crate::raft::View;
 use crate::replica::any::SampleDigest;
 use crate::stop::Stop;
@@ -40,37 +43,48 @@ const RESHAPED_TIME: Duration = Duration::from_secs(5);
 const LACKS_CODE: &str = "this node lacks the code that its log begins with, and waits for the leader's state. If all nodes wait, \
                           start them with the code that founded the cluster";
 
-impl Core {
-    pub(crate) async fn compare(self: Arc<Self>) {
-        let mut diverged = self.engine.watch_diverged();
+pub(crate) struct Divergence {
+    node: Arc<Handle>,
+    health: Arc<Health>,
+    membership: Arc<Membership>,
+    pub(crate) comparison: Comparison,
+    /// Computes digests.
+    comparing: Offload,
+}
+
+impl Divergence {
+    pub(crate) fn new(node: Arc<Handle>, health: Arc<Health>, membership: Arc<Membership>) -> Divergence {
+        Divergence { node, health, membership, comparison: Comparison::default(), comparing: Offload::in_tasks() }
+    }
+
+    /// The task that compares and repairs. Fails if the replica cannot be repaired.
+    pub(crate) async fn compare(self: Arc<Self>) -> Result<(), Stop> {
+        let mut diverged = self.node.engine.watch_diverged();
         loop {
             if *diverged.borrow_and_update() {
-                self.comparison.notice.say(Some(LACKS_CODE.into()));
-                if let Err(stop) = self.await_state().await {
-                    return self.halt_and_record(&stop);
-                }
-                self.comparison.notice.say(None);
+                self.health.divergence_notice.say(Some(LACKS_CODE.into()));
+                self.await_state().await?;
+                self.health.divergence_notice.say(None);
             }
             tokio::select! {
                 biased;
                 changed = diverged.changed() => match changed {
                     Ok(()) => continue,
-                    Err(watch::Gone) => return,
+                    Err(watch::Gone) => return Ok(()),
                 },
-                () = self.published.sampled.notified() => {
+                () = self.node.published.sampled.notified() => {
                     self.take_sample();
                 }
                 () = self.comparison.wake.notified() => {}
                 () = tokio::time::sleep(SILENT_TIME), if self.comparison.lock().undecided.is_some() => {}
             }
-            if let Err(stop) = self.judge().await {
-                return self.halt_and_record(&stop);
-            }
+            self.judge().await?;
         }
     }
 
     fn take_sample(&self) {
-        let Some(SampleDigest { place, resets, digest, took }) = self.replica.digest_sample(&self.comparing) else {
+        let Some(SampleDigest { place, resets, digest, took }) = self.node.replica.digest_sample(&self.comparing)
+        else {
             return;
         };
         let mut known = self.comparison.lock();
@@ -80,44 +94,44 @@ impl Core {
             Ok(digest) => digest,
             Err(error) => {
                 // Comparison is optional: a node that can serve without snapshots continues without digests too.
-                tracing::warn!(node = &*self.me().name, "the state at {} is not compared: {error}", place.index);
+                tracing::warn!(node = &*self.node.me().name, "the state at {} is not compared: {error}", place.index);
                 return;
             }
         };
-        known.replaced(self.replica.resets());
+        known.replaced(self.node.replica.resets());
         if resets != known.resets {
             return;
         }
         keep(&mut known.mine, place, digest);
         drop(known);
-        let compared = Compared { incarnation: self.me().incarnation, place, digest };
-        self.broadcast(kind::COMPARED, compared.encode());
+        let compared = Compared { incarnation: self.node.me().incarnation, place, digest };
+        self.node.broadcast(kind::COMPARED, compared.encode());
     }
 
     /// Returns whether this replica's state was read into another shape or converted by an upgrade, and has not matched
     /// the majority's since.
     fn is_reshaped(&self) -> bool {
-        let upgraded = self.published.running().since();
+        let upgraded = self.node.published.running().since();
         if self.comparison.lock().agreed.is_some_and(|agreed| agreed >= upgraded) {
             return false;
         }
-        if self.published.is_reshaped() {
+        if self.node.published.is_reshaped() {
             self.comparison.reshaped.store(true, Ordering::Relaxed);
         }
         self.comparison.reshaped.load(Ordering::Relaxed)
     }
 
     /// Requests a comparison if this replica's state changed shape. Called periodically.
-    pub(crate) fn tell_reshaped(&self) {
+    pub(crate) fn report_reshaped(&self) {
         if self.is_reshaped() {
             self.comparison.want();
-            self.broadcast(kind::RESHAPED, StateWanted { incarnation: self.me().incarnation }.encode());
+            self.node.broadcast(kind::RESHAPED, StateWanted { incarnation: self.node.me().incarnation }.encode());
         }
     }
 
     pub(crate) fn hear_reshaped(&self, from: NodeName, incarnation: Incarnation) {
         let member = Member { name: from, incarnation };
-        if self.engine.view().voters.contains(&member) {
+        if self.node.engine.view().voters.contains(&member) {
             self.comparison.lock().reshaped.insert(member, Instant::now());
             self.comparison.want();
         }
@@ -126,8 +140,8 @@ impl Core {
     pub(crate) fn hear_compared(&self, from: NodeName, compared: Compared) {
         let Compared { incarnation, place, digest } = compared;
         let member = Member { name: from, incarnation };
-        let voters = self.engine.view().voters;
-        if !voters.contains(&member) || member == *self.me() {
+        let voters = self.node.engine.view().voters;
+        if !voters.contains(&member) || member == *self.node.me() {
             return;
         }
         {
@@ -140,8 +154,8 @@ impl Core {
 
     /// Evaluates the reported digests, newest first.
     async fn judge(self: &Arc<Self>) -> Result<(), Stop> {
-        let View { voters, leader, .. } = self.engine.view();
-        let resets = self.replica.resets();
+        let View { voters, leader, .. } = self.node.engine.view();
+        let resets = self.node.replica.resets();
         let reshaped = self.is_reshaped() || {
             let mut known = self.comparison.lock();
             known.reshaped.retain(|member, last| voters.contains(member) && last.elapsed() < RESHAPED_TIME);
@@ -158,9 +172,9 @@ impl Core {
             let verdict = {
                 let mut known = self.comparison.lock();
                 if reshaped {
-                    known.judge_reshaped(place, digest, self.me(), &voters, leader.as_ref())
+                    known.judge_reshaped(place, digest, self.node.me(), &voters, leader.as_ref())
                 } else {
-                    known.judge(place, digest, self.me(), &voters)
+                    known.judge(place, digest, self.node.me(), &voters)
                 }
             };
             match verdict {
@@ -175,7 +189,7 @@ impl Core {
                     };
                     for member in odd {
                         tracing::error!(
-                            node = &*self.me().name,
+                            node = &*self.node.me().name,
                             "{member} has a state at {} that differs from the majority's",
                             place.index
                         );
@@ -184,7 +198,7 @@ impl Core {
                 }
                 Finding::Parted { ought, witness } => {
                     // The engine may have just replaced the state by installing a snapshot.
-                    if self.engine.diverge(|| self.replica.resets() == resets) {
+                    if self.node.engine.diverge(|| self.node.replica.resets() == resets) {
                         self.mend(place, digest, ought, &witness, reshaped).await?;
                     }
                     return Ok(());
@@ -199,13 +213,13 @@ impl Core {
                         let (member, _) = other?;
                         Some(format!(
                             "the states of {} and {} differ at index {}, and too few nodes have reported theirs to tell which one diverged",
-                            self.me().name, member.name, place.index
+                            self.node.me().name, member.name, place.index
                         ))
                     });
                 }
             }
         }
-        self.comparison.notice.say(undecided);
+        self.health.divergence_notice.say(undecided);
         Ok(())
     }
 
@@ -218,7 +232,7 @@ impl Core {
         witness: &Member,
         reshaped: bool,
     ) -> Result<(), Stop> {
-        let me = &self.me().name;
+        let me = &self.node.me().name;
         let index = place.index;
         let (agreed, in_a_row) = {
             let mut known = self.comparison.lock();
@@ -232,11 +246,11 @@ impl Core {
                 witness.name
             );
             tracing::warn!("{why}; they differ at index {index}");
-            self.comparison.notice.say(Some(why));
+            self.health.divergence_notice.say(Some(why));
         } else {
             let parted = format!("the state of {me} diverged from the majority's after index {agreed}");
-            self.comparison
-                .notice
+            self.health
+                .divergence_notice
                 .say(Some(format!("{parted}: it copies the majority's state, and applies nothing until then")));
             tracing::error!(
                 "{parted}: at {index} its digest is {is}, the majority's is {ought}. A reducer is not deterministic, \
@@ -244,8 +258,8 @@ impl Core {
             );
         }
         // Hand over first: methods must not run on this state, and callers must not wait for the search below.
-        if self.engine.view().leader.as_ref() == Some(self.me()) {
-            self.offer_leadership().await;
+        if self.node.engine.view().leader.as_ref() == Some(self.node.me()) {
+            self.membership.offer_leadership().await;
         }
         if !reshaped {
             match self.first_parted(agreed, index, &witness.name).await {
@@ -257,47 +271,47 @@ impl Core {
             return Err(Halt::Diverged { index, came: ought, is }.into());
         }
         self.await_state().await?;
-        tracing::warn!("{me} continues with the majority's state, at {}", self.published.index());
-        self.comparison.notice.say(None);
+        tracing::warn!("{me} continues with the majority's state, at {}", self.node.published.index());
+        self.health.divergence_notice.say(None);
         Ok(())
     }
 
     /// Requests the leader's state until it has replaced the local one.
     async fn await_state(&self) -> Result<(), Stop> {
-        let mut parted = self.engine.watch_diverged();
-        let mut watcher = self.engine.watch();
+        let mut parted = self.node.engine.watch_diverged();
+        let mut watcher = self.node.engine.watch();
         while *parted.borrow_and_update() {
             let leader = watcher.view().leader;
             match leader {
-                Some(leader) if leader == *self.me() => {
-                    self.offer_leadership().await;
+                Some(leader) if leader == *self.node.me() => {
+                    self.membership.offer_leadership().await;
                 }
                 // A member without a log need not ask: the leader sends it entries or a snapshot anyway.
-                Some(leader) if self.engine.extent().last.is_some() => {
-                    let wanted = StateWanted { incarnation: self.me().incarnation };
-                    self.post(&leader.name, kind::STATE_WANTED, wanted.encode());
+                Some(leader) if self.node.engine.extent().last.is_some() => {
+                    let wanted = StateWanted { incarnation: self.node.me().incarnation };
+                    self.node.post(&leader.name, kind::STATE_WANTED, wanted.encode());
                 }
                 _ => {}
             }
-            let again = self.options.timing.election_timeout_max;
+            let again = self.node.options.timing.election_timeout_max;
             tokio::select! {
                 biased;
                 _ = parted.changed() => {}
                 changed = watcher.changed() => if changed.is_err() { return Ok(()) },
                 () = tokio::time::sleep(again) => {}
             }
-            if let Some(stop) = self.published.stopped() {
+            if let Some(stop) = self.node.published.stopped() {
                 return Err(stop);
             }
         }
-        self.wake.notify_one();
+        self.node.wake.notify_one();
         Ok(())
     }
 
     /// Bisects the history for the first action after which the rebuilt states here and on `there` differ. The error
     /// explains why none was found.
     async fn first_parted(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
-        let (mut same, mut differs) = (agreed.max(self.replica.history_begins()), index);
+        let (mut same, mut differs) = (agreed.max(self.node.replica.history_begins()), index);
         if !self.differs(differs, there).await? {
             return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \
                 alone"
@@ -313,17 +327,17 @@ impl Core {
                 false => same = middle,
             }
         }
-        let action = self.replica.action_at(differs, &self.comparing);
+        let action = self.node.replica.action_at(differs, &self.comparing);
         action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is no longer retained"))
     }
 
     /// Returns whether the states at `index` differ here and on `there`.
     async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, String> {
-        let here = self.replica.digest_at(index, &self.comparing);
+        let here = self.node.replica.digest_at(index, &self.comparing);
         let here = here.ok_or_else(|| format!("the state at {index} is no longer retained"))?;
         let here = here.map_err(|error| error.to_string())?;
         let body = Bytes::copy_from_slice(&index.0.to_le_bytes());
-        let answer = timeout(ANSWER_TIME, self.request(there, kind::DIGEST_AT, body)).await;
+        let answer = timeout(ANSWER_TIME, self.node.request(there, kind::DIGEST_AT, body)).await;
         let answer = answer.map_err(|_| format!("{there} does not answer"))?.map_err(|error| error.to_string())?;
         Ok(Digest::decode(&answer).map_err(|error| error.to_string())? != here)
     }
@@ -338,8 +352,8 @@ impl Core {
             return reply.refuse("another digest request is in progress");
         };
         process::spawn(async move {
-            let core = &answering.0;
-            match core.replica.digest_at(index, &core.comparing) {
+            let Divergence { node, comparing, .. } = &*answering.0;
+            match node.replica.digest_at(index, comparing) {
                 Some(Ok(digest)) => reply.send(digest.encode()),
                 Some(Err(error)) => reply.refuse(&error.to_string()),
                 None => reply.refuse(&format!("the state at {index} is no longer retained")),
@@ -350,11 +364,11 @@ impl Core {
     /// Sends this node's state to a diverged member that requested it.
     pub(crate) fn give_state(self: &Arc<Self>, from: NodeName, wanted: StateWanted) {
         let member = Member { name: from, incarnation: wanted.incarnation };
-        let View { voters, learners, .. } = self.engine.view();
-        if self.engine.is_diverged() || !(voters.contains(&member) || learners.contains(&member)) {
+        let View { voters, learners, .. } = self.node.engine.view();
+        if self.node.engine.is_diverged() || !(voters.contains(&member) || learners.contains(&member)) {
             return;
         }
-        let engine = self.engine.clone();
+        let engine = self.node.engine.clone();
         process::spawn(async move {
             if let Err(why) = engine.send_state(&member).await {
                 tracing::warn!("{member} diverged, and sending it a state failed: {}", why.0);
@@ -364,12 +378,12 @@ impl Core {
 }
 
 /// A guard that is held while a past state is rebuilt.
-struct Answering(Arc<Core>);
+struct Answering(Arc<Divergence>);
 
 impl Answering {
     /// Returns `None` if another request holds the guard.
-    fn begin(core: &Arc<Core>) -> Option<Self> {
-        (!core.comparison.answering.swap(true, Ordering::AcqRel)).then(|| Answering(core.clone()))
+    fn begin(divergence: &Arc<Divergence>) -> Option<Self> {
+        (!divergence.comparison.answering.swap(true, Ordering::AcqRel)).then(|| Answering(divergence.clone()))
     }
 }
 

@@ -10,7 +10,6 @@ use litemap::LiteMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::base::notice::Notice;
 use crate::member::Member;
 use crate::message::Checkpoint;
 
@@ -31,7 +30,6 @@ const SILENT_DIGESTS: u32 = 4;
 #[derive(Default)]
 pub(crate) struct Comparison {
     known: Mutex<Known>,
-    pub(crate) notice: Notice,
     /// Notified when a member reports a digest.
     pub(crate) wake: Notify,
     /// Set while a past state is rebuilt for another member. Only one such request runs at a time.

@@ -2,8 +2,6 @@
 //!
 //! Frequent events are counted once per batch, or under a lock that is held anyway. Queue depths are read on request.
 
-use std::sync::atomic::Ordering;
-
 use conflux_core::{Index, NodeName};
 
 use crate::base::histogram::Histogram;
@@ -11,8 +9,6 @@ pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
 pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;
-use crate::node::core::Core;
-use crate::node::health::status::Status;
 pub use crate::raft::LogMetrics;
 use crate::raft::Role;
 use crate::wire::Stats;
@@ -119,48 +115,6 @@ impl Metrics {
             snapshot_bytes: 0,
             channel: ChannelMetrics::default(),
             wire: Stats::default(),
-        }
-    }
-}
-
-impl Core {
-    pub(crate) fn metrics(&self) -> Metrics {
-        let Status { role, term, leader, has_quorum, index, agreed, parted, voters, learners, .. } = self.status();
-        let (answers, calls_in_flight) = self.calls.metrics();
-        let (inbound_calls, inbound_bytes, inbound_dropped) = self.inbound.metrics();
-        let meters = &self.meters;
-        let snapshots = self.engine.snapshot_meters();
-        Metrics {
-            node: self.me().name.clone(),
-            term,
-            role,
-            leader,
-            has_quorum,
-            voters: voters.len(),
-            learners: learners.len(),
-            index,
-            agreed,
-            parted,
-            format_level: self.published.news_now().level,
-            is_wake_failing: self.is_wake_failing.load(Ordering::Relaxed),
-            log: self.engine.log_metrics(),
-            answers,
-            calls_in_flight,
-            inbound_calls,
-            inbound_bytes,
-            inbound_dropped,
-            batches_in_flight: meters.in_flight.load(Ordering::Relaxed),
-            batch_calls: meters.batch_calls.read(),
-            batch_decide_us: meters.decide_time.read(),
-            batch_commit_us: meters.commit_time.read(),
-            forks: meters.forks.load(Ordering::Relaxed),
-            disk: self.keeper.journal().metrics(),
-            snapshot_build_us: snapshots.built_time.read(),
-            state_copy_us: self.published.state_copy_time.read(),
-            snapshot_install_us: snapshots.installed_time.read(),
-            snapshot_bytes: self.keeper.journal().snapshot().map_or(0, |kept| kept.bytes.length()),
-            channel: self.wire.channel_metrics(),
-            wire: self.wire.stats(),
         }
     }
 }

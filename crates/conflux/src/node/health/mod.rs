@@ -1,7 +1,108 @@
 //! The status, notices and metrics of a node.
 
-pub(crate) mod collect;
 pub mod metrics;
 pub(crate) mod quorum;
 pub mod status;
-pub(crate) mod unreachable;
+mod unreachable;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::NodeName;
+use tokio::time::Instant;
+
+use crate::base::notice::Notice;
+use crate::base::{clock, watch};
+use crate::node::handle::Handle;
+use crate::node::health::quorum::Quorum;
+use crate::node::health::status::NOTICES;
+use crate::node::health::unreachable::Unreachable;
+use crate::raft::{Role, View};
+
+/// Tracks the conditions that keep a node from serving calls.
+pub(crate) struct Health {
+    node: Arc<Handle>,
+    pub(crate) quorum: Quorum,
+    unreachable: Unreachable,
+    clock_notice: Notice,
+    /// Set while the node cannot found or join a cluster, or refuses another node.
+    pub(crate) discovery_notice: Arc<Notice>,
+    /// Set while the replica differs from the others.
+    pub(crate) divergence_notice: Notice,
+}
+
+impl Health {
+    pub(crate) fn new(node: Arc<Handle>) -> Health {
+        Health {
+            node,
+            quorum: Quorum::default(),
+            unreachable: Unreachable::default(),
+            clock_notice: Notice::default(),
+            discovery_notice: Arc::default(),
+            divergence_notice: Notice::default(),
+        }
+    }
+
+    /// Describes the main obstacle to serving calls, and any unreachable nodes.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let first = self
+            .discovery_notice
+            .get()
+            .or_else(|| self.divergence_notice.get())
+            .or_else(|| self.quorum.notice.get())
+            .or_else(|| self.node.published.watchdog.notice.get())
+            .or_else(|| self.node.engine.snapshot_notice())
+            .or_else(|| self.clock_notice.get());
+        let notices: Vec<String> = first.into_iter().chain(self.unreachable.notice.get()).collect();
+        (!notices.is_empty()).then(|| notices.join(NOTICES))
+    }
+
+    /// Watches each notice that [`obstacle`](Self::obstacle) reads.
+    pub(crate) fn watch_obstacles(&self) -> [watch::Receiver<Option<String>>; 7] {
+        [
+            self.discovery_notice.watch(),
+            self.quorum.notice.watch(),
+            self.divergence_notice.watch(),
+            self.node.published.watchdog.notice.watch(),
+            self.node.engine.watch_snapshots(),
+            self.clock_notice.watch(),
+            self.unreachable.notice.watch(),
+        ]
+    }
+
+    /// Describes what an unserved call is waiting for.
+    pub(crate) fn waiting_for(&self) -> String {
+        if let Some(notice) = self.obstacle() {
+            return notice;
+        }
+        let view = self.node.engine.view();
+        match (view.role, view.leader) {
+            (Role::Waiting, _) => "this node has not been admitted to a cluster yet".into(),
+            (_, None) => "there was no leader".into(),
+            (_, Some(leader)) => format!("{} was the leader, but did not reach a majority", leader.name),
+        }
+    }
+
+    /// Updates the notices about quorum, slow reducers and clock skew, and pauses or resumes the elapsed clock. Called
+    /// periodically. `elsewhere` returns the leader of another cluster that was heard within the given time.
+    pub(crate) fn look_around(&self, elsewhere: impl FnOnce(Duration) -> Option<NodeName>) {
+        let (node, timing) = (&*self.node.me().name, &self.node.options.timing);
+        self.quorum.look(&self.node.engine.view(), self.node.me(), timing, elsewhere);
+        let is_served = self.node.engine.view().leader.is_some() && self.quorum.notice.get().is_none();
+        self.node
+            .published
+            .clock()
+            .set_running(is_served && self.node.published.news_now().level.is_some(), Instant::now());
+        self.node.published.watchdog.look(node, timing, || self.node.published.index());
+        let ahead = self.node.published.news_now().time_ms.saturating_sub(self.node.options.wall_clock.now_ms());
+        clock::look(&self.clock_notice, node, Duration::from_millis(ahead), self.node.engine.leading().is_some());
+    }
+
+    /// Updates the notice about unreachable nodes. Called periodically, even before the node has a cluster.
+    pub(crate) fn look_for_unreachable(&self) {
+        self.unreachable.look(self.node.wire.troubles(), &self.node.options.timing, || {
+            let View { voters, learners, .. } = self.node.engine.view();
+            (self.node.cluster() != 0).then(|| voters.into_iter().chain(learners).map(|member| member.name).collect())
+        });
+    }
+}

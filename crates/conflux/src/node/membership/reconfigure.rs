@@ -8,19 +8,20 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use conflux_core::{Incarnation, NodeName, Roster, RosterChange};
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::base::{process, watch};
+use crate::base::watch;
 use crate::member::Member;
 use crate::message::{HandOver, Message};
-use crate::node::core::Core;
+use crate::node::leader_requests::{LeaderReply, LeaderService, MemberError};
+use crate::node::membership::Membership;
 use crate::node::membership::join_queue::WAITING_MAX;
 use crate::node::read::ReadError;
-use crate::raft::{NotLeading, Progress, Role, View, Watcher};
+use crate::raft::{NotLeading, Role, View};
 use crate::stop::Stop;
-use crate::wire::{Arrival, Kind, kind};
+use crate::wire::{Kind, kind};
 
 /// A member of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,49 +42,23 @@ pub struct MemberStatus {
     pub silent: Option<Duration>,
 }
 
-/// An error from a membership change that failed or is not complete yet.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MemberError {
-    /// The leader refused the change.
-    #[error("refused: {0}")]
-    Refused(String),
-    /// No leader with a majority accepted the change before the deadline. It may still take effect.
-    #[error("no leader accepted the change within {0:?}: {1}")]
-    Deadline(Duration, String),
-    /// The change is recorded and will be carried out, but did not complete before the deadline.
-    #[error("the change is recorded, but did not complete within {0:?}: {1}")]
-    Pending(Duration, String),
-    /// The node is closed.
-    #[error("the node is closed")]
-    Closed,
+impl LeaderService for Membership {
+    fn answer<'a>(&'a self, kind: Kind, body: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
+        Box::pin(self.answer_members(kind, body))
+    }
 }
 
-pub(crate) enum LeaderReply {
-    Done,
-    Refused(String),
-    /// This node is not, or no longer, the leader. Ask another node.
-    NotLeading(String),
-}
-
-/// Waits until `leader` is no longer the known leader.
-async fn leads_no_more(watcher: &mut Watcher, leader: &Member) {
-    while watcher.view().leader.as_ref() == Some(leader) && watcher.changed().await.is_ok() {}
-}
-
-const DONE: &[u8] = &[0];
-const REFUSED: u8 = 1;
-
-impl Core {
+impl Membership {
     /// Returns the members, including names that have a seat but have not joined yet.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
-        let view = self.engine.view();
-        let seats = seats(&self.published.roster(), &view);
+        let view = self.node.engine.view();
+        let seats = seats(&self.node.published.roster(), &view);
         let all = view.voters.union(&view.learners);
         let mut members: Vec<MemberStatus> = all
             .map(|member| {
                 let votes = view.voters.contains(member);
-                let progress = self.engine.progress(member);
-                let me = *member == *self.me() && view.role == Role::Leader;
+                let progress = self.node.engine.progress(member);
+                let me = *member == *self.node.me() && view.role == Role::Leader;
                 MemberStatus {
                     name: member.name.clone(),
                     incarnation: Some(member.incarnation),
@@ -115,24 +90,28 @@ impl Core {
     /// Requests a membership change, and waits until it is complete.
     pub(crate) async fn change_members(&self, change: RosterChange, patience: Duration) -> Result<(), MemberError> {
         let deadline = Instant::now() + patience;
-        let removes_itself = matches!(&change, RosterChange::Remove { name, .. } if *name == self.me().name);
+        let removes_itself = matches!(&change, RosterChange::Remove { name, .. } if *name == self.node.me().name);
         // Stopping counts as success if this node removed itself.
         let gone = || {
-            let removed = self.stopped.borrow().as_ref() == Some(&Stop::Removed.to_string());
+            let removed = self.node.stopped.borrow().as_ref() == Some(&Stop::Removed.to_string());
             if removes_itself && removed { Ok(()) } else { Err(MemberError::Closed) }
         };
-        match self.ask_leader(kind::ROSTER, change.encode().into(), deadline, patience, self.commit_time()).await {
+        match self
+            .requests
+            .ask(self, kind::ROSTER, change.encode().into(), deadline, patience, self.commit_time())
+            .await
+        {
             // This node's view must include the recorded change.
-            Ok(()) => match self.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
+            Ok(()) => match self.reader.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
                 Ok(()) => {}
                 // A leader that is partitioned from the others may have found nothing to do in its stale view.
-                Err(ReadError::Deadline(..)) => return Err(MemberError::Deadline(patience, self.waiting_for())),
+                Err(ReadError::Deadline(..)) => return Err(MemberError::Deadline(patience, self.health.waiting_for())),
                 Err(ReadError::Closed) => return gone(),
             },
             Err(MemberError::Closed) => return gone(),
             Err(error) => return Err(error),
         }
-        let mut watcher = self.engine.watch();
+        let mut watcher = self.node.engine.watch();
         loop {
             let view = watcher.view();
             let name = change.name();
@@ -152,7 +131,7 @@ impl Core {
                     let why = match change {
                         RosterChange::Seat(_) if !learns => format!("{name} has not joined yet"),
                         RosterChange::Seat(_) => format!("{name} has not caught up yet"),
-                        _ => self.waiting_for(),
+                        _ => self.health.waiting_for(),
                     };
                     return Err(MemberError::Pending(patience, why));
                 }
@@ -163,7 +142,7 @@ impl Core {
     /// Transfers leadership to the named voter or any eligible one, and waits until it leads.
     pub(crate) async fn hand_over(&self, to: Option<NodeName>, patience: Duration) -> Result<NodeName, MemberError> {
         let deadline = Instant::now() + patience;
-        let mut watcher = self.engine.watch();
+        let mut watcher = self.node.engine.watch();
         // The term of the leader that is asked.
         let term = loop {
             let view = watcher.view();
@@ -177,7 +156,7 @@ impl Core {
             }
         };
         let mut request = HandOver { term, to };
-        self.ask_leader(kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time()).await?;
+        self.requests.ask(self, kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time()).await?;
         loop {
             let view = watcher.view();
             let leads = view.leader.as_ref().filter(|leader| match &request.to {
@@ -191,107 +170,29 @@ impl Core {
                 // Another node won the election, for example because the named one had just started or missed the
                 // message.
                 request.term = view.term;
-                self.ask_leader(kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time()).await?;
+                self.requests
+                    .ask(self, kind::HAND_OVER, request.encode(), deadline, patience, self.commit_time())
+                    .await?;
                 continue;
             }
             match timeout_at(deadline, watcher.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(watch::Gone)) => return Err(MemberError::Closed),
-                Err(_) => return Err(MemberError::Pending(patience, self.waiting_for())),
+                Err(_) => return Err(MemberError::Pending(patience, self.health.waiting_for())),
             }
         }
     }
 
     /// Returns the time that the leader may take to commit a change.
     fn commit_time(&self) -> Duration {
-        self.options.timing.election_timeout_max * 4
-    }
-
-    /// Sends a request to the current leader, and retries until a leader handles it. Each try may take `answer_time`.
-    /// The request must be idempotent.
-    pub(crate) async fn ask_leader(
-        &self,
-        kind: Kind,
-        body: Bytes,
-        deadline: Instant,
-        patience: Duration,
-        answer_time: Duration,
-    ) -> Result<(), MemberError> {
-        let mut watcher = self.engine.watch();
-        let mut why = "there is no leader".to_owned();
-        while Instant::now() < deadline {
-            let asked = match watcher.view().leader {
-                None => LeaderReply::NotLeading("there is no leader".into()),
-                Some(leader) if leader == *self.me() => self.answer_members(kind, &body).await,
-                Some(leader) => {
-                    let answer = self.request(&leader.name, kind, body.clone());
-                    let mut watcher = self.engine.watch();
-                    tokio::select! {
-                        biased;
-                        answer = timeout(answer_time, answer) => match answer {
-                            Ok(Ok(answer)) if *answer == *DONE => LeaderReply::Done,
-                            Ok(Ok(answer)) => match answer.split_first() {
-                                Some((&REFUSED, why)) => LeaderReply::Refused(String::from_utf8_lossy(why).into_owned()),
-                                _ => LeaderReply::Refused("the leader's response could not be decoded".into()),
-                            },
-                            Ok(Err(error)) => LeaderReply::NotLeading(error.to_string()),
-                            Err(_) => LeaderReply::NotLeading(format!("{} did not answer", leader.name)),
-                        },
-                        () = leads_no_more(&mut watcher, &leader) => {
-                            LeaderReply::NotLeading(format!("{} is no longer the leader", leader.name))
-                        }
-                    }
-                }
-            };
-            match asked {
-                LeaderReply::Done => return Ok(()),
-                LeaderReply::Refused(why) => return Err(MemberError::Refused(why)),
-                LeaderReply::NotLeading(reason) => why = reason,
-            }
-            if self.stopped.borrow().is_some() {
-                return Err(MemberError::Closed);
-            }
-            // Another leader may be known in a moment.
-            let again = self.options.timing.heartbeat.min(deadline.saturating_duration_since(Instant::now()));
-            if let Ok(Err(watch::Gone)) = timeout(again, watcher.changed()).await {
-                return Err(MemberError::Closed);
-            }
-        }
-        Err(MemberError::Deadline(patience, why))
-    }
-
-    /// Handles a request that another node sent to this node as its leader.
-    pub(crate) fn serve_members(self: &Arc<Self>, arrival: Arrival) {
-        let Some(reply) = arrival.reply else { return };
-        let Ok(permit) = self.joining.served.clone().try_acquire_owned() else {
-            return reply.refuse("too many membership changes are in progress");
-        };
-        let core = self.clone();
-        // Use a separate task: the commit depends on messages that this task must receive.
-        process::spawn(async move {
-            let _permit = permit;
-            match core.answer_members(arrival.head.kind, &arrival.body).await {
-                LeaderReply::Done => reply.send(Bytes::from_static(DONE)),
-                LeaderReply::Refused(why) => reply.send([&[REFUSED], why.as_bytes()].concat().into()),
-                LeaderReply::NotLeading(why) => reply.refuse(&why),
-            }
-        });
+        self.node.options.timing.election_timeout_max * 4
     }
 
     async fn answer_members(&self, kind: Kind, body: &[u8]) -> LeaderReply {
-        if !self.engine.leads_with_all() {
-            return LeaderReply::NotLeading(format!("{} is not the leader, or is not ready yet", self.me().name));
-        }
-        if kind == kind::UPGRADE {
-            return self.answer_upgrade(body).await;
-        }
-        if kind == kind::LEVEL {
-            return self.lead_level().await;
-        }
         if kind == kind::HAND_OVER {
             return match HandOver::decode(body) {
                 // The first request succeeded, but its answer was lost.
-                Ok(HandOver { term, to: None }) if self.engine.leading().is_some_and(|leading| leading > term) => {
+                Ok(HandOver { term, to: None }) if self.node.engine.leading().is_some_and(|leading| leading > term) => {
                     LeaderReply::Done
                 }
                 Ok(HandOver { to, .. }) => self.hand_over_to(to.as_deref()).await,
@@ -306,14 +207,14 @@ impl Core {
 
     /// Commits a roster change to the history.
     async fn write_down(&self, change: RosterChange) -> LeaderReply {
-        let mut roster = self.published.watch_roster();
-        let until = Instant::now() + self.options.timing.election_timeout_max * 3;
+        let mut roster = self.node.published.watch_roster();
+        let until = Instant::now() + self.node.options.timing.election_timeout_max * 3;
         // A new leader has not heard from any member yet.
-        let heard_by = Instant::now() + self.options.timing.election_timeout_max;
+        let heard_by = Instant::now() + self.node.options.timing.election_timeout_max;
         let mut asked = false;
         let mut incarnations = BTreeSet::new();
         loop {
-            let view = self.engine.view();
+            let view = self.node.engine.view();
             let (known, voters) = (roster.borrow_and_update().clone(), names(&view.voters));
             let change = match &change {
                 // Only the leader knows all incarnations. One that is waiting to join is removed too. Once seen, an
@@ -349,18 +250,19 @@ impl Core {
                         if Instant::now() >= heard_by {
                             return LeaderReply::Refused(why);
                         }
-                        if self.engine.progressed(heard_by).await.is_err() || self.engine.leading().is_none() {
-                            return LeaderReply::NotLeading(format!("{} is no longer the leader", self.me().name));
+                        if self.node.engine.progressed(heard_by).await.is_err() || self.node.engine.leading().is_none()
+                        {
+                            return LeaderReply::NotLeading(format!("{} is no longer the leader", self.node.me().name));
                         }
                         continue;
                     }
                 }
             }
-            self.inbound.push_change(change);
+            self.mailbox.inbound.push_change(change);
             asked = true;
-            let again = self.options.timing.heartbeat * 4;
+            let again = self.node.options.timing.heartbeat * 4;
             let _ = timeout(again, roster.changed()).await;
-            if self.engine.leading().is_none() || Instant::now() > until {
+            if self.node.engine.leading().is_none() || Instant::now() > until {
                 return LeaderReply::NotLeading("the leader could not commit the change".into());
             }
         }
@@ -373,7 +275,8 @@ impl Core {
             !next.is_removed(&voter.name, voter.incarnation) && seats(next, view).contains(&voter.name)
         });
         let stay: Vec<&Member> = stay.collect();
-        let silent: Vec<&str> = stay.iter().filter(|voter| !self.is_heard(voter)).map(|voter| &*voter.name).collect();
+        let silent: Vec<&str> =
+            stay.iter().filter(|voter| !self.node.is_heard(voter)).map(|voter| &*voter.name).collect();
         if stay.len() - silent.len() > stay.len() / 2 || stay.len() == view.voters.len() {
             return Ok(());
         }
@@ -387,15 +290,15 @@ impl Core {
     }
 
     async fn hand_over_to(&self, name: Option<&str>) -> LeaderReply {
-        if name.is_some_and(|name| *name == *self.me().name) {
+        if name.is_some_and(|name| *name == *self.node.me().name) {
             return LeaderReply::Done;
         }
-        self.commit_time_now().await;
-        let (asked, timeout) = (Instant::now(), self.options.timing.election_timeout_max);
+        self.mailbox.commit_time_now().await;
+        let (asked, timeout) = (Instant::now(), self.node.options.timing.election_timeout_max);
         loop {
-            let view = self.engine.view();
+            let view = self.node.engine.view();
             if let Some(member) = self.successor(&view.voters, name) {
-                return match self.engine.hand_over(&member).await {
+                return match self.node.engine.hand_over(&member).await {
                     Ok(()) => LeaderReply::Done,
                     Err(error) => LeaderReply::NotLeading(error.0),
                 };
@@ -405,7 +308,7 @@ impl Core {
             let named = view.voters.iter().find(|voter| Some(&*voter.name) == name);
             let may_come = match name {
                 Some(_) => named.is_some(),
-                None => view.voters.iter().any(|voter| voter != self.me() && self.is_there(voter)),
+                None => view.voters.iter().any(|voter| voter != self.node.me() && self.is_there(voter)),
             };
             // A lost append is resent only after its timeout, so a voter that answers again needs longer than that to
             // catch up.
@@ -413,8 +316,8 @@ impl Core {
             if !may_come || Instant::now() >= until {
                 return LeaderReply::Refused(unfit(&names(&view.voters), name));
             }
-            if self.engine.progressed(until).await.is_err() || self.engine.leading().is_none() {
-                return LeaderReply::NotLeading(format!("{} is no longer the leader", self.me().name));
+            if self.node.engine.progressed(until).await.is_err() || self.node.engine.leading().is_none() {
+                return LeaderReply::NotLeading(format!("{} is no longer the leader", self.node.me().name));
             }
         }
     }
@@ -426,31 +329,27 @@ impl Core {
 
     /// Returns one of `voters`, other than this node, that can lead immediately.
     fn successor(&self, voters: &BTreeSet<Member>, name: Option<&str>) -> Option<Member> {
-        let others = voters.iter().filter(|voter| *voter != self.me() && name.is_none_or(|name| *voter.name == *name));
+        let others =
+            voters.iter().filter(|voter| *voter != self.node.me() && name.is_none_or(|name| *voter.name == *name));
         let mut fit = others.filter(|voter| self.is_there(voter) && self.has_caught_up(voter));
         fit.next().cloned()
     }
 
     /// Returns whether the member was heard recently and is still reachable.
     fn is_there(&self, member: &Member) -> bool {
-        self.is_heard(member) && self.wire.reaches(&member.name)
-    }
-
-    pub(crate) fn is_heard(&self, member: &Member) -> bool {
-        let silent = self.engine.progress(member).and_then(|progress: Progress| progress.silent);
-        *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
+        self.node.is_heard(member) && self.node.wire.reaches(&member.name)
     }
 
     fn has_caught_up(&self, member: &Member) -> bool {
-        *member == *self.me() || self.engine.progress(member).is_some_and(|progress| progress.caught_up)
+        *member == *self.node.me() || self.node.engine.progress(member).is_some_and(|progress| progress.caught_up)
     }
 
     /// Queues a node's request to join. Returns `false` if the node was permanently removed.
     pub(crate) fn admit(&self, member: Member) -> Result<bool, String> {
-        if self.published.roster().is_removed(&member.name, member.incarnation) {
+        if self.node.published.roster().is_removed(&member.name, member.incarnation) {
             return Ok(false);
         }
-        let view = self.engine.view();
+        let view = self.node.engine.view();
         if let Some(other) = self.running_namesake(&view, &member) {
             return Err(format!("another node named {} is running, incarnation {}", member.name, other.incarnation));
         }
@@ -472,16 +371,16 @@ impl Core {
             self.joining.leading_since.lock().unwrap_or_else(PoisonError::into_inner).map(|since| since.elapsed());
         namesakes.find(|other| {
             // A member that this leader has never heard counts as silent since the leadership began.
-            let heard = self.engine.progress(other).and_then(|progress| progress.silent);
+            let heard = self.node.engine.progress(other).and_then(|progress| progress.silent);
             let silent = heard.or(led_for).unwrap_or_default();
-            *other == self.me() || silent < self.options.timing.silence()
+            *other == self.node.me() || silent < self.node.options.timing.silence()
         })
     }
 
     pub(crate) async fn drive_members(self: Arc<Self>) {
-        let mut watcher = self.engine.watch();
-        let mut roster = self.published.watch_roster();
-        let pause = self.options.timing.heartbeat * 2;
+        let mut watcher = self.node.engine.watch();
+        let mut roster = self.node.published.watch_roster();
+        let pause = self.node.options.timing.heartbeat * 2;
         loop {
             let leads = watcher.view().role == Role::Leader;
             {
@@ -502,28 +401,28 @@ impl Core {
 
     /// Takes one step towards the intended membership. Returns `true` if work remains.
     async fn step(&self) -> bool {
-        if !self.engine.leads_with_all() {
+        if !self.node.engine.leads_with_all() {
             // The local roster may be stale. A change based on it could take the majority away from the rightful
             // voters.
             return true;
         }
-        let view = self.engine.view();
-        let roster = self.published.roster();
+        let view = self.node.engine.view();
+        let roster = self.node.published.roster();
         if view.joint {
             // Finish a joint configuration begun by an earlier leader, or by this one before a partition.
-            if view.target_voters.contains(self.me()) {
+            if view.target_voters.contains(self.node.me()) {
                 let _ = self.set_voters(&view, &roster, view.target_voters.clone()).await;
             } else if let Some(next) = self.successor(&view.target_voters, None) {
-                let _ = self.engine.hand_over(&next).await;
+                let _ = self.node.engine.hand_over(&next).await;
             }
             return true;
         }
-        if !view.voters.contains(self.me())
+        if !view.voters.contains(self.node.me())
             && let Some(next) = self.successor(&view.voters, None)
         {
             // The engine can elect a node that votes in the committed membership, even if a later log entry removes its
             // vote.
-            let _ = self.engine.hand_over(&next).await;
+            let _ = self.node.engine.hand_over(&next).await;
             return true;
         }
         let joining: Vec<Member> = {
@@ -535,12 +434,12 @@ impl Core {
             waiting.values().cloned().collect()
         };
         for member in &joining {
-            if self.running_namesake(&view, member).is_none() && self.engine.add_learner(member).await.is_ok() {
+            if self.running_namesake(&view, member).is_none() && self.node.engine.add_learner(member).await.is_ok() {
                 // Remove learners that are earlier incarnations of this node.
                 let earlier: BTreeSet<Member> =
                     view.learners.iter().filter(|other| other.name == member.name).cloned().collect();
                 if !earlier.is_empty() {
-                    let _ = self.engine.remove_learners(earlier).await;
+                    let _ = self.node.engine.remove_learners(earlier).await;
                 }
                 // `view` is stale now, so start over.
                 return true;
@@ -549,7 +448,7 @@ impl Core {
         let is_removed = |member: &Member| roster.is_removed(&member.name, member.incarnation);
         let removed: BTreeSet<Member> = view.learners.iter().filter(|learner| is_removed(learner)).cloned().collect();
         if !removed.is_empty() {
-            let _ = self.engine.remove_learners(removed).await;
+            let _ = self.node.engine.remove_learners(removed).await;
             return true;
         }
         let seats = seats(&roster, &view);
@@ -561,7 +460,7 @@ impl Core {
             if self.running_namesake(&view, learner).is_some() {
                 continue;
             }
-            if self.has_caught_up(learner) && self.is_heard(learner) {
+            if self.has_caught_up(learner) && self.node.is_heard(learner) {
                 // Swap the incarnations in one change, so that the seat never has both or neither.
                 voters.retain(|voter| voter.name != learner.name);
                 voters.insert(learner.clone());
@@ -585,13 +484,13 @@ impl Core {
     /// Sets the voters once a majority of them is reachable, because a change that waits for a node that is down blocks
     /// all commits. A leader that would lose its own vote transfers leadership first.
     async fn change_voters(&self, view: &View, roster: &Roster, voters: BTreeSet<Member>) -> bool {
-        let heard = voters.iter().filter(|voter| self.is_heard(voter)).count();
+        let heard = voters.iter().filter(|voter| self.node.is_heard(voter)).count();
         if heard <= voters.len() / 2 {
             return true;
         }
-        if !voters.contains(self.me()) {
+        if !voters.contains(self.node.me()) {
             if let Some(next) = self.successor(&voters, None) {
-                let _ = self.engine.hand_over(&next).await;
+                let _ = self.node.engine.hand_over(&next).await;
             }
             return true;
         }
@@ -605,8 +504,8 @@ impl Core {
         let stay = losers.all(|loser| {
             !roster.is_removed(&loser.name, loser.incarnation) && !voters.iter().any(|voter| voter.name == loser.name)
         });
-        let _no_upgrade = self.upgrading.voters.lock().await;
-        self.engine.set_voters(view, voters.clone(), stay).await
+        let _no_upgrade = self.lock_voters().await;
+        self.node.engine.set_voters(view, voters.clone(), stay).await
     }
 }
 
@@ -643,14 +542,14 @@ mod tests {
         let builder = Node::builder(Idle, "a").cluster_size(1).channel(MemoryChannel::new());
         let node = builder.open().await.expect("the options are good");
         node.linearizable_state().await.expect("it serves alone");
-        let core = node.core();
-        let wait = |name: &str, incarnation| core.admit(Member { name: name.into(), incarnation });
+        let members = &node.core().membership;
+        let wait = |name: &str, incarnation| members.admit(Member { name: name.into(), incarnation });
         assert_eq!(wait("d", Incarnation(7)), Ok(true));
         node.remove_member("d").await.expect("it waits to be let in");
         assert_eq!(wait("d", Incarnation(7)), Ok(false));
 
         // The same holds if the name has a seat.
-        let kept = core.change_members(RosterChange::Seat("e".into()), Duration::from_secs(1)).await;
+        let kept = members.change_members(RosterChange::Seat("e".into()), Duration::from_secs(1)).await;
         assert!(matches!(kept, Err(MemberError::Pending(..))), "{kept:?}");
         assert_eq!(wait("e", Incarnation(8)), Ok(true));
         node.remove_member("e").await.expect("it has a seat, and waits");

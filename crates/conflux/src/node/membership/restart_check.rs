@@ -13,18 +13,18 @@ use tokio::time::{Instant, timeout};
 
 use crate::member::Member;
 use crate::message::{Extent, Message, Older, Resume, Resumed};
-use crate::node::core::Core;
+use crate::node::membership::Membership;
 use crate::stop::Stop;
 use crate::wire::{Arrival, kind};
 
-impl Core {
+impl Membership {
     /// The task that runs the check, then lets the engine take part.
     pub(crate) async fn resume(self: Arc<Self>) {
-        if !self.engine.takes_part() {
+        if !self.node.engine.takes_part() {
             match self.ask_about_data().await {
                 Ok(Extent { term, committed, .. }) => {
-                    self.engine.take_part(term, committed);
-                    self.engine.stand().await;
+                    self.node.engine.take_part(term, committed);
+                    self.node.engine.stand().await;
                 }
                 Err(why) => self.renounce(&why),
             }
@@ -36,28 +36,29 @@ impl Core {
     /// Asks until enough nodes have answered, and returns the maximum of their extents. The error describes what this
     /// node lacks.
     async fn ask_about_data(&self) -> Result<Extent, String> {
-        let timing = &self.options.timing;
+        let timing = &self.node.options.timing;
         // Running nodes answer within this time. The cluster cannot wait for nodes that are down.
         let patience = timing.election_timeout_max * 2;
-        let (begun, opening) = (Instant::now(), self.next_batch().1);
+        let (begun, opening) = (Instant::now(), self.node.next_batch().1);
         let mut answered: LiteMap<NodeName, Extent> = LiteMap::new();
         let mut wait = timing.heartbeat;
         loop {
             let next_round = Instant::now() + timing.heartbeat;
-            let voters: BTreeSet<NodeName> = self.engine.view().voters.into_iter().map(|voter| voter.name).collect();
-            let callers = self.engine.callers();
-            let me = self.me();
+            let voters: BTreeSet<NodeName> =
+                self.node.engine.view().voters.into_iter().map(|voter| voter.name).collect();
+            let callers = self.node.engine.callers();
+            let me = self.node.me();
             let resume = Resume {
                 incarnation: me.incarnation,
-                start: self.identity().starts,
+                start: self.node.identity().starts,
                 opening,
-                extent: self.engine.extent(),
+                extent: self.node.engine.extent(),
             };
             let others = voters.iter().chain(callers.keys()).filter(|name| **name != me.name);
             let silent: BTreeSet<&NodeName> = others.filter(|name| !answered.contains_key(*name)).collect();
             let asked: Vec<_> = silent
                 .into_iter()
-                .map(|name| (name.clone(), timeout(wait, self.request(name, kind::RESUME, resume.encode()))))
+                .map(|name| (name.clone(), timeout(wait, self.node.request(name, kind::RESUME, resume.encode()))))
                 .collect();
             for (name, answer) in asked {
                 if let Ok(Ok(body)) = answer.await {
@@ -68,11 +69,11 @@ impl Core {
                     }
                 }
             }
-            let strangers = self.engine.strangers();
+            let strangers = self.node.engine.strangers();
             let has_told =
                 |name: &NodeName| *name == me.name || answered.contains_key(name) || strangers.contains(name);
             let is_late = begun.elapsed() >= patience;
-            let has_majority = self.engine.is_majority(has_told);
+            let has_majority = self.node.engine.is_majority(has_told);
             // The voters may have changed, and a leader of an earlier version does not answer.
             let is_led = callers.iter().any(|(name, since)| answered.contains_key(name) || since.elapsed() >= patience);
             if voters.iter().all(has_told) || (is_late && (has_majority || is_led)) {
@@ -97,21 +98,21 @@ impl Core {
             Err(error) => return reply.refuse(&error.to_string()),
         };
         let member = Member { name: arrival.from, incarnation: resume.incarnation };
-        let answer = match self.engine.compare_data(&member, &resume) {
-            Ok(()) => Resumed::Complete(self.engine.extent()),
+        let answer = match self.node.engine.compare_data(&member, &resume) {
+            Ok(()) => Resumed::Complete(self.node.engine.extent()),
             Err(why) => {
                 tracing::warn!("{member} started with an older copy of its data: {why}. It gives up its vote");
                 Resumed::Older(why)
             }
         };
         reply.send(answer.encode());
-        self.share_time();
+        self.mailbox.share_time();
     }
 
     /// Handles a late report of missing data, from a leader that could not answer at the start.
     pub(crate) fn hear_older(&self, arrival: &Arrival) {
         match Older::decode(&arrival.body) {
-            Ok(Older { incarnation, why }) if incarnation == self.identity().incarnation => {
+            Ok(Older { incarnation, why }) if incarnation == self.node.identity().incarnation => {
                 self.renounce(&format!("{} reports: {why}", arrival.from));
             }
             // The report is for an incarnation that has already given up its vote.
@@ -122,8 +123,8 @@ impl Core {
 
     /// Gives up the vote and stops. At the next start, the node is a new incarnation with the same data.
     fn renounce(&self, why: &str) {
-        let incarnation = Incarnation(self.next_batch().1);
-        let renounced = self.keeper.change(|identity| *identity = identity.successor(incarnation, false));
+        let incarnation = Incarnation(self.node.next_batch().1);
+        let renounced = self.node.keeper.change(|identity| *identity = identity.successor(incarnation, false));
         let stop = match renounced {
             Ok(()) => Stop::Contents(
                 "the vote".into(),
@@ -134,7 +135,7 @@ impl Core {
             ),
             Err(error) => error.into(),
         };
-        self.halt(&stop);
+        self.node.halt(&stop);
     }
 }
 
@@ -160,10 +161,10 @@ mod tests {
             node.close().await;
         }
         let alone = open(&disks[0]).await;
-        let a_moment = alone.core().options.timing.heartbeat;
+        let a_moment = alone.core().node.options.timing.heartbeat;
         tokio::time::sleep(a_moment).await;
-        assert!(!alone.core().engine.takes_part(), "the others have not answered");
-        alone.core().halt(&Stop::Removed);
+        assert!(!alone.core().node.engine.takes_part(), "the others have not answered");
+        alone.core().node.halt(&Stop::Removed);
         tokio::time::sleep(a_moment).await;
         alone.close().await;
     }

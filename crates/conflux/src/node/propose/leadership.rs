@@ -20,9 +20,8 @@ use tokio::time::Instant;
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
 use crate::message::{Expect, Message, Predicted};
-use crate::node::core::Core;
-use crate::node::instance::Instance;
-use crate::node::propose::marks::Mark;
+use crate::node::mailbox::marks::Mark;
+use crate::node::propose::Proposer;
 use crate::node::propose::timer_budget::Waking;
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Made};
@@ -42,7 +41,7 @@ const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
 
 pub(crate) struct Leadership<'a, C: Container> {
-    pub(crate) core: &'a Core,
+    pub(crate) proposer: &'a Proposer,
     pub(crate) local: &'a Local<C>,
     pub(crate) calls: &'a CallQueue<C>,
     pub(crate) fork: Fork<C>,
@@ -81,20 +80,26 @@ pub(crate) struct Leadership<'a, C: Container> {
 
 impl<'a, C: Container> Leadership<'a, C> {
     /// Forks the state. The first comparison is due after `compare_after` actions.
-    pub(crate) fn new(instance: &'a Instance<C>, term: u64, compare_after: u64, waking: &'a mut Waking) -> Self {
-        let Instance { core, local, calls } = instance;
+    pub(crate) fn new(
+        proposer: &'a Proposer,
+        local: &'a Local<C>,
+        calls: &'a CallQueue<C>,
+        term: u64,
+        compare_after: u64,
+        waking: &'a mut Waking,
+    ) -> Self {
         let (store, resets) = {
             let store = local.store();
             (store.clone(), local.resets())
         };
         let since = Instant::now();
-        let idle = core.published.clock().read(since).saturating_sub(store.stamps().elapsed);
+        let idle = proposer.node.published.clock().read(since).saturating_sub(store.stamps().elapsed);
         let idle = if bugs::is(Bug::IdleTimeLost) { Duration::ZERO } else { idle };
         Leadership {
-            core,
+            proposer,
             local,
             calls,
-            fork: Fork::new(store, term, core.me().incarnation, core.options.retention),
+            fork: Fork::new(store, term, proposer.node.me().incarnation, proposer.node.options.retention),
             resets,
             since,
             idle,
@@ -116,22 +121,22 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     pub(crate) fn stamps(&self) -> conflux_core::Stamps {
-        self.fork.stamps(self.core.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
+        self.fork.stamps(self.proposer.node.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
     }
 
     /// Gives the next batch its addendum, if the history has or gets the highest format level.
     pub(crate) fn attach(&mut self, Mark { raises_level, mut settled }: Mark) {
         let store = self.fork.store();
         if store.settled_files().is_pending() {
-            settled.push(self.core.own_code);
+            settled.push(self.proposer.node.program.code);
         }
         let has_level = raises_level || self.starts_at_highest_level || store.level() == FORMAT_LEVEL;
-        self.fork.attach(has_level.then(|| Addendum::new(self.core.next_key(), settled)));
+        self.fork.attach(has_level.then(|| Addendum::new(self.proposer.node.next_key(), settled)));
     }
 
     /// Proposes a batch without calls.
     pub(crate) async fn mark(&mut self, mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
-        let (counter, seed) = self.core.next_batch();
+        let (counter, seed) = self.proposer.node.next_batch();
         self.attach(mark);
         let batch = self.fork.tick(counter, self.stamps(), seed)?;
         let notify = move |proposed| {
@@ -144,14 +149,15 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     pub(crate) async fn propose_at(&mut self, requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
-        let core = self.core;
-        let compare = (self.compare_due.0 == 0 || core.comparison.is_wanted()) && Instant::now() >= self.compare_due.1;
-        let (counter, seed) = core.next_batch();
+        let proposer = self.proposer;
+        let compare = (self.compare_due.0 == 0 || proposer.divergence.comparison.is_wanted())
+            && Instant::now() >= self.compare_due.1;
+        let (counter, seed) = proposer.node.next_batch();
         self.attach(Mark::default());
         let asked = asked(&requests);
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
-        let batch = core.deciding.run_of(&container, || {
+        let batch = proposer.deciding.run_of(&container, || {
             let batch = self.fork.batch_of_tries(counter, stamps, seed, requests, &self.first_tries, compare);
             if !self.fork.is_damaged() {
                 let start = Instant::now();
@@ -165,8 +171,9 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.call_back(&asked);
         let Some(batch) = batch else { return Ok(()) };
         if compare {
-            core.comparison.begin();
-            self.compare_due = (core.options.digest_every, Instant::now() + core.comparison.pause());
+            proposer.divergence.comparison.begin();
+            self.compare_due =
+                (proposer.node.options.digest_every, Instant::now() + proposer.divergence.comparison.pause());
         } else {
             self.compare_due.0 = self.compare_due.0.saturating_sub(batch.actions());
         }
@@ -175,10 +182,10 @@ impl<'a, C: Container> Leadership<'a, C> {
         if bugs::is(Bug::RejectionBeforeItsBatch) {
             self.tell_early(&batch);
         }
-        let meters = core.meters.clone();
+        let meters = proposer.meters.clone();
         meters.batch_calls.record(calls as u64);
         meters.decide_time.record_time(took);
-        let decided = trace::Decided::of(&core.me().name, self.fork.term(), &batch, self.fork.store());
+        let decided = trace::Decided::of(&proposer.node.me().name, self.fork.term(), &batch, self.fork.store());
         self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
     }
 
@@ -189,14 +196,14 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: usize,
         over: impl FnOnce(Proposed) + Send + 'static,
     ) -> Result<(), Stop> {
-        let (core, meters) = (self.core, self.core.meters.clone());
+        let (proposer, meters) = (self.proposer, self.proposer.meters.clone());
         let bytes = Bytes::from(batch.encode()?);
         if let Some(state) = self.fork.made() {
             self.local.expect(Made { batch: batch.header.id, state, resets: self.resets });
         }
         let proposal = Proposal::made_here(bytes, Arc::new(batch));
         let made = Instant::now();
-        let (queued, proposed) = core.engine.propose(self.fork.term(), proposal);
+        let (queued, proposed) = proposer.node.engine.propose(self.fork.term(), proposal);
         let queued = queued.await;
         meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);
         self.flights.push_back((calls, made));
@@ -213,7 +220,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Adapts the batch size limit to the time that the last batch took.
     fn pace(&mut self, calls: usize, took: Duration) {
-        let bound = self.core.options.timing.heartbeat / 4;
+        let bound = self.proposer.node.options.timing.heartbeat / 4;
         if took > bound {
             let fits = calls as u128 * bound.as_nanos() / took.as_nanos();
             self.batch_calls_max = usize::try_from(fits).unwrap_or(BATCH_CALLS_MAX).max(BATCH_CALLS_MIN);
@@ -237,11 +244,11 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Notifies an origin of the next call that its session must send.
     pub(crate) fn expect(&self, session: &SessionId, next: CallNumber) {
-        if session.node == self.core.me().name {
+        if session.node == self.proposer.node.me().name {
             self.calls.rewind(Some(session), Some(next));
         } else {
             let expect = Expect { session: session.clone(), next };
-            self.core.post(&session.node, kind::EXPECT, expect.encode());
+            self.proposer.node.post(&session.node, kind::EXPECT, expect.encode());
         }
     }
 
@@ -259,11 +266,11 @@ impl<'a, C: Container> Leadership<'a, C> {
                 continue;
             };
             wanted.swap_remove(at);
-            if id.node == self.core.me().name {
+            if id.node == self.proposer.node.me().name {
                 self.calls.predict(id, *number, verdict);
             } else if let Ok(verdict) = verdict.to_bytes() {
                 let predicted = Predicted { session: id.clone(), number: *number, verdict };
-                self.core.post(&id.node, kind::PREDICTED, predicted.encode());
+                self.proposer.node.post(&id.node, kind::PREDICTED, predicted.encode());
             }
         }
         // Keep calls that may be in a later batch, but bound the list, because some are never decided.

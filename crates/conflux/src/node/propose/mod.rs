@@ -1,10 +1,77 @@
 //! Takes calls to the leader, and turns them into batches.
 
-pub(crate) mod forward;
-pub(crate) mod inbound;
-pub(crate) mod leadership;
-pub(crate) mod marks;
-mod request_mark;
+mod forward;
+mod leadership;
 pub(crate) mod sequencer;
-pub(crate) mod timer_budget;
-pub(crate) mod timers;
+mod timer_budget;
+mod timers;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+
+use crate::base::histogram::Histogram;
+use crate::base::notice::Notice;
+use crate::base::offload::Offload;
+use crate::node::discovery::Discovery;
+use crate::node::divergence::Divergence;
+use crate::node::handle::Handle;
+use crate::node::mailbox::Mailbox;
+use crate::node::upgrade::Upgrades;
+
+/// The state of forwarding and sequencing that outlives a leadership.
+pub(crate) struct Proposer {
+    node: Arc<Handle>,
+    mailbox: Arc<Mailbox>,
+    divergence: Arc<Divergence>,
+    upgrades: Arc<Upgrades>,
+    discovery: Arc<Discovery>,
+    /// Runs methods on the leader.
+    deciding: Offload,
+    pub(crate) meters: Arc<SequencerMeters>,
+    /// Reports problems with the calls that the container's `wake` requests.
+    pub(crate) waking_notice: Notice,
+    /// Whether `wake`, or the call that it names, fails on this leader.
+    pub(crate) is_wake_failing: AtomicBool,
+}
+
+impl Proposer {
+    pub(crate) fn new(
+        node: Arc<Handle>,
+        mailbox: Arc<Mailbox>,
+        divergence: Arc<Divergence>,
+        upgrades: Arc<Upgrades>,
+        discovery: Arc<Discovery>,
+    ) -> Proposer {
+        Proposer {
+            node,
+            mailbox,
+            divergence,
+            upgrades,
+            discovery,
+            deciding: Offload::in_tasks(),
+            meters: Arc::default(),
+            waking_notice: Notice::default(),
+            is_wake_failing: AtomicBool::new(false),
+        }
+    }
+}
+
+pub(crate) struct SequencerMeters {
+    pub(crate) batch_calls: Histogram,
+    pub(crate) decide_time: Histogram,
+    pub(crate) commit_time: Histogram,
+    pub(crate) in_flight: AtomicUsize,
+    pub(crate) forks: AtomicU64,
+}
+
+impl Default for SequencerMeters {
+    fn default() -> Self {
+        SequencerMeters {
+            batch_calls: Histogram::of_counts(),
+            decide_time: Histogram::of_times(),
+            commit_time: Histogram::of_times(),
+            in_flight: AtomicUsize::new(0),
+            forks: AtomicU64::new(0),
+        }
+    }
+}

@@ -5,6 +5,7 @@
 //! sequencer discards the fork and asks all origins to resend.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -15,13 +16,15 @@ use futures_util::StreamExt;
 use tokio::time::Instant;
 
 use crate::calls::call_queue::AnyCalls;
+use crate::calls::call_queue::CallQueue;
 use crate::message::{Calls, DecidedCalls, Message, SentCall, Source};
-use crate::node::instance::Instance;
+use crate::node::mailbox::ReadyUpgrade;
+use crate::node::mailbox::marks::{Mark, WantedMark};
+use crate::node::propose::Proposer;
 use crate::node::propose::leadership::{Leadership, QUICK_COMMIT};
-use crate::node::propose::marks::{Mark, WantedMark};
 use crate::node::propose::timer_budget::{TICK, Waking};
-use crate::node::upgrade::request::ReadyUpgrade;
 use crate::raft::{Proposed, View, Watcher};
+use crate::replica::local::Local;
 use crate::stop::Stop;
 use crate::wire::kind;
 
@@ -44,39 +47,44 @@ enum End {
     Over,
 }
 
-impl<C: Container> Instance<C> {
-    pub(crate) async fn propose_batches(self) {
-        let mut watcher = self.core.engine.watch();
+pub(crate) struct Sequencer<C: Container> {
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) local: Arc<Local<C>>,
+    pub(crate) calls: Arc<CallQueue<C>>,
+}
+
+impl<C: Container> Sequencer<C> {
+    /// The task that proposes batches while this node leads. Fails if the node must stop.
+    pub(crate) async fn propose_batches(self) -> Result<(), Stop> {
+        let mut watcher = self.proposer.node.engine.watch();
         let mut was_damaged = false;
         let mut waking = Waking::default();
         loop {
             let _ = watcher.view();
-            let Some(term) = self.core.engine.leading() else {
-                self.core.waking_notice.say(None);
-                self.core.is_wake_failing.store(false, Ordering::Relaxed);
+            let Some(term) = self.proposer.node.engine.leading() else {
+                self.proposer.waking_notice.say(None);
+                self.proposer.is_wake_failing.store(false, Ordering::Relaxed);
                 if watcher.changed().await.is_err() {
-                    return;
+                    return Ok(());
                 }
                 continue;
             };
-            if self.core.engine.is_diverged() {
+            if self.proposer.node.engine.is_diverged() {
                 // No call may be decided on a diverged state. The node transfers leadership and waits for a replacement
                 // state.
-                let mut parted = self.core.engine.watch_diverged();
+                let mut parted = self.proposer.node.engine.watch_diverged();
                 tokio::select! {
                     biased;
                     _ = parted.find(|parted| (!parted).then_some(())) => {}
-                    changed = watcher.changed() => if changed.is_err() { return },
+                    changed = watcher.changed() => if changed.is_err() { return Ok(()) },
                 }
                 continue;
             }
             let ended = self.lead(term, &mut watcher, &mut was_damaged, &mut waking).await;
             // Resend this leadership's unfinished calls to the next leader.
             self.calls.rewind(None, None);
-            match ended {
-                Ok(End::Again) => {}
-                Ok(End::Over) => return,
-                Err(stop) => return self.core.halt_and_record(&stop),
+            if matches!(ended?, End::Over) {
+                return Ok(());
             }
         }
     }
@@ -90,10 +98,10 @@ impl<C: Container> Instance<C> {
         was_damaged: &mut bool,
         waking: &mut Waking,
     ) -> Result<End, Stop> {
-        let heartbeat = self.core.options.timing.heartbeat;
+        let heartbeat = self.proposer.node.options.timing.heartbeat;
         let fork_point = tokio::select! {
             biased;
-            point = self.core.engine.fork_point(term) => point,
+            point = self.proposer.node.engine.fork_point(term) => point,
             changed = watcher.changed() => return Ok(if changed.is_err() { End::Over } else { End::Again }),
         };
         if fork_point.is_err() {
@@ -102,20 +110,21 @@ impl<C: Container> Instance<C> {
             return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
         }
         let is_first = self.local.store().head() == BatchId::ROOT;
-        let starts_at_highest_level = is_first && self.core.may_start_at_highest_level().await;
-        if self.core.engine.leading() != Some(term) {
+        let starts_at_highest_level = is_first && self.proposer.upgrades.may_start_at_highest_level().await;
+        if self.proposer.node.engine.leading() != Some(term) {
             return Ok(End::Again);
         }
-        self.core.meters.forks.fetch_add(1, Ordering::Relaxed);
-        self.core.meters.in_flight.store(0, Ordering::Relaxed);
-        let mut leadership = Leadership::new(self, term, self.compare_after(), waking);
+        self.proposer.meters.forks.fetch_add(1, Ordering::Relaxed);
+        self.proposer.meters.in_flight.store(0, Ordering::Relaxed);
+        let mut leadership =
+            Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after(), waking);
         leadership.starts_at_highest_level = starts_at_highest_level;
         if *was_damaged {
             leadership.fork.find_out();
         }
-        self.core.inbound.clear();
+        self.proposer.mailbox.inbound.clear();
         self.calls.rewind(None, None);
-        self.core.broadcast(kind::LEADING, Bytes::new());
+        self.proposer.node.broadcast(kind::LEADING, Bytes::new());
         let ended = leadership.serve(watcher).await;
         self.local.expect_nothing();
         *was_damaged = leadership.fork.is_damaged();
@@ -125,17 +134,21 @@ impl<C: Container> Instance<C> {
     /// Returns the number of actions until the next comparison. It counts from the last comparison under any leader, so
     /// that frequent leader changes cannot prevent comparisons.
     fn compare_after(&self) -> u64 {
-        let compared = self.core.comparison.lock().last.unwrap_or_default();
-        self.core.options.digest_every.saturating_sub(self.local.published.index().0.saturating_sub(compared.0))
+        let compared = self.proposer.divergence.comparison.lock().last.unwrap_or_default();
+        self.proposer
+            .node
+            .options
+            .digest_every
+            .saturating_sub(self.local.published.index().0.saturating_sub(compared.0))
     }
 }
 
 impl<C: Container> Leadership<'_, C> {
     async fn serve(&mut self, watcher: &mut Watcher) -> Result<End, Stop> {
-        let (heartbeat, tick) = (self.core.options.timing.heartbeat, Duration::from_secs(1));
+        let (heartbeat, tick) = (self.proposer.node.options.timing.heartbeat, Duration::from_secs(1));
         let container = self.fork.store().container().clone();
-        self.core.deciding.run_of(&container, || self.fork.look_ahead());
-        let mut parted = self.core.engine.watch_diverged();
+        self.proposer.deciding.run_of(&container, || self.fork.look_ahead());
+        let mut parted = self.proposer.node.engine.watch_diverged();
         // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
         // includes all that were applied.
         let mut has_failed = false;
@@ -148,13 +161,13 @@ impl<C: Container> Leadership<'_, C> {
             }
             if !has_failed
                 && !self.fork.is_damaged()
-                && let Some(ready) = self.core.upgrading.take()
+                && let Some(ready) = self.proposer.mailbox.take_upgrade()
             {
                 has_failed |= self.upgrade(ready).await?;
             }
             while !has_failed
                 && !self.fork.is_damaged()
-                && let Some(WantedMark { mark, done, .. }) = self.core.marks.take(self.fork.term())
+                && let Some(WantedMark { mark, done, .. }) = self.proposer.mailbox.marks.take(self.fork.term())
             {
                 self.mark(mark, done).await?;
             }
@@ -182,7 +195,7 @@ impl<C: Container> Leadership<'_, C> {
             tokio::select! {
                 biased;
                 Some(proposed) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    self.core.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
+                    self.proposer.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
                     if let Some((_, made)) = self.flights.pop_front() {
                         self.commit_time = (self.commit_time * 7 + made.elapsed()) / 8;
                     }
@@ -195,18 +208,18 @@ impl<C: Container> Leadership<'_, C> {
                         return Ok(End::Over);
                     }
                     let _ = watcher.view();
-                    if self.core.engine.leading() != Some(self.fork.term()) {
+                    if self.proposer.node.engine.leading() != Some(self.fork.term()) {
                         return Ok(End::Again);
                     }
                 }
                 _ = parted.changed() => {}
-                () = self.core.wake.notified(), if idle => {}
+                () = self.proposer.node.wake.notified(), if idle => {}
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
                     // Even without calls, expiry or a state comparison may be due.
                     let stamps @ Stamps { elapsed, .. } = self.stamps();
                     self.compare_if_idle(elapsed);
-                    if self.fork.is_due(elapsed) || self.core.comparison.is_wanted() || self.due(stamps).is_some() {
+                    if self.fork.is_due(elapsed) || self.proposer.divergence.comparison.is_wanted() || self.due(stamps).is_some() {
                         self.propose(Vec::new()).await?;
                     } else if self.awaits_a_time() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
                         self.mark(Mark::default(), None).await?;
@@ -221,23 +234,23 @@ impl<C: Container> Leadership<'_, C> {
     ///
     /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
     fn compare_if_idle(&mut self, elapsed: Duration) {
-        let (core, store) = (self.core, self.fork.store());
-        if core.comparison.lock().last.unwrap_or_default() >= store.index() {
+        let (proposer, store) = (self.proposer, self.fork.store());
+        if proposer.divergence.comparison.lock().last.unwrap_or_default() >= store.index() {
             return;
         }
-        let View { voters, learners, .. } = core.engine.view();
+        let View { voters, learners, .. } = proposer.node.engine.view();
         let is_quiet = |member| {
-            let progress = core.engine.progress(member);
+            let progress = proposer.node.engine.progress(member);
             progress.is_some_and(|it| it.caught_up && it.silent.is_some_and(|silent| silent < IDLE_MIN / 2))
         };
         if !self.flights.is_empty()
-            || !voters.iter().chain(&learners).filter(|member| *member != core.me()).all(is_quiet)
+            || !voters.iter().chain(&learners).filter(|member| *member != proposer.node.me()).all(is_quiet)
         {
             self.quiet_since = Instant::now();
         }
         let idle = elapsed.saturating_sub(store.stamps().elapsed);
         if voters.len() > 1 && (self.quiet_since.elapsed() >= IDLE_MIN || idle >= IDLE_MAX) {
-            core.comparison.want();
+            proposer.divergence.comparison.want();
         }
     }
 
@@ -247,7 +260,7 @@ impl<C: Container> Leadership<'_, C> {
         let is_quick = self.commit_time < QUICK_COMMIT
             && self.flights.front().is_none_or(|(_, made)| made.elapsed() < QUICK_COMMIT);
         let least = if is_quick { in_flight / WORTH_WHILE } else { 0 };
-        self.calls.has(least) || self.core.inbound.has_any()
+        self.calls.has(least) || self.proposer.mailbox.inbound.has_any()
     }
 
     /// Retries the parked calls, because their session may open now that the store has advanced.
@@ -260,15 +273,16 @@ impl<C: Container> Leadership<'_, C> {
     /// Collects the next requests from this node and from others. New sessions are opened first, in separate batches.
     async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
         let mut requests = Vec::new();
-        let changes = self.core.inbound.take_changes();
+        let changes = self.proposer.mailbox.inbound.take_changes();
         if !changes.is_empty() {
-            let voters: BTreeSet<_> = self.core.engine.view().voters.into_iter().map(|voter| voter.name).collect();
+            let voters: BTreeSet<_> =
+                self.proposer.node.engine.view().voters.into_iter().map(|voter| voter.name).collect();
             requests.extend(changes.into_iter().map(|change| Request::Roster { change, voters: voters.clone() }));
         }
         // Read the time before taking calls. If the store advanced in between, the session could have opened and
         // expired.
         let as_of = self.local.published.news_now().elapsed;
-        if let Some(calls) = self.calls.take_local(self.batch_calls_max, as_of, self.core.cluster()) {
+        if let Some(calls) = self.calls.take_local(self.batch_calls_max, as_of, self.proposer.node.cluster()) {
             match self.session(&calls.session, calls.open).await? {
                 Some(key) => {
                     if let Some(next) = self.next_of(key, &calls, &requests) {
@@ -279,11 +293,11 @@ impl<C: Container> Leadership<'_, C> {
             }
         }
         while requests.len() < self.batch_calls_max {
-            let Some((calls, bytes)) = self.core.inbound.pop() else { break };
+            let Some((calls, bytes)) = self.proposer.mailbox.inbound.pop() else { break };
             if let Some(key) = self.session(&calls.session, calls.open).await?
                 && let Some(rest) = self.receive(key, calls, &mut requests)
             {
-                self.core.inbound.put_back(rest, bytes);
+                self.proposer.mailbox.inbound.put_back(rest, bytes);
             }
         }
         Ok(requests)
@@ -372,12 +386,12 @@ impl<C: Container> Leadership<'_, C> {
             // Dropping `answer` makes the requester check the running edition again.
             return Ok(false);
         }
-        let (core, stamps) = (self.core, self.stamps());
-        let (counter, seed) = core.next_batch();
+        let (proposer, stamps) = (self.proposer, self.stamps());
+        let (counter, seed) = proposer.node.next_batch();
         self.attach(mark);
         let container = self.fork.store().container().clone();
         let begun = Instant::now();
-        let made = core.deciding.run_of(&container, || match is_careful {
+        let made = proposer.deciding.run_of(&container, || match is_careful {
             true => self.fork.upgrade_safely(counter, stamps, seed, upgrade),
             false => self.fork.upgrade(counter, stamps, seed, upgrade),
         });
@@ -385,7 +399,7 @@ impl<C: Container> Leadership<'_, C> {
             Ok(batch) => {
                 tracing::info!(
                     "{} upgrades to another edition; it loaded the state in {:?}",
-                    core.me().name,
+                    proposer.node.me().name,
                     begun.elapsed()
                 );
                 let told = move |proposed| {
@@ -395,9 +409,9 @@ impl<C: Container> Leadership<'_, C> {
                 };
                 // The upgrade may have fixed a failing `wake`.
                 *self.waking = Waking::default();
-                core.waking_notice.say(None);
+                proposer.waking_notice.say(None);
                 // Compare the converted states at once.
-                core.comparison.want();
+                proposer.divergence.comparison.want();
                 self.hand_in(batch, 0, told).await.map(|()| true)
             }
             Err(failure) => {
@@ -416,7 +430,7 @@ impl<C: Container> Leadership<'_, C> {
         };
         if !places.is_empty() {
             let decided = DecidedCalls { session: calls.session.clone(), first: calls.first, places };
-            self.core.post(&calls.session.node, kind::DECIDED, decided.encode());
+            self.proposer.node.post(&calls.session.node, kind::DECIDED, decided.encode());
         }
     }
 }

@@ -32,7 +32,7 @@ impl<C: Container> Leadership<'_, C> {
             let now = Instant::now();
             if now - *begun.get_or_insert(now) > HOLD_MAX {
                 self.waking.exhaust(now);
-                self.core.waking_notice.say(Some(TOO_MANY.into()));
+                self.proposer.waking_notice.say(Some(TOO_MANY.into()));
                 break;
             }
             self.waking.spend(now);
@@ -57,12 +57,12 @@ impl<C: Container> Leadership<'_, C> {
             Ok(_) => None,
             Err(failure) => Some(one_line(&failure.to_string()).into_owned()),
         };
-        self.core.is_wake_failing.store(notice.as_ref().is_some_and(|why| why != TOO_MANY), Ordering::Relaxed);
+        self.proposer.is_wake_failing.store(notice.as_ref().is_some_and(|why| why != TOO_MANY), Ordering::Relaxed);
         let notice = notice.or_else(|| (self.wake_time > SLOW).then(|| TOO_SLOW.into()));
-        if self.core.waking_notice.say(notice.clone())
+        if self.proposer.waking_notice.say(notice.clone())
             && let Some(notice) = notice
         {
-            tracing::warn!(target: "conflux::wake", node = &*self.core.me().name, "{notice}");
+            tracing::warn!(target: "conflux::wake", node = &*self.proposer.node.me().name, "{notice}");
         }
         None
     }
@@ -86,13 +86,13 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Performs a timer call in its own batch.
     async fn wake_up(&mut self, wake: Wake<C::Method>, stamps: Stamps) -> Result<(), Stop> {
-        let me = self.core.me().clone();
+        let me = self.proposer.node.me().clone();
         let open = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
         let open = match open {
             Some(key) => Some(key),
             None => {
                 // Set the top bit. Callers' session numbers begin with the start count, which never gets that high.
-                let number = self.core.next_batch().1 | 1 << 63;
+                let number = self.proposer.node.next_batch().1 | 1 << 63;
                 let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
                 self.own_session = Some(id.clone());
                 self.propose_at(vec![Request::Open { id: id.clone(), as_of: stamps.elapsed }], stamps).await?;

@@ -3,7 +3,7 @@
 //! A read must see the state up to a read index that was requested after the read began (Ongaro's thesis, 6.4). Reads
 //! that arrive during a round therefore wait for the next one.
 
-pub(crate) mod queue;
+mod queue;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::base::watch;
-use crate::node::core::Core;
-use crate::node::read::queue::answer;
+use crate::node::handle::Handle;
+use crate::node::health::Health;
+use crate::node::read::queue::{Reads, answer};
 use crate::raft::{NotLeading, View, decode_read_index};
 use crate::wire::kind;
 
@@ -30,11 +31,26 @@ pub enum ReadError {
     Closed,
 }
 
-impl Core {
+pub(crate) struct Reader {
+    node: Arc<Handle>,
+    health: Arc<Health>,
+    reads: Reads,
+}
+
+impl Reader {
+    pub(crate) fn new(node: Arc<Handle>, health: Arc<Health>) -> Reader {
+        Reader { node, health, reads: Reads::default() }
+    }
+
+    /// Fails all current and future reads.
+    pub(crate) fn close(&self) {
+        self.reads.close();
+    }
+
     /// The task that serves reads. It watches for the node's stop, because checking that in every read would double the
     /// cost.
     pub(crate) async fn serve_reads(self: Arc<Self>) {
-        let mut stopped = self.stopped.subscribe();
+        let mut stopped = self.node.stopped.subscribe();
         tokio::select! {
             biased;
             // Closing ends the tasks that would answer, and a diverged replica that stops is never repaired.
@@ -45,7 +61,7 @@ impl Core {
     }
 
     async fn go_round(&self) {
-        let mut watcher = self.engine.watch();
+        let mut watcher = self.node.engine.watch();
         let mut failed = Vec::new();
         loop {
             let readers = self.reads.next(std::mem::take(&mut failed)).await;
@@ -64,7 +80,7 @@ impl Core {
                 Err(NotLeading(_)) => {
                     failed = readers;
                     // Another leader may be known in a moment.
-                    let changed = timeout(self.options.timing.heartbeat, watcher.changed()).await;
+                    let changed = timeout(self.node.options.timing.heartbeat, watcher.changed()).await;
                     if matches!(changed, Ok(Err(watch::Gone))) {
                         return;
                     }
@@ -80,7 +96,7 @@ impl Core {
         if reached == Err(ReadError::Closed) {
             // A stopping node publishes its reason after it records an incident. Wait for that, so the caller can read
             // the reason.
-            let mut stopped = self.stopped.subscribe();
+            let mut stopped = self.node.stopped.subscribe();
             let _ = timeout_at(deadline, stopped.find(|stopped| stopped.as_ref().map(drop))).await;
         }
         reached
@@ -90,21 +106,21 @@ impl Core {
         let index = match timeout_at(deadline, self.reads.join()).await {
             Ok(Ok(index)) => index,
             Ok(Err(_)) => return Err(ReadError::Closed),
-            Err(_) => return Err(ReadError::Deadline(patience, self.waiting_for())),
+            Err(_) => return Err(ReadError::Deadline(patience, self.health.waiting_for())),
         };
-        let mut applied = pin!(self.engine.wait_applied(index));
+        let mut applied = pin!(self.node.engine.wait_applied(index));
         // Fast path: the index is usually applied already.
         if let Some(applied) = (&mut applied).now_or_never() {
             return applied.map_err(|_| ReadError::Closed);
         }
-        let mut stopped = self.stopped.subscribe();
+        let mut stopped = self.node.stopped.subscribe();
         tokio::select! {
             biased;
             _ = stopped.find(|stopped| stopped.as_ref().map(drop)) => Err(ReadError::Closed),
             applied = timeout_at(deadline, applied) => match applied {
                 Ok(Ok(())) => Ok(()),
                 Ok(Err(_)) => Err(ReadError::Closed),
-                Err(_) if self.engine.is_diverged() => {
+                Err(_) if self.node.engine.is_diverged() => {
                     Err(ReadError::Deadline(patience, "this node's state is being replaced".into()))
                 }
                 Err(_) => Err(ReadError::Deadline(patience, "this node is behind the leader".into())),
@@ -114,16 +130,16 @@ impl Core {
 
     async fn read_index(&self, view: View) -> Result<u64, NotLeading> {
         // A distant leader must in turn ask equally distant voters, so allow it the full patience.
-        let patience = self.options.timing.patience();
+        let patience = self.node.options.timing.patience();
         let silent = |_| NotLeading("the leader did not answer".into());
         match view.leader {
             None => Err(NotLeading("there is no leader".into())),
             // The timeout is needed because a leader without a majority would wait for as long as it leads.
-            Some(leader) if leader == *self.me() => {
-                timeout(patience, self.engine.read_index()).await.map_err(silent)?
+            Some(leader) if leader == *self.node.me() => {
+                timeout(patience, self.node.engine.read_index()).await.map_err(silent)?
             }
             Some(leader) => {
-                let answer = timeout(patience, self.request(&leader.name, kind::READ_INDEX, Bytes::new())).await;
+                let answer = timeout(patience, self.node.request(&leader.name, kind::READ_INDEX, Bytes::new())).await;
                 let body = answer.map_err(silent)?.map_err(|error| NotLeading(error.to_string()))?;
                 decode_read_index(&body).map_err(|error| NotLeading(error.to_string()))
             }

@@ -6,29 +6,28 @@ use bytes::Bytes;
 use conflux_core::FORMAT_LEVEL;
 use tokio::time::Instant;
 
-use crate::node::core::Core;
-use crate::node::membership::reconfigure::{LeaderReply, MemberError};
-use crate::node::propose::marks::Mark;
+use crate::node::leader_requests::{LeaderReply, MemberError};
+use crate::node::mailbox::marks::Mark;
 use crate::node::upgrade::rollback_window::WayBack;
-use crate::node::upgrade::{Offers, behind};
+use crate::node::upgrade::{Offers, Upgrades, behind};
 use crate::wire::kind;
 
-impl Core {
+impl Upgrades {
     /// Returns whether the first batch of a history may have the highest level.
     pub(crate) async fn may_start_at_highest_level(&self) -> bool {
-        if self.options.starts_at_lowest_level {
+        if self.node.options.starts_at_lowest_level {
             return false;
         }
         // A founder does not answer until it knows the cluster, so start with short timeouts.
-        let mut patience = self.options.timing.heartbeat;
+        let mut patience = self.node.options.timing.heartbeat;
         loop {
             let offers = self.offers_within(&[], patience).await;
             if behind(&offers).is_empty() {
                 return true;
             }
             let has_earlier = offers.iter().filter_map(|(_, offer)| offer.as_ref()).any(|it| it.level < FORMAT_LEVEL);
-            if has_earlier || patience * 2 > self.options.timing.election_timeout_max {
-                self.upgrading.is_level_overdue.store(!has_earlier, Ordering::Relaxed);
+            if has_earlier || patience * 2 > self.node.options.timing.election_timeout_max {
+                self.is_level_overdue.store(!has_earlier, Ordering::Relaxed);
                 return false;
             }
             patience *= 2;
@@ -37,7 +36,7 @@ impl Core {
 
     /// Raises the level once that is due. Returns the notice for the status until then.
     pub(crate) async fn look_at_level(&self, way_back: &mut WayBack) -> Option<String> {
-        let level = self.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
+        let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
         let open = format!(
             "the cluster keeps format level {level}, so the earlier release of conflux can be started again. `random()` and `uuid()` are \
              predictable below level {FORMAT_LEVEL}"
@@ -47,12 +46,12 @@ impl Core {
         if !behind.is_empty() {
             way_back.one_is_silent(Instant::now());
             if offers.iter().any(|(_, offer)| offer.as_ref().is_some_and(|offer| offer.level < FORMAT_LEVEL)) {
-                self.upgrading.is_level_overdue.store(false, Ordering::Relaxed);
+                self.is_level_overdue.store(false, Ordering::Relaxed);
             }
             return Some(format!("{open} (down, or not on this release: {behind})"));
         }
         let left = way_back.all_follow(Instant::now());
-        let is_due = left.is_zero() || self.upgrading.is_level_overdue.load(Ordering::Relaxed);
+        let is_due = left.is_zero() || self.is_level_overdue.load(Ordering::Relaxed);
         if is_due && matches!(self.lead_level().await, LeaderReply::Done) {
             return None;
         }
@@ -62,21 +61,21 @@ impl Core {
 
     /// Asks the leader to raise the level.
     pub(crate) async fn request_level(&self) -> Result<(), MemberError> {
-        if self.published.news_now().level == Some(FORMAT_LEVEL) {
+        if self.node.published.news_now().level == Some(FORMAT_LEVEL) {
             return Ok(());
         }
         // A leader of an earlier release would not answer.
         check_members(&self.offers(&[]).await).map_err(MemberError::Refused)?;
-        let (patience, answer_time) = (self.options.deadline, self.options.timing.election_timeout_max * 4);
-        self.ask_leader(kind::LEVEL, Bytes::new(), Instant::now() + patience, patience, answer_time).await
+        let (patience, answer_time) = (self.node.options.deadline, self.node.options.timing.election_timeout_max * 4);
+        self.requests.ask(self, kind::LEVEL, Bytes::new(), Instant::now() + patience, patience, answer_time).await
     }
 
     /// Raises the level, as the leader.
     pub(crate) async fn lead_level(&self) -> LeaderReply {
         let not_done = || LeaderReply::NotLeading("the leader could not commit the change".into());
-        let Some(term) = self.engine.leading() else { return not_done() };
-        let _voters_stay = self.upgrading.voters.lock().await;
-        if self.published.news_now().level == Some(FORMAT_LEVEL) {
+        let Some(term) = self.node.engine.leading() else { return not_done() };
+        let _voters_stay = self.membership.lock_voters().await;
+        if self.node.published.news_now().level == Some(FORMAT_LEVEL) {
             return LeaderReply::Done;
         }
         let offers = self.offers(&[]).await;
@@ -85,11 +84,11 @@ impl Core {
         }
         // An upgrade below this level could not record the files that it superseded.
         let others = offers.iter().filter_map(|(_, offer)| offer.as_ref()).map(|it| (it.is_fresh, it.source.code));
-        let superseded = others.chain([(self.is_fresh(), self.own_code)]).filter(|(is_fresh, _)| !is_fresh);
-        let has_upgraded = self.published.running().editions.len() > 1;
+        let superseded = others.chain([(self.is_fresh(), self.node.program.code)]).filter(|(is_fresh, _)| !is_fresh);
+        let has_upgraded = self.node.published.running().editions.len() > 1;
         let mark =
             Mark { raises_level: true, settled: superseded.filter(|_| has_upgraded).map(|(_, code)| code).collect() };
-        if self.commit_mark(term, mark, self.options.timing.election_timeout_max * 2).await {
+        if self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max * 2).await {
             LeaderReply::Done
         } else {
             not_done()

@@ -3,32 +3,38 @@
 //! The leader asks every member whether its program can run the edition, and has the sequencer run `migrate` on the
 //! provisional state. It proposes the upgrade only if both succeed.
 
-pub(crate) mod level;
+mod level;
 pub(crate) mod request;
-pub(crate) mod rollback_window;
-pub(crate) mod rolling;
-pub(crate) mod schema;
-pub(crate) mod schema_mismatch;
+mod rollback_window;
+mod rolling;
 
+use std::collections::VecDeque;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::level::FORMAT_LEVEL_MIN;
-use conflux_core::{Edition, FORMAT_LEVEL, NodeName, Upgrade};
+use conflux_core::{Edition, FORMAT_LEVEL, Index, NodeName, Upgrade};
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::base::notice::Notice;
 use crate::base::process;
 use crate::member::Member;
 use crate::message::{Message, Source};
-use crate::node::core::Core;
-use crate::node::membership::reconfigure::{LeaderReply, MemberError};
-use crate::node::propose::marks::Mark;
-use crate::node::read::ReadError;
-use crate::node::upgrade::request::{Offer, ReadyUpgrade, UpgradeWanted};
+use crate::node::handle::Handle;
+use crate::node::health::Health;
+use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
+use crate::node::mailbox::marks::Mark;
+use crate::node::mailbox::{Mailbox, ReadyUpgrade};
+use crate::node::membership::Membership;
+use crate::node::read::{ReadError, Reader};
+use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::raft::View;
 use crate::replica::any::AnyReplica;
-use crate::wire::{Arrival, Head, kind};
+use crate::wire::{Arrival, Kind, kind};
 
 /// The time allowed for loading a new edition and converting the state, excluding message delays.
 const TAKE_UP_TIME: Duration = Duration::from_secs(20);
@@ -63,11 +69,11 @@ impl From<MemberError> for UpgradeError {
 }
 
 /// The other members with their answers. The answer is `None` if the member is down or does not support editions.
-pub(super) type Offers = Vec<(Member, Option<Offer>)>;
+type Offers = Vec<(Member, Option<Offer>)>;
 
 /// Why a leader upgrades.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+enum Cause {
     Command,
     /// All voters were started with the new code.
     Deploy,
@@ -109,32 +115,75 @@ fn behind(offers: &Offers) -> Vec<&str> {
     behind.map(|(member, _)| &*member.name).collect()
 }
 
-impl Core {
-    /// Returns the source that the cluster runs, as far as this node knows. Without a cluster, returns the startup
-    /// source.
-    pub(crate) fn source(&self) -> Source {
-        if self.cluster() == 0 { self.started_with.source } else { self.published.running().source }
+pub(crate) struct Upgrades {
+    node: Arc<Handle>,
+    health: Arc<Health>,
+    reader: Arc<Reader>,
+    mailbox: Arc<Mailbox>,
+    requests: Arc<LeaderRequests>,
+    membership: Arc<Membership>,
+    /// Serializes upgrades, so that each sees the result of the previous one. Holds recently refused request ids with
+    /// their reasons.
+    alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
+    /// The index of the last upgrade before this node's start, once it has caught up.
+    started_after: OnceLock<Index>,
+    /// The latest deploy news from another node, and when it arrived.
+    heard: Mutex<Option<(DeployNews, Instant)>>,
+    /// This node wrote the first batch below the highest format level, only because a member did not answer.
+    is_level_overdue: AtomicBool,
+    /// The notice about a deploy in progress.
+    pub(crate) notice: Notice,
+}
+
+impl LeaderService for Upgrades {
+    fn answer<'a>(&'a self, kind: Kind, body: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
+        if kind == kind::LEVEL { Box::pin(self.lead_level()) } else { Box::pin(self.answer_upgrade(body)) }
+    }
+}
+
+impl Upgrades {
+    pub(crate) fn new(
+        node: Arc<Handle>,
+        health: Arc<Health>,
+        reader: Arc<Reader>,
+        mailbox: Arc<Mailbox>,
+        requests: Arc<LeaderRequests>,
+        membership: Arc<Membership>,
+    ) -> Upgrades {
+        Upgrades {
+            node,
+            health,
+            reader,
+            mailbox,
+            requests,
+            membership,
+            alone: tokio::sync::Mutex::default(),
+            started_after: OnceLock::new(),
+            heard: Mutex::default(),
+            is_level_overdue: AtomicBool::new(false),
+            notice: Notice::default(),
+        }
     }
 
     /// Upgrades the cluster to another edition, and waits until this node runs it.
     pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
-        let patience = self.options.deadline + TAKE_UP_TIME;
+        let patience = self.node.options.deadline + TAKE_UP_TIME;
         let deadline = Instant::now() + patience;
         let to = wanted.to;
-        self.ask_leader(kind::UPGRADE, wanted.encode(), deadline, patience, TAKE_UP_TIME).await?;
-        match self.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
+        self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, TAKE_UP_TIME).await?;
+        match self.reader.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
             Ok(()) => {}
-            Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.waiting_for())),
+            Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.health.waiting_for())),
             Err(ReadError::Closed) => return Err(UpgradeError::Closed),
         }
         // Another upgrade may have followed this one.
-        let editions = self.published.running().editions.clone();
+        let editions = self.node.published.running().editions.clone();
         let edition = editions.iter().rev().find(|edition| is_of(edition, to)).or(editions.last());
         edition.cloned().ok_or_else(|| UpgradeError::Refused("the history contains no edition".into()))
     }
 
     /// Handles an [`UpgradeWanted`] request as the leader.
-    pub(super) async fn answer_upgrade(&self, body: &[u8]) -> LeaderReply {
+    async fn answer_upgrade(&self, body: &[u8]) -> LeaderReply {
         let wanted = match UpgradeWanted::decode(body) {
             Ok(wanted) => wanted,
             Err(error) => return LeaderReply::Refused(error.to_string()),
@@ -145,7 +194,7 @@ impl Core {
         }
         // A refusal promises that nothing has changed. This node may be a deposed leader whose successor did the
         // upgrade.
-        match self.read_barrier(self.options.timing.election_timeout_max * 4).await {
+        match self.reader.read_barrier(self.node.options.timing.election_timeout_max * 4).await {
             Ok(()) if self.has_upgraded(&wanted) => LeaderReply::Done,
             Ok(()) => asked,
             Err(error) => LeaderReply::NotLeading(error.to_string()),
@@ -153,16 +202,16 @@ impl Core {
     }
 
     fn has_upgraded(&self, wanted: &UpgradeWanted) -> bool {
-        let running = self.published.running();
+        let running = self.node.published.running();
         // A rolled-back upgrade counts too: a repeated request must not undo the rollback.
         let is_it = |edition: &Edition| edition.index > wanted.since && is_of(edition, wanted.to);
         running.source == wanted.to && running.carried.is_some() || running.editions.iter().any(is_it)
     }
 
     /// Runs an upgrade as the leader. Calls wait only during the last step, which the sequencer runs.
-    pub(super) async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
-        let Some(term) = self.engine.leading() else { return not_done() };
-        let mut refused = self.upgrading.alone.lock().await;
+    async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
+        let Some(term) = self.node.engine.leading() else { return not_done() };
+        let mut refused = self.alone.lock().await;
         // A channel may deliver a request twice. The duplicate must not succeed after the caller got a refusal.
         if let Some((_, why)) = refused.iter().find(|(id, _)| *id == wanted.id) {
             return LeaderReply::Refused(why.clone());
@@ -180,7 +229,7 @@ impl Core {
             // The answer to the first request was lost.
             return LeaderReply::Done;
         }
-        let (from, since, running) = (wanted.from, wanted.since, self.published.running());
+        let (from, since, running) = (wanted.from, wanted.since, self.node.published.running());
         if running.source != from || running.since() > since {
             let running = format!("{} since index {}", running.source, running.since());
             return LeaderReply::Refused(format!(
@@ -192,16 +241,16 @@ impl Core {
             return LeaderReply::Refused(why);
         }
         // A Rust program with two versions was written to convert the state.
-        let is_careful = cause == Cause::Deploy && self.started_with.follows;
+        let is_careful = cause == Cause::Deploy && self.node.program.follows;
         let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
-        let replica = self.replica.clone();
+        let replica = self.node.replica.clone();
         let upgrade = match process::off_task(move || prepared(&*replica, upgrade, is_careful)).await {
             Ok(Ok(upgrade)) => upgrade,
             Ok(Err(why)) => return LeaderReply::Refused(why),
             Err(_) => return not_done(),
         };
         let last_steps = async {
-            let _voters_stay = self.upgrading.voters.lock().await;
+            let _voters_stay = self.membership.lock_voters().await;
             let offers = self.offers(&wanted.without).await;
             match (self.can_all_follow(wanted.to, &offers), cause) {
                 (Err(why), Cause::Command) => return LeaderReply::Refused(why),
@@ -213,11 +262,12 @@ impl Core {
             let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
             let mark = Mark {
                 raises_level: cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty(),
-                settled: others.chain([self.own_code]).filter(|_| cause == Cause::Command).collect(),
+                settled: others.chain([self.node.program.code]).filter(|_| cause == Cause::Command).collect(),
             };
-            self.upgrading.put(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
-            let mut watcher = self.engine.watch();
-            let deposed = async { while self.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
+            self.mailbox.put_upgrade(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
+            let mut watcher = self.node.engine.watch();
+            let deposed =
+                async { while self.node.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
             tokio::select! {
                 biased;
                 answer = answered => match answer {
@@ -238,7 +288,7 @@ impl Core {
     }
 
     fn check_without(&self, without: &[NodeName]) -> Result<(), String> {
-        let View { voters, learners, .. } = self.engine.view();
+        let View { voters, learners, .. } = self.node.engine.view();
         let members: Vec<&str> = voters.iter().chain(&learners).map(|member| &*member.name).collect();
         match without.iter().find(|name| !members.contains(&&***name)) {
             Some(name) => {
@@ -249,17 +299,17 @@ impl Core {
     }
 
     /// Asks the other members what they were started with.
-    pub(super) async fn offers(&self, without: &[NodeName]) -> Offers {
-        self.offers_within(without, self.options.timing.election_timeout_max).await
+    async fn offers(&self, without: &[NodeName]) -> Offers {
+        self.offers_within(without, self.node.options.timing.election_timeout_max).await
     }
 
-    pub(super) async fn offers_within(&self, without: &[NodeName], patience: Duration) -> Offers {
-        let View { voters, learners, .. } = self.engine.view();
+    async fn offers_within(&self, without: &[NodeName], patience: Duration) -> Offers {
+        let View { voters, learners, .. } = self.node.engine.view();
         let members = voters.into_iter().chain(learners);
-        let members = members.filter(|member| member != self.me() && !without.contains(&member.name));
+        let members = members.filter(|member| member != self.node.me() && !without.contains(&member.name));
         // Send all requests before awaiting the first answer.
         let ask = |member: Member| {
-            let answer = self.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL]));
+            let answer = self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL]));
             (member, answer)
         };
         let asked: Vec<_> = members.map(ask).collect();
@@ -273,33 +323,28 @@ impl Core {
     }
 
     /// Returns the other voters that have not been started with this node's code since the last upgrade.
-    pub(super) fn missing<'a>(&self, offers: &'a Offers) -> Vec<&'a str> {
-        let voters = self.engine.view().voters;
-        let has_it = |offer: &Offer| offer.is_fresh && offer.source == self.own_source();
+    fn missing<'a>(&self, offers: &'a Offers) -> Vec<&'a str> {
+        let voters = self.node.engine.view().voters;
+        let has_it = |offer: &Offer| offer.is_fresh && offer.source == self.node.program.own_source();
         let missing =
             offers.iter().filter(|(member, offer)| voters.contains(member) && !offer.as_ref().is_some_and(has_it));
         missing.map(|(member, _)| &*member.name).collect()
     }
 
-    /// Returns this node's startup source, with the digest that this release computes.
-    pub(super) fn own_source(&self) -> Source {
-        Source { code: self.own_code, ..self.started_with.source }
-    }
-
     /// Returns whether this node's start counts as part of a deploy. Files from before the last upgrade must not
     /// replace that upgrade.
-    pub(super) fn is_fresh(&self) -> bool {
-        !self.started_with.follows || self.upgrading.started_after.get() == Some(&self.published.running().since())
+    fn is_fresh(&self) -> bool {
+        !self.node.program.follows || self.started_after.get() == Some(&self.node.published.running().since())
     }
 
     /// Checks that every member's program can run the edition. A member that cannot would stop.
-    pub(super) fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
-        let view = self.engine.view();
+    fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
+        let view = self.node.engine.view();
         let mut silent = Vec::new();
         for (member, started) in offers {
             match started {
                 Some(started) if started.follows || started.source == to => {}
-                Some(started) if self.started_with.follows => {
+                Some(started) if self.node.program.follows => {
                     return Err(format!(
                         "{} can only run its own code ({}): start it with `conflux node`",
                         member.name, started.source
@@ -313,12 +358,12 @@ impl Core {
                 }
                 // An absent learner does not block the upgrade. If it cannot run the edition, it reports that when it
                 // returns.
-                None if !view.voters.contains(member) && !self.is_heard(member) => {}
+                None if !view.voters.contains(member) && !self.node.is_heard(member) => {}
                 None => silent.push(&*member.name),
             }
         }
         let others = offers.iter().filter(|(member, offer)| offer.is_some() && view.voters.contains(member)).count();
-        let (able, voters) = (others + usize::from(view.voters.contains(self.me())), view.voters.len());
+        let (able, voters) = (others + usize::from(view.voters.contains(self.node.me())), view.voters.len());
         if silent.is_empty() && 2 * able <= voters {
             return Err(format!(
                 "only {able} of {voters} voters are known to be able to run the new edition, so the cluster could \
@@ -339,40 +384,15 @@ impl Core {
     }
 
     /// Answers another node's query for this node's startup code.
-    pub(super) fn answer_edition(&self, arrival: Arrival) {
+    pub(crate) fn answer_edition(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
-            let (running, follows) = (self.published.running(), self.started_with.follows);
+            let (running, follows) = (self.node.published.running(), self.node.program.follows);
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
-            reply
-                .send(Offer { source: self.own_source(), follows, is_fresh: self.is_fresh(), methods, level }.encode());
+            reply.send(
+                Offer { source: self.node.program.own_source(), follows, is_fresh: self.is_fresh(), methods, level }
+                    .encode(),
+            );
         }
-    }
-
-    /// Checks whether this node may join a cluster that runs different code, which the node would then run too. Code
-    /// with no method in common counts as a different application.
-    pub(super) async fn is_same_application(&self, cluster: u64, leader: &NodeName) -> Result<(), String> {
-        let head = Head { kind: kind::EDITION, group: 0, cluster };
-        let answer = self.wire.request(leader, head, Bytes::new());
-        let patience = self.options.timing.election_timeout_max;
-        let theirs = match timeout(patience, answer).await {
-            Ok(Ok(body)) => Offer::decode(&body).map_err(|error| error.to_string())?,
-            Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("{leader} runs different code from this node, and does not report which")),
-        };
-        let mine = &self.started_with;
-        if mine.methods.iter().any(|method| theirs.methods.contains(method)) {
-            return Ok(());
-        }
-        let why = match theirs.methods.is_empty() {
-            true => "the cluster's data do not contain its script",
-            false => "they have no method in common",
-        };
-        Err(format!(
-            "refused: {leader} runs {} of the container, {} was started with {}, and {why}; start both with the same source",
-            theirs.source,
-            self.me().name,
-            mine.source
-        ))
     }
 }

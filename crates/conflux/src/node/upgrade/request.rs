@@ -1,20 +1,12 @@
 //! The upgrade messages, and the state that passes a requested upgrade to the sequencer.
 
-use std::collections::VecDeque;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::edition::NOTE_BYTES_MAX;
 use conflux_core::level::FORMAT_LEVEL_MIN;
-use conflux_core::{Index, NodeName, Upgrade};
-use tokio::sync::{Notify, oneshot};
-use tokio::time::Instant;
+use conflux_core::{Index, NodeName};
 
-use crate::base::notice::Notice;
 use crate::message::{Message, Source};
-use crate::node::propose::marks::Mark;
 
 /// Maximum number of methods in an offer, and of members that an upgrade excludes.
 const NAMES_MAX: usize = 1024;
@@ -24,14 +16,6 @@ const NAME_BYTES_MAX: usize = 256;
 
 /// Maximum length of the text in deploy news.
 const NEWS_BYTES_MAX: usize = 4096;
-
-/// The container that this node was started with.
-pub(crate) struct StartedWith {
-    pub(crate) source: Source,
-    /// Whether the container runs whichever code the history carries.
-    pub(crate) follows: bool,
-    pub(crate) methods: Vec<String>,
-}
 
 /// The answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases without editions do not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,67 +130,6 @@ impl Message for UpgradeWanted {
         }
         let without = (0..count).map(|_| reader.node_name()).collect::<Result<_, _>>()?;
         Ok(UpgradeWanted { id, from, since, to, code, by, note, without })
-    }
-}
-
-/// An upgrade that may be proposed if the fork still runs the code that it was tested on.
-pub(crate) struct ReadyUpgrade {
-    /// The term in which the members were asked.
-    pub(crate) term: u64,
-    pub(crate) from: Source,
-    pub(crate) since: Index,
-    pub(crate) upgrade: Upgrade,
-    /// Whether to apply the extra checks of `Fork::upgrade_safely`, so that nothing is lost.
-    pub(crate) is_careful: bool,
-    pub(crate) mark: Mark,
-    /// Receives `Ok` once the upgrade is applied, or the reason for a refusal. Dropped if the leadership ends first.
-    pub(crate) answer: oneshot::Sender<Result<(), String>>,
-}
-
-pub(crate) struct Upgrading {
-    /// Serializes upgrades, so that each sees the result of the previous one. Holds recently refused request ids with
-    /// their reasons.
-    pub(crate) alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
-    /// Held while the voters change, and from asking the members until an upgrade is applied. This ensures that every
-    /// voter is asked.
-    pub(crate) voters: tokio::sync::Mutex<()>,
-    /// The index of the last upgrade before this node's start, once it has caught up.
-    pub(crate) started_after: OnceLock<Index>,
-    /// The latest deploy news from another node, and when it arrived.
-    pub(crate) heard: Mutex<Option<(DeployNews, Instant)>>,
-    /// This node wrote the first batch below the highest format level, only because a member did not answer.
-    pub(crate) is_level_overdue: AtomicBool,
-    ready: Mutex<Option<ReadyUpgrade>>,
-    wake: Arc<Notify>,
-    /// The notice about a deploy in progress.
-    pub(crate) notice: Notice,
-}
-
-impl Upgrading {
-    pub(crate) fn new(wake: Arc<Notify>) -> Upgrading {
-        Upgrading {
-            alone: tokio::sync::Mutex::default(),
-            voters: tokio::sync::Mutex::default(),
-            started_after: OnceLock::new(),
-            heard: Mutex::default(),
-            is_level_overdue: AtomicBool::new(false),
-            ready: Mutex::default(),
-            wake,
-            notice: Notice::default(),
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<ReadyUpgrade>> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn put(&self, ready: ReadyUpgrade) {
-        *self.lock() = Some(ready);
-        self.wake.notify_one();
-    }
-
-    pub(crate) fn take(&self) -> Option<ReadyUpgrade> {
-        self.lock().take()
     }
 }
 

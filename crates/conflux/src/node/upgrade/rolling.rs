@@ -9,13 +9,12 @@ use conflux_core::{Edition, FORMAT_LEVEL};
 use tokio::time::{Instant, sleep};
 
 use crate::message::{Message, Source};
-use crate::node::core::Core;
 use crate::node::health::status::NOTICES;
-use crate::node::membership::reconfigure::LeaderReply;
-use crate::node::propose::marks::Mark;
-use crate::node::upgrade::Cause;
+use crate::node::leader_requests::LeaderReply;
+use crate::node::mailbox::marks::Mark;
 use crate::node::upgrade::request::{DeployNews, UpgradeWanted};
 use crate::node::upgrade::rollback_window::WayBack;
+use crate::node::upgrade::{Cause, Upgrades};
 use crate::wire::{Arrival, kind};
 
 /// The interval between checks of a deploy's progress. A node queries the others only while it is part of a deploy.
@@ -44,87 +43,91 @@ struct Seen {
     level: WayBack,
 }
 
-impl Core {
+impl Upgrades {
     pub(crate) async fn follow_deploys(self: Arc<Self>) {
         let mut seen = Seen::default();
         loop {
             sleep(LOOK_PAUSE).await;
-            if self.cluster() == 0 {
+            if self.node.cluster() == 0 {
                 continue;
             }
             let mut notice = self.look_at_deploy(&mut seen).await;
             // A history that does not carry its script yet has its own notice, and gets the level together with the
             // script.
-            if (!self.started_with.follows || self.published.running().carried.is_some())
+            if (!self.node.program.follows || self.node.published.running().carried.is_some())
                 && let Some(level) = self.look_at_level(&mut seen.level).await
             {
                 notice = Some(notice.map_or_else(|| level.clone(), |deploy| format!("{deploy}{NOTICES}{level}")));
             }
-            if self.upgrading.notice.say(notice.clone())
+            if self.notice.say(notice.clone())
                 && let Some(notice) = notice
             {
-                tracing::info!(target: "conflux::deploys", node = &*self.me().name, "{notice}");
+                tracing::info!(target: "conflux::deploys", node = &*self.node.me().name, "{notice}");
             }
         }
     }
 
     pub(crate) fn hear_deploy(&self, arrival: &Arrival) {
         if let Ok(news) = DeployNews::decode(&arrival.body) {
-            *self.upgrading.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
+            *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
         }
     }
 
     fn heard_of_deploy(&self) -> Option<String> {
-        let (news, at) = self.upgrading.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        let is_recent = at.elapsed() < NEWS_TIME + self.options.timing.election_timeout_max;
-        (is_recent && news.running == self.source()).then_some(news.text)
+        let (news, at) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let is_recent = at.elapsed() < NEWS_TIME + self.node.options.timing.election_timeout_max;
+        (is_recent && news.running == self.node.source()).then_some(news.text)
     }
 
     /// Returns whether this node was started with an edition that the cluster ran earlier, but no longer runs.
     pub(crate) fn has_earlier_files(&self) -> bool {
-        let is_own =
-            |edition: &Edition| edition.version == self.own_source().version && self.codes.contains(&edition.code);
-        let editions = &self.published.running().editions;
+        let is_own = |edition: &Edition| {
+            edition.version == self.node.program.own_source().version && self.node.program.codes.contains(&edition.code)
+        };
+        let editions = &self.node.published.running().editions;
         editions.iter().any(is_own) && !editions.last().is_some_and(is_own)
     }
 
     /// Advances the deploy, if there is one. Returns the notice for the status.
     async fn look_at_deploy(&self, seen: &mut Seen) -> Option<String> {
-        if self.own_edition.is_none() || self.source() == self.own_source() {
+        if self.node.program.edition.is_none() || self.node.source() == self.node.program.own_source() {
             return self.heard_of_deploy();
         }
-        if self.upgrading.started_after.get().is_none() {
-            self.read_barrier(self.options.deadline).await.ok()?;
-            self.upgrading.started_after.get_or_init(|| self.published.running().since());
+        if self.started_after.get().is_none() {
+            self.reader.read_barrier(self.node.options.deadline).await.ok()?;
+            self.started_after.get_or_init(|| self.node.published.running().since());
         }
-        let running = self.published.running();
-        if self.started_with.follows && running.carried.is_none() {
+        let running = self.node.published.running();
+        if self.node.program.follows && running.carried.is_none() {
             return self.look_at_release(running.source, &mut seen.way_back).await;
         }
-        if running.source == self.own_source() {
+        if running.source == self.node.program.own_source() {
             return None;
         }
         // These are the same files under an earlier release's rules. Only a deploy or a command changes their
         // semantics.
-        if self.started_with.follows && self.codes.contains(&running.source.code) {
+        if self.node.program.follows && self.node.program.codes.contains(&running.source.code) {
             return self.heard_of_deploy();
         }
         if self.has_earlier_files() || !self.is_fresh() {
             let own = if self.has_earlier_files() { EARLIER_FILES } else { OVERTAKEN_FILES };
             return self.heard_of_deploy().or_else(|| Some(own.into()));
         }
-        if self.started_with.follows && seen.refused.is_none() && self.replica.settled_files().contains(self.own_code) {
+        if self.node.program.follows
+            && seen.refused.is_none()
+            && self.node.replica.settled_files().contains(self.node.program.code)
+        {
             return self.heard_of_deploy().or_else(|| Some(SETTLED_FILES.into()));
         }
         let Some(text) = self.advance_deploy(running.source, seen).await else { return self.heard_of_deploy() };
         let news = DeployNews { running: running.source, text };
-        self.broadcast(kind::DEPLOY, news.encode());
+        self.node.broadcast(kind::DEPLOY, news.encode());
         Some(news.text)
     }
 
     /// Advances a deploy of this node's new code. Returns what prevents the upgrade, as far as this node knows.
     async fn advance_deploy(&self, from: Source, seen: &mut Seen) -> Option<String> {
-        let (what, command) = match self.started_with.follows {
+        let (what, command) = match self.node.program.follows {
             true => ("new files", ", or now with `conflux upgrade APP.js`"),
             false => ("a new program", "; `conflux upgrade --without ID` does not wait for a node that is gone"),
         };
@@ -133,8 +136,9 @@ impl Core {
         if !missing.is_empty() {
             let third = offers.iter().find_map(|(member, offer)| {
                 let source = offer.as_ref().filter(|offer| offer.is_fresh)?.source;
-                let is_third = source != from && source != self.own_source();
-                is_third.then(|| format!(" {} and {} were started with different code.", self.me().name, member.name))
+                let is_third = source != from && source != self.node.program.own_source();
+                is_third
+                    .then(|| format!(" {} and {} were started with different code.", self.node.me().name, member.name))
             });
             let third = third.unwrap_or_default();
             return Some(format!(
@@ -142,25 +146,25 @@ impl Core {
                  all voters were started with the same code{command}"
             ));
         }
-        let term = self.engine.leading()?;
+        let term = self.node.engine.leading()?;
         let all = format!("all voters were started with {what}");
-        if let Err(why) = self.can_all_follow(self.own_source(), &offers) {
+        if let Err(why) = self.can_all_follow(self.node.program.own_source(), &offers) {
             return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
         }
         if seen.refused.is_none()
             && let LeaderReply::Refused(why) = self.lead_upgrade(&self.own_upgrade(from, &all)?, Cause::Deploy).await
-            && self.source() == from
+            && self.node.source() == from
         {
             seen.refused = Some(why);
         }
         if seen.refused.is_some()
-            && self.published.news_now().level == Some(FORMAT_LEVEL)
-            && !self.replica.settled_files().contains(self.own_code)
+            && self.node.published.news_now().level == Some(FORMAT_LEVEL)
+            && !self.node.replica.settled_files().contains(self.node.program.code)
         {
             // Persist the refusal. Its cause, such as recent actions that the new code ignores, may be gone after a
             // restart.
-            let mark = Mark { settled: vec![self.own_code], ..Mark::default() };
-            self.commit_mark(term, mark, self.options.timing.election_timeout_max).await;
+            let mark = Mark { settled: vec![self.node.program.code], ..Mark::default() };
+            self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max).await;
         }
         seen.refused.as_ref().map(|why| format!("{all}, and the cluster does not upgrade by itself: {why}"))
     }
@@ -178,7 +182,7 @@ impl Core {
             return Some(format!("{open} (down, or not on this release: {})", names.join(", ")));
         }
         let left = way_back.all_follow(Instant::now());
-        if left.is_zero() || self.published.news_now().level == Some(FORMAT_LEVEL) {
+        if left.is_zero() || self.node.published.news_now().level == Some(FORMAT_LEVEL) {
             let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
             if let LeaderReply::Done = self.lead_upgrade(&wanted, Cause::Command).await {
                 return None;
@@ -190,11 +194,11 @@ impl Core {
 
     /// Builds the request to upgrade to the code that this node was started with.
     fn own_upgrade(&self, from: Source, note: &str) -> Option<UpgradeWanted> {
-        let (to, code) = (self.own_source(), Bytes::from_owner(self.own_edition.clone()?));
+        let (to, code) = (self.node.program.own_source(), Bytes::from_owner(self.node.program.edition.clone()?));
         Some(UpgradeWanted {
-            id: self.next_batch().1,
+            id: self.node.next_batch().1,
             from,
-            since: self.published.running().since(),
+            since: self.node.published.running().since(),
             to,
             code,
             by: "conflux".into(),

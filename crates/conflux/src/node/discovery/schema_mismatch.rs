@@ -4,13 +4,13 @@ use bytes::Bytes;
 use conflux_core::{NodeName, Shape};
 
 use crate::message::{Hello, Message, TheirShape};
-use crate::node::core::Core;
+use crate::node::discovery::Discovery;
 use crate::wire::{Arrival, Head, kind};
 
 /// Maximum size of a shape that is sent. A larger shape is still distinguished by its mark.
 const SHAPE_BYTES_MAX: usize = 1 << 20;
 
-impl Core {
+impl Discovery {
     /// Returns whether a message comes from a compatible program. If not, this function has already handled it.
     pub(crate) fn is_from_like(&self, arrival: &Arrival) -> bool {
         let Arrival { from, head, body, .. } = arrival;
@@ -33,11 +33,11 @@ impl Core {
 
     fn tell_shape(&self, to: &NodeName) {
         if self.shapes.hear(to) {
-            let source = self.source();
+            let source = self.node.source();
             let shape = self.shapes.of_version(source.version).shape.encode();
             let shape = Some(shape).filter(|shape| shape.len() <= SHAPE_BYTES_MAX).unwrap_or_default();
             let told = TheirShape { source, shape };
-            self.post(to, kind::SHAPE, told.encode());
+            self.node.post(to, kind::SHAPE, told.encode());
         }
     }
 
@@ -50,10 +50,10 @@ impl Core {
         if let Err(refusal) = self.same_source(from, source) {
             return self.meeting.refuse(from, refusal);
         }
-        let me = &self.me().name;
+        let me = &self.node.me().name;
         let shape = Some(shape).filter(|shape| shape.len() <= SHAPE_BYTES_MAX);
         let shape = shape.and_then(|shape| Shape::decode(&shape).ok());
-        let mine = &self.shapes.of_version(self.source().version).shape;
+        let mine = &self.shapes.of_version(self.node.source().version).shape;
         let differences = shape.map(|shape| mine.differences(me, &shape, from)).unwrap_or_default();
         let differences = if differences.is_empty() { "their types differ" } else { &differences };
         self.meeting.refuse(
@@ -62,7 +62,7 @@ impl Core {
                 "refused {from}: {from} and {me} run different programs under the same version ({}): {differences}. \
                  The cluster uses the program that a majority of the voters runs; restart the other nodes with that \
                  program. They keep their data",
-                self.source().version
+                self.node.source().version
             ),
         );
         self.tell_shape(from);

@@ -8,8 +8,8 @@
 //! lost with that node, and the others would belong to a dead cluster forever.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::NodeName;
@@ -18,68 +18,56 @@ use tokio::time::{Instant, timeout};
 use crate::identity::Identity;
 use crate::member::Member;
 use crate::message::{Hello, Join, Message, Propose, Source, Standing, Welcome};
-use crate::node::core::Core;
-use crate::node::membership::peers::{FREE_MAX, Founders, REFUSED_HEARTBEATS};
+use crate::node::discovery::Discovery;
+use crate::node::discovery::peers::{FREE_MAX, Founders};
+use crate::node::upgrade::request::Offer;
 use crate::stop::Stop;
 use crate::wire::{Arrival, Head, kind};
 
-impl Core {
+impl Discovery {
     fn hello(&self) -> Bytes {
         let hello = Hello {
-            incarnation: self.me().incarnation,
-            source: self.source(),
-            cluster: self.cluster(),
-            leads: self.engine.leading().is_some(),
+            incarnation: self.node.me().incarnation,
+            source: self.node.source(),
+            cluster: self.node.cluster(),
+            leads: self.node.engine.leading().is_some(),
         };
         hello.encode()
     }
 
-    /// The task that founds or joins a cluster. Afterwards it sends the leader's hellos and runs periodic checks.
-    pub(crate) async fn found_or_join(self: Arc<Self>) {
-        let pause = self.options.timing.heartbeat * 2;
-        loop {
-            self.meeting.forget_refused(self.options.timing.heartbeat * REFUSED_HEARTBEATS);
-            if self.disk_failure().is_some() {
-                // Ending the task stops the node. Tasks that wait for the disk may never see the failure, and an idle
-                // node makes no write that would fail.
-                return;
-            }
-            self.look_for_unreachable();
-            let cluster = self.cluster();
-            if cluster == 0 {
-                self.broadcast(kind::HELLO, self.hello());
-                self.look_at_other_edition().await;
-                self.try_found().await;
-                self.try_join().await;
-                tokio::select! {
-                    biased;
-                    () = self.meeting.wake.notified() => {}
-                    () = tokio::time::sleep(pause) => {}
-                }
-            } else {
-                self.show_shape_of(self.source());
-                if self.engine.leading().is_some() {
-                    self.broadcast(kind::HELLO, self.hello());
-                } else {
-                    self.rejoin(cluster).await;
-                }
-                self.tell_reshaped();
-                self.look_around();
-                tokio::time::sleep(pause * 5).await;
-            }
+    /// Takes one step towards founding or joining a cluster, and waits up to `pause` for news.
+    pub(crate) async fn seek_cluster(&self, pause: Duration) {
+        self.node.broadcast(kind::HELLO, self.hello());
+        self.look_at_other_edition().await;
+        self.try_found().await;
+        self.try_join().await;
+        tokio::select! {
+            biased;
+            () = self.meeting.wake.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+        }
+    }
+
+    /// Sends the leader's hello, or checks that a leader still replicates to this node. Called periodically.
+    pub(crate) async fn keep_contact(&self, cluster: u64) {
+        self.show_shape_of(self.node.source());
+        if self.node.engine.leading().is_some() {
+            self.node.broadcast(kind::HELLO, self.hello());
+        } else {
+            self.rejoin(cluster).await;
         }
     }
 
     /// Marks this node's future frames with the shape of the version in `source`.
     fn show_shape_of(&self, source: Source) {
-        self.wire.set_group(self.shapes.of_version(source.version).mark);
+        self.node.wire.set_group(self.shapes.of_version(source.version).mark);
     }
 
     /// Asks to join again if no leader replicates to this node. The first request may have been lost with a leader, or
     /// the seat may have gone to another incarnation while this node was away, which its own log does not show. A
     /// leader that has this node as a member reaches its engine; any other leader only broadcasts hellos.
     async fn rejoin(&self, cluster: u64) {
-        if self.engine.heard_leader() {
+        if self.node.engine.heard_leader() {
             return;
         }
         let leader = {
@@ -93,8 +81,8 @@ impl Core {
 
     /// Takes one step towards founding: proposes, collects pledges, founds, or checks whether a pledge still binds.
     async fn try_found(&self) {
-        let me = self.me().clone();
-        let patience = self.options.timing.election_timeout_max * 2;
+        let me = self.node.me().clone();
+        let patience = self.node.options.timing.election_timeout_max * 2;
         let welcomed = self.meeting.lock().welcomed;
         if let Some(propose) = welcomed.and_then(|cluster| self.promised(cluster)) {
             return self.found(propose).await;
@@ -109,7 +97,7 @@ impl Core {
                 }
             });
         }
-        match self.identity().pledge {
+        match self.node.identity().pledge {
             None => {
                 let chosen = {
                     let founders = &self.meeting.founders;
@@ -134,7 +122,7 @@ impl Core {
                     chosen.map(|founders| Propose {
                         founders,
                         nonce: heard.random.next_u64(),
-                        source: self.started_with.source,
+                        source: self.node.program.source,
                     })
                 };
                 if let Some(propose) = chosen {
@@ -155,8 +143,8 @@ impl Core {
             Some(pledge) => {
                 let id = pledge.id();
                 let proposer = &pledge.founders.first().expect("a founder set is not empty").name;
-                let answer = self.request(proposer, kind::IS_ON, id.encode());
-                let Ok(Ok(body)) = timeout(self.options.timing.election_timeout_max, answer).await else { return };
+                let answer = self.node.request(proposer, kind::IS_ON, id.encode());
+                let Ok(Ok(body)) = timeout(self.node.options.timing.election_timeout_max, answer).await else { return };
                 match Standing::decode(&body) {
                     Ok(Standing::Gone) => {
                         self.save(|identity| {
@@ -174,13 +162,13 @@ impl Core {
     /// Requests pledges for this node's proposal, and founds the cluster once all have arrived. Abandons the proposal
     /// if a founder is silent or pledged elsewhere.
     async fn collect_pledges(&self) {
-        let Some(propose) = self.identity().pledge else { return };
+        let Some(propose) = self.node.identity().pledge else { return };
         let id = propose.id();
         let mut missing = &propose.founders - &self.meeting.lock().pledges;
-        missing.remove(self.me());
+        missing.remove(self.node.me());
         let asked = missing.into_iter().map(|founder| {
-            let answer = self.request(&founder.name, kind::PROPOSE, propose.encode());
-            (founder, timeout(self.options.timing.election_timeout_max, answer))
+            let answer = self.node.request(&founder.name, kind::PROPOSE, propose.encode());
+            (founder, timeout(self.node.options.timing.election_timeout_max, answer))
         });
         // Send all requests before awaiting the first answer.
         let asked: Vec<_> = asked.collect();
@@ -201,7 +189,7 @@ impl Core {
             }
         }
         // Meanwhile, this node may have heard of a cluster or accepted a lower node's proposal.
-        let mine = self.identity().pledge.is_some_and(|pledge| pledge.id() == id);
+        let mine = self.node.identity().pledge.is_some_and(|pledge| pledge.id() == id);
         if self.meeting.lock().formed.is_some() || !mine {
             return;
         }
@@ -233,18 +221,18 @@ impl Core {
             return;
         }
         // The engine must log the founding before it votes, because it cannot accept it afterwards.
-        if let Err(stop) = self.engine.found(&propose.founders).await {
-            return self.halt(&stop);
+        if let Err(stop) = self.node.engine.found(&propose.founders).await {
+            return self.node.halt(&stop);
         }
         self.belong(id, propose.source);
     }
 
     /// Writes a founding to the log if a shutdown or crash interrupted it. Must run before any message is received.
     pub(crate) async fn finish_founding(&self) -> Result<(), Stop> {
-        let Identity { pledge, cluster, .. } = self.identity();
+        let Identity { pledge, cluster, .. } = self.node.identity();
         if let Some(propose) = pledge.filter(|pledge| pledge.id() == cluster) {
-            self.engine.found(&propose.founders).await?;
-            self.keeper.change(|identity| identity.pledge = None)?;
+            self.node.engine.found(&propose.founders).await?;
+            self.node.keeper.change(|identity| identity.pledge = None)?;
         }
         Ok(())
     }
@@ -262,28 +250,55 @@ impl Core {
         }
     }
 
+    /// Checks whether this node may join a cluster that runs different code, which the node would then run too. Code
+    /// with no method in common counts as a different application.
+    async fn is_same_application(&self, cluster: u64, leader: &NodeName) -> Result<(), String> {
+        let head = Head { kind: kind::EDITION, group: 0, cluster };
+        let answer = self.node.wire.request(leader, head, Bytes::new());
+        let patience = self.node.options.timing.election_timeout_max;
+        let theirs = match timeout(patience, answer).await {
+            Ok(Ok(body)) => Offer::decode(&body).map_err(|error| error.to_string())?,
+            Ok(Err(error)) => return Err(error.to_string()),
+            Err(_) => return Err(format!("{leader} runs different code from this node, and does not report which")),
+        };
+        let mine = &self.node.program;
+        if mine.methods.iter().any(|method| theirs.methods.contains(method)) {
+            return Ok(());
+        }
+        let why = match theirs.methods.is_empty() {
+            true => "the cluster's data do not contain its script",
+            false => "they have no method in common",
+        };
+        Err(format!(
+            "refused: {leader} runs {} of the container, {} was started with {}, and {why}; start both with the same source",
+            theirs.source,
+            self.node.me().name,
+            mine.source
+        ))
+    }
+
     async fn try_join(&self) {
         let formed = {
             let heard = self.meeting.lock();
             heard.formed.zip(heard.leader.clone())
         };
-        if let (Some((cluster, leader)), None) = (formed, self.identity().pledge) {
+        if let (Some((cluster, leader)), None) = (formed, self.node.identity().pledge) {
             self.ask_to_join(cluster, &leader).await;
         }
     }
 
     async fn ask_to_join(&self, cluster: u64, leader: &NodeName) {
-        let source = self.meeting.lock().leader_source.unwrap_or_else(|| self.source());
+        let source = self.meeting.lock().leader_source.unwrap_or_else(|| self.node.source());
         self.show_shape_of(source);
-        let join = Join { incarnation: self.me().incarnation, source };
+        let join = Join { incarnation: self.node.me().incarnation, source };
         let head = Head { kind: kind::JOIN, group: 0, cluster };
-        let answer = self.wire.request(leader, head, join.encode());
-        match timeout(self.options.timing.election_timeout_max, answer).await {
+        let answer = self.node.wire.request(leader, head, join.encode());
+        match timeout(self.node.options.timing.election_timeout_max, answer).await {
             Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::In(cluster)) => self.belong(cluster, source),
-            Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::Removed) => self.halt(&Stop::Removed),
+            Ok(Ok(body)) if Welcome::decode(&body) == Ok(Welcome::Removed) => self.node.halt(&Stop::Removed),
             Ok(Err(error)) => {
                 // For an existing member, a refusal is not worth a notice: the peer may have just lost leadership.
-                if self.cluster() == 0 {
+                if self.node.cluster() == 0 {
                     self.meeting.hinder(format!("{leader} did not admit this node: {error}"));
                 }
                 self.meeting.lock().leader = None;
@@ -296,19 +311,20 @@ impl Core {
     /// Returns whether a cluster with this source carries its script. A cluster that knows the script by an earlier
     /// release's digest does not.
     fn is_carried(&self, source: Source) -> bool {
-        self.started_with.follows && (source.code == self.own_code || !self.codes.contains(&source.code))
+        self.node.program.follows
+            && (source.code == self.node.program.code || !self.node.program.codes.contains(&source.code))
     }
 
     /// Switches a replica without any batch from its startup code to the cluster's code, because it may become leader.
     /// If the program lacks that code, the replica waits for another member's state.
     pub(crate) fn begin_as(&self, source: Source) {
-        self.engine.diverge(|| !self.replica.begin_as(source));
-        self.show_shape_of(self.published.running().source);
+        self.node.engine.diverge(|| !self.node.replica.begin_as(source));
+        self.show_shape_of(self.node.published.running().source);
     }
 
     /// Records that this node now belongs to `cluster`.
     fn belong(&self, cluster: u64, source: Source) {
-        if self.cluster() == 0 {
+        if self.node.cluster() == 0 {
             let saved = self.save(|identity| {
                 (identity.cluster, identity.source) = (cluster, Some(source));
                 identity.is_carried = self.is_carried(source);
@@ -319,14 +335,14 @@ impl Core {
                 return;
             }
             self.begin_as(source);
-            self.cluster.store(cluster, Ordering::Relaxed);
+            self.node.cluster.store(cluster, Ordering::Relaxed);
         }
         self.meeting.note(None);
     }
 
     /// Notes the first message from the cluster that this node pledged itself to, which shows that it was founded.
     pub(crate) fn welcome(&self, cluster: u64) {
-        if cluster != 0 && self.cluster() == 0 && self.promised(cluster).is_some() {
+        if cluster != 0 && self.node.cluster() == 0 && self.promised(cluster).is_some() {
             self.meeting.lock().welcomed = Some(cluster);
             self.meeting.wake.notify_one();
         }
@@ -334,7 +350,7 @@ impl Core {
 
     /// Returns the proposal for `cluster`, if it is the last one that this node pledged itself to.
     fn promised(&self, cluster: u64) -> Option<Propose> {
-        self.identity().promised(cluster).cloned()
+        self.node.identity().promised(cluster).cloned()
     }
 
     /// Handles the messages for founding and joining.
@@ -356,21 +372,21 @@ impl Core {
     fn hear(&self, arrival: &Arrival) {
         let Ok(hello) = Hello::decode(&arrival.body) else { return };
         // Members reach an upgrade at different times, and a new node announces the later of its two versions.
-        let has_version = self.other.as_ref().is_some_and(|is_earlier| {
-            hello.source == self.started_with.source || (hello.cluster != 0 && is_earlier(hello.source))
+        let has_version = self.node.program.is_earlier.as_ref().is_some_and(|is_earlier| {
+            hello.source == self.node.program.source || (hello.cluster != 0 && is_earlier(hello.source))
         });
         if let Err(refusal) = self.same_source(&arrival.from, hello.source)
             && !has_version
         {
             let mut heard = self.meeting.lock();
-            if !self.started_with.follows
-                || (self.cluster() == 0 && !(hello.cluster != 0 && heard.may_be(hello.cluster)))
+            if !self.node.program.follows
+                || (self.node.cluster() == 0 && !(hello.cluster != 0 && heard.may_be(hello.cluster)))
             {
                 drop(heard);
                 return self.meeting.refuse(&arrival.from, refusal);
             }
             // A node may join with different files. The joining node checks whether the application is the same.
-            if self.cluster() == 0 {
+            if self.node.cluster() == 0 {
                 if hello.leads {
                     heard.other_edition = Some((hello.cluster, arrival.from.clone(), hello.source));
                 }
@@ -378,17 +394,17 @@ impl Core {
             }
         }
         self.shapes.meet(&arrival.from);
-        let mine = self.cluster();
+        let mine = self.node.cluster();
         let is_of_another =
             hello.cluster != 0 && hello.cluster != mine && (mine != 0 || !self.meeting.lock().may_be(hello.cluster));
         if !is_of_another {
             self.meeting.accept(&arrival.from);
-            self.quorum.meet(&arrival.from, hello.incarnation);
+            self.health.quorum.meet(&arrival.from, hello.incarnation);
         }
         if hello.cluster == 0 {
             if mine != 0 {
                 // Answer even as a follower: the sender must learn that a cluster exists.
-                self.post(&arrival.from, kind::HELLO, self.hello());
+                self.node.post(&arrival.from, kind::HELLO, self.hello());
             } else {
                 let mut heard = self.meeting.lock();
                 if heard.free.len() < FREE_MAX || heard.free.contains_key(&arrival.from) {
@@ -439,8 +455,8 @@ impl Core {
             Some("only the founder with the lowest name may propose".to_owned())
         } else if let Err(refusal) = self.same_source(&arrival.from, propose.source) {
             Some(refusal)
-        } else if !propose.founders.contains(self.me()) {
-            Some(format!("it is {}, which is not among the founders", self.me()))
+        } else if !propose.founders.contains(self.node.me()) {
+            Some(format!("it is {}, which is not among the founders", self.node.me()))
         } else if let Founders::Named(names) = &self.meeting.founders
             && !propose.founders.iter().map(|founder| &founder.name).eq(names)
         {
@@ -455,7 +471,7 @@ impl Core {
                 let other = identity.pledge.as_ref().filter(|pledge| pledge.id() != id);
                 if identity.cluster != 0 {
                     Some("it already belongs to a cluster".to_owned())
-                } else if other.is_some_and(|pledge| pledge.founders.first() != Some(self.me())) {
+                } else if other.is_some_and(|pledge| pledge.founders.first() != Some(self.node.me())) {
                     Some("it has already accepted another proposal".to_owned())
                 } else {
                     identity.pledge = Some(propose);
@@ -472,20 +488,20 @@ impl Core {
 
     /// Refuses a node that runs a different container. Its first batch would stop one side or the other.
     pub(crate) fn same_source(&self, from: &NodeName, came: Source) -> Result<(), String> {
-        let is = self.source();
+        let is = self.node.source();
         // An earlier release knows the same code by another digest.
-        let is_known = |code| self.codes.contains(code);
+        let is_known = |code| self.node.program.codes.contains(code);
         if came.version == is.version && (came.code == is.code || is_known(&came.code) && is_known(&is.code)) {
             return Ok(());
         }
-        let me = &self.me().name;
+        let me = &self.node.me().name;
         Err(format!("refused: {from} runs {came} of the container, {me} runs {is}; start both with the same source"))
     }
 
     fn standing(&self, id: u64) -> Standing {
-        if self.cluster() == id {
+        if self.node.cluster() == id {
             Standing::Founded
-        } else if self.identity().pledge.is_some_and(|pledge| pledge.id() == id) {
+        } else if self.node.identity().pledge.is_some_and(|pledge| pledge.id() == id) {
             Standing::Waiting
         } else {
             Standing::Gone
@@ -494,7 +510,7 @@ impl Core {
 
     fn let_in(&self, arrival: Arrival) {
         let Some(reply) = arrival.reply else { return };
-        let cluster = self.cluster();
+        let cluster = self.node.cluster();
         if arrival.head.cluster != cluster {
             return reply.refuse("that is not this node's cluster");
         }
@@ -502,13 +518,13 @@ impl Core {
             Ok(join) => join,
             Err(error) => return reply.refuse(&error.to_string()),
         };
-        self.quorum.meet(&arrival.from, join.incarnation);
-        if self.engine.leading().is_none() {
+        self.health.quorum.meet(&arrival.from, join.incarnation);
+        if self.node.engine.leading().is_none() {
             return reply.refuse("this node is not the leader");
         }
         match self
             .same_source(&arrival.from, join.source)
-            .and_then(|()| self.admit(Member { name: arrival.from, incarnation: join.incarnation }))
+            .and_then(|()| self.membership.admit(Member { name: arrival.from, incarnation: join.incarnation }))
         {
             Ok(true) => reply.send(Welcome::In(cluster).encode()),
             Ok(false) => reply.send(Welcome::Removed.encode()),
@@ -519,10 +535,6 @@ impl Core {
     /// Reads and updates the identity atomically, because message handlers and the founding task both use it. Returns
     /// `None` if the change cannot be persisted. The node then stops, and the caller must not act on the change.
     fn save<R>(&self, change: impl FnOnce(&mut Identity) -> R) -> Option<R> {
-        self.keeper.change(change).map_err(|error| self.halt(&error.into())).ok()
-    }
-
-    pub(crate) fn identity(&self) -> Identity {
-        self.keeper.get()
+        self.node.keeper.change(change).map_err(|error| self.node.halt(&error.into())).ok()
     }
 }

@@ -2,7 +2,7 @@
 //! to.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use conflux_core::{Incarnation, NodeName, Random};
@@ -46,7 +46,7 @@ pub(crate) struct Meeting {
     /// Notified when a message arrives from the cluster that this node pledged itself to.
     pub(crate) wake: Notify,
     obstacles: Mutex<Obstacles>,
-    pub(crate) notice: Notice,
+    notice: Arc<Notice>,
 }
 
 /// The obstacles to founding or joining. Lock this after `Heard`.
@@ -92,7 +92,7 @@ pub(crate) struct Heard {
 }
 
 impl Meeting {
-    pub(crate) fn new(founders: Founders, random: Random) -> Self {
+    pub(crate) fn new(founders: Founders, random: Random, notice: Arc<Notice>) -> Self {
         let heard = Heard {
             free: LiteMap::new(),
             formed: None,
@@ -106,13 +106,7 @@ impl Meeting {
             elsewhere: None,
             random,
         };
-        Meeting {
-            founders,
-            inner: Mutex::new(heard),
-            wake: Notify::new(),
-            obstacles: Mutex::default(),
-            notice: Notice::default(),
-        }
+        Meeting { founders, inner: Mutex::new(heard), wake: Notify::new(), obstacles: Mutex::default(), notice }
     }
 
     pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Heard> {
@@ -196,7 +190,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_is_waited_for_and_who_is_refused_stand_side_by_side() {
-        let meeting = Meeting::new(Founders::Size(1), Random::new(1));
+        let meeting = Meeting::new(Founders::Size(1), Random::new(1), Arc::default());
         let (mut changes, name) = (meeting.notice.watch(), NodeName::from("e"));
         meeting.note(Some("waiting".into()));
         meeting.refuse(&name, "refused: e".into());

@@ -1,13 +1,11 @@
 //! The queue of calls from other nodes that wait for the sequencer.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::RosterChange;
 use tokio::sync::Notify;
 
-use crate::base::histogram::Histogram;
 use crate::message::{Calls, SentCall};
 
 /// Maximum size of the queued calls. Further messages are dropped, and their origins resend them.
@@ -94,25 +92,5 @@ impl Inbound {
     pub(crate) fn metrics(&self) -> (usize, usize, u64) {
         let waiting = self.lock();
         (waiting.calls.iter().map(|(calls, _)| calls.calls.len()).sum(), waiting.bytes, waiting.dropped)
-    }
-}
-
-pub(crate) struct SequencerMeters {
-    pub(crate) batch_calls: Histogram,
-    pub(crate) decide_time: Histogram,
-    pub(crate) commit_time: Histogram,
-    pub(crate) in_flight: AtomicUsize,
-    pub(crate) forks: AtomicU64,
-}
-
-impl Default for SequencerMeters {
-    fn default() -> Self {
-        SequencerMeters {
-            batch_calls: Histogram::of_counts(),
-            decide_time: Histogram::of_times(),
-            commit_time: Histogram::of_times(),
-            in_flight: AtomicUsize::new(0),
-            forks: AtomicU64::new(0),
-        }
     }
 }

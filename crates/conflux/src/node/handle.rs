@@ -1,0 +1,167 @@
+//! The handle through which every component of a node reaches the engine, the wire, the replica and the identity.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::{NodeName, Random, RandomKey, Retention};
+use rand::TryRng;
+use tokio::sync::Notify;
+
+use crate::base::clock::WallClock;
+use crate::base::options::Timing;
+use crate::base::{process, watch};
+use crate::calls::call_queue::AnyCalls;
+use crate::identity::{Identity, Keeper};
+use crate::member::Member;
+use crate::message::Source;
+use crate::node::program::Program;
+use crate::raft::{ClusterId, Compaction, Engine, Progress};
+use crate::replica::any::AnyReplica;
+use crate::replica::published::Published;
+use crate::stop::Stop;
+use crate::wire::{Head, Kind, Pending, Wire};
+
+/// The node's configuration.
+pub(crate) struct Options {
+    pub(crate) timing: Timing,
+    pub(crate) deadline: Duration,
+    pub(crate) in_flight_max: usize,
+    pub(crate) history_max: usize,
+    pub(crate) retention: Retention,
+    pub(crate) compaction: Compaction,
+    pub(crate) digest_every: u64,
+    pub(crate) wall_clock: WallClock,
+    /// Whether batch keys derive from a test's seed instead of the operating system's randomness.
+    pub(crate) is_seeded: bool,
+    pub(crate) starts_at_lowest_level: bool,
+}
+
+/// The layers below `node`, and the node's identity. It holds no component, so components cannot call each other
+/// through it.
+pub(crate) struct Handle {
+    pub(crate) options: Options,
+    pub(crate) program: Program,
+    pub(crate) keeper: Keeper,
+    pub(crate) wire: Wire,
+    pub(crate) engine: Arc<Engine>,
+    /// The replica's progress.
+    pub(crate) published: Arc<Published>,
+    pub(crate) replica: Arc<dyn AnyReplica>,
+    pub(crate) calls: Arc<dyn AnyCalls>,
+    pub(crate) cluster: ClusterId,
+    /// Wakes the sequencer or the task that forwards calls to a remote leader. Only one of them has work at a time.
+    pub(crate) wake: Arc<Notify>,
+    pub(super) batches: Mutex<(u64, Random)>,
+    /// The reason that the node has stopped, once it has.
+    pub(crate) stopped: watch::Sender<Option<String>>,
+    /// Set when the node stops by itself, before it publishes the reason.
+    pub(super) halting: AtomicBool,
+}
+
+impl Handle {
+    pub(crate) fn me(&self) -> &Member {
+        self.engine.me()
+    }
+
+    /// Returns the id of this node's cluster, or 0 for none.
+    pub(crate) fn cluster(&self) -> u64 {
+        self.cluster.load(Ordering::Relaxed)
+    }
+
+    /// Returns the disk's failure, if any. The engine reports it only as its own error text.
+    pub(crate) fn disk_failure(&self) -> Option<Stop> {
+        self.keeper.journal().failure().map(Stop::Disk)
+    }
+
+    /// Returns the counter and the seed for the next batch.
+    pub(crate) fn next_batch(&self) -> (u64, u64) {
+        let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
+        batches.0 += 1;
+        (batches.0, batches.1.next_u64())
+    }
+
+    /// Generates the random key of a batch.
+    pub(crate) fn next_key(&self) -> RandomKey {
+        let mut key = [0; 32];
+        if self.options.is_seeded {
+            let random = &mut self.batches.lock().unwrap_or_else(PoisonError::into_inner).1;
+            key.chunks_mut(8).for_each(|part| part.copy_from_slice(&random.next_u64().to_le_bytes()));
+        } else {
+            rand::rngs::SysRng.try_fill_bytes(&mut key).expect("the operating system provides random bytes");
+        }
+        RandomKey(key)
+    }
+
+    fn head(&self, kind: Kind) -> Head {
+        Head { kind, group: 0, cluster: self.cluster() }
+    }
+
+    pub(crate) fn post(&self, to: &NodeName, kind: Kind, body: Bytes) {
+        self.wire.post(to, self.head(kind), body);
+    }
+
+    pub(crate) fn broadcast(&self, kind: Kind, body: Bytes) {
+        self.wire.broadcast(self.head(kind), body);
+    }
+
+    pub(crate) fn request(&self, to: &NodeName, kind: Kind, body: Bytes) -> Pending {
+        self.wire.request(to, self.head(kind), body)
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        self.keeper.get()
+    }
+
+    /// Returns the source that the cluster runs, as far as this node knows. Without a cluster, returns the startup
+    /// source.
+    pub(crate) fn source(&self) -> Source {
+        if self.cluster() == 0 { self.program.source } else { self.published.running().source }
+    }
+
+    pub(crate) fn is_heard(&self, member: &Member) -> bool {
+        let silent = self.engine.progress(member).and_then(|progress: Progress| progress.silent);
+        *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
+    }
+
+    /// Stops serving because of a fatal error.
+    pub(crate) fn halt(&self, stop: &Stop) {
+        if self.begin_halt(stop) {
+            self.say_stopped(stop.to_string());
+        }
+    }
+
+    /// Returns `false` if the node is already halting.
+    pub(super) fn begin_halt(&self, stop: &Stop) -> bool {
+        let first = !self.halting.swap(true, Ordering::AcqRel);
+        if first {
+            tracing::error!("{} stops: {stop}", self.me());
+            self.calls.close();
+            self.published.close();
+            self.wire.close();
+            // Give up leadership, so that other nodes can serve.
+            let engine = self.engine.clone();
+            process::spawn(async move { engine.shutdown().await });
+        }
+        first
+    }
+
+    /// Waits until the node stops by itself, and returns the reason. Never resolves if the node is closed instead.
+    pub(crate) async fn stopped_by_itself(&self) -> String {
+        // The sender is in `self`.
+        let why = self.stopped.subscribe().find(Clone::clone).await;
+        match why {
+            Ok(why) if self.halting.load(Ordering::Acquire) => why,
+            _ => std::future::pending().await,
+        }
+    }
+
+    pub(super) fn say_stopped(&self, why: String) {
+        self.stopped.modify(|stopped| {
+            let first = stopped.is_none();
+            stopped.get_or_insert(why);
+            first
+        });
+    }
+}

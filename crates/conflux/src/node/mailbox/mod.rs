@@ -1,0 +1,91 @@
+//! The sequencer's mailbox: the calls, marks and upgrades that other tasks ask it to propose.
+
+mod inbound;
+pub(crate) mod marks;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{Index, Upgrade};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::message::Source;
+use crate::node::handle::Handle;
+use crate::node::health::Health;
+use crate::node::mailbox::inbound::Inbound;
+use crate::node::mailbox::marks::{Mark, Marks, WantedMark};
+
+/// An upgrade that may be proposed if the fork still runs the code that it was tested on.
+pub(crate) struct ReadyUpgrade {
+    /// The term in which the members were asked.
+    pub(crate) term: u64,
+    pub(crate) from: Source,
+    pub(crate) since: Index,
+    pub(crate) upgrade: Upgrade,
+    /// Whether to apply the extra checks of `Fork::upgrade_safely`, so that nothing is lost.
+    pub(crate) is_careful: bool,
+    pub(crate) mark: Mark,
+    /// Receives `Ok` once the upgrade is applied, or the reason for a refusal. Dropped if the leadership ends first.
+    pub(crate) answer: oneshot::Sender<Result<(), String>>,
+}
+
+pub(crate) struct Mailbox {
+    node: Arc<Handle>,
+    health: Arc<Health>,
+    pub(crate) inbound: Inbound,
+    pub(crate) marks: Marks,
+    upgrade: Mutex<Option<ReadyUpgrade>>,
+}
+
+impl Mailbox {
+    pub(crate) fn new(node: Arc<Handle>, health: Arc<Health>) -> Mailbox {
+        let (inbound, marks) = (Inbound::new(node.wake.clone()), Marks::new(node.wake.clone()));
+        Mailbox { node, health, inbound, marks, upgrade: Mutex::default() }
+    }
+
+    pub(crate) fn put_upgrade(&self, ready: ReadyUpgrade) {
+        *self.upgrade.lock().unwrap_or_else(PoisonError::into_inner) = Some(ready);
+        self.node.wake.notify_one();
+    }
+
+    pub(crate) fn take_upgrade(&self) -> Option<ReadyUpgrade> {
+        self.upgrade.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Commits a mark as the leader of `term`. Returns `false` if that is not known to have succeeded in time.
+    pub(crate) async fn commit_mark(&self, term: u64, mark: Mark, patience: Duration) -> bool {
+        let (done, applied) = oneshot::channel();
+        self.marks.put(WantedMark { term, mark, done: Some(done) });
+        matches!(timeout(patience, applied).await, Ok(Ok(())))
+    }
+
+    /// Returns the term, if this node leads and its last batch is older than `age`.
+    fn leads_idle_for(&self, age: Duration) -> Option<u64> {
+        if bugs::is(Bug::IdleTimeLost) {
+            return None;
+        }
+        let news = self.node.published.news_now();
+        self.node
+            .engine
+            .leading()
+            .filter(|_| news.level.is_some() && news.at.elapsed() > age && !self.node.engine.is_diverged())
+    }
+
+    /// Logs the time before a hand-over: the next leader may be a node that has restarted since the last batch.
+    pub(crate) async fn commit_time_now(&self) {
+        let timing = &self.node.options.timing;
+        if let Some(term) = self.leads_idle_for(timing.heartbeat).filter(|_| self.health.quorum.notice.get().is_none())
+        {
+            self.commit_mark(term, Mark::default(), timing.election_timeout_min).await;
+        }
+    }
+
+    /// Logs the time for a node that has just started, and cannot know how long ago the last batch was.
+    pub(crate) fn share_time(&self) {
+        if let Some(term) = self.leads_idle_for(self.node.options.timing.election_timeout_max) {
+            self.marks.put(WantedMark { term, mark: Mark::default(), done: None });
+        }
+    }
+}

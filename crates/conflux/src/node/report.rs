@@ -1,0 +1,103 @@
+//! Assembles the node's status and metrics from its components.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::StatusWatch;
+use crate::member::Member;
+use crate::node::core::Core;
+use crate::node::divergence::tally::Known;
+use crate::node::health::metrics::Metrics;
+use crate::node::health::status::{NOTICES, Status};
+use crate::raft::{Role, View};
+use crate::replica::published::StateInfo;
+
+impl Core {
+    /// Returns the obstacle, plus notices that block no calls: problems with `wake`, and a deploy in progress.
+    fn notice(&self) -> Option<String> {
+        let notices = [self.health.obstacle(), self.proposer.waking_notice.get(), self.upgrades.notice.get()];
+        notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let View { mut role, term, mut leader, voters, learners, .. } = self.node.engine.view();
+        let names =
+            |members: std::collections::BTreeSet<Member>| members.into_iter().map(|member| member.name).collect();
+        let stopped = self.node.stopped.borrow().clone();
+        if stopped.is_some() {
+            role = Role::Stopped;
+        } else if role == Role::Stopped || self.node.halting.load(Ordering::Acquire) {
+            // The node no longer serves, but has not published the reason yet.
+            (role, leader) = (Role::Follower, None);
+        }
+        let cluster = self.node.cluster();
+        let StateInfo { index, generation, .. } = self.node.published.news_now();
+        let Known { agreed, parted, .. } = *self.divergence.comparison.lock();
+        Status {
+            id: self.node.me().name.clone(),
+            incarnation: self.node.me().incarnation,
+            role,
+            term,
+            leader: leader.map(|leader| leader.name),
+            has_quorum: cluster != 0 && self.health.quorum.notice.get().is_none(),
+            index,
+            agreed,
+            parted,
+            is_mending: self.node.engine.is_diverged(),
+            generation,
+            cluster: (cluster != 0).then_some(cluster),
+            voters: names(voters),
+            learners: names(learners),
+            notice: self.notice(),
+            stopped,
+        }
+    }
+
+    pub(crate) fn watch_status(self: &Arc<Self>) -> StatusWatch {
+        let [a, b, c, d, e, f, g] = self.health.watch_obstacles();
+        let (deploy, timers) = (self.upgrades.notice.watch(), self.proposer.waking_notice.watch());
+        let notices = [self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers];
+        let (engine, published, core) = (self.node.engine.watch(), self.node.published.news(), self.clone());
+        StatusWatch::new(move || core.status(), engine, published, notices)
+    }
+
+    pub(crate) fn metrics(&self) -> Metrics {
+        let Status { role, term, leader, has_quorum, index, agreed, parted, voters, learners, .. } = self.status();
+        let (answers, calls_in_flight) = self.node.calls.metrics();
+        let (inbound_calls, inbound_bytes, inbound_dropped) = self.mailbox.inbound.metrics();
+        let meters = &self.proposer.meters;
+        let snapshots = self.node.engine.snapshot_meters();
+        Metrics {
+            node: self.node.me().name.clone(),
+            term,
+            role,
+            leader,
+            has_quorum,
+            voters: voters.len(),
+            learners: learners.len(),
+            index,
+            agreed,
+            parted,
+            format_level: self.node.published.news_now().level,
+            is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
+            log: self.node.engine.log_metrics(),
+            answers,
+            calls_in_flight,
+            inbound_calls,
+            inbound_bytes,
+            inbound_dropped,
+            batches_in_flight: meters.in_flight.load(Ordering::Relaxed),
+            batch_calls: meters.batch_calls.read(),
+            batch_decide_us: meters.decide_time.read(),
+            batch_commit_us: meters.commit_time.read(),
+            forks: meters.forks.load(Ordering::Relaxed),
+            disk: self.node.keeper.journal().metrics(),
+            snapshot_build_us: snapshots.built_time.read(),
+            state_copy_us: self.node.published.state_copy_time.read(),
+            snapshot_install_us: snapshots.installed_time.read(),
+            snapshot_bytes: self.node.keeper.journal().snapshot().map_or(0, |kept| kept.bytes.length()),
+            channel: self.node.wire.channel_metrics(),
+            wire: self.node.wire.stats(),
+        }
+    }
+}
