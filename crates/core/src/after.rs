@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use serde_json::Value;
 
 use crate::api::container::{Container, sampled};
+use crate::api::hints;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
 use crate::base::digest::Digest;
@@ -383,11 +384,11 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     }
 
     fn may_take_long(&self) -> bool {
-        self.old.may_take_long() || self.new.may_take_long()
+        hints::may_take_long(&*self.old) || hints::may_take_long(&*self.new)
     }
 
     fn copies_at_once(&self) -> bool {
-        if self.runs_old { self.old.copies_at_once() } else { self.new.copies_at_once() }
+        if self.runs_old { hints::copies_at_once(&*self.old) } else { hints::copies_at_once(&*self.new) }
     }
 
     fn wake(&self, state: &Self::State) -> Option<Wake<New::Method>> {

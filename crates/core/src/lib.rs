@@ -46,9 +46,13 @@ mod state;
 mod value;
 
 pub use api::container;
+#[doc(hidden)]
+pub use api::hints;
 pub use api::reject;
 pub use api::shared;
 pub use api::wake;
+#[doc(hidden)]
+pub use api::wrapper;
 #[doc(hidden)]
 pub use base::bugs;
 pub use base::codec;
@@ -76,7 +80,6 @@ pub use value::difference;
 #[doc(hidden)]
 pub use value::json_patch;
 pub use value::payload;
-// Public only for the other conflux crates.
 
 /// Compatibility module for the former name of `SharedAction`.
 pub mod held {

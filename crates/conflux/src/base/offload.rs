@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use conflux_core::hints;
 use conflux_core::{Container, long};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
@@ -37,8 +38,8 @@ impl Offload {
     /// Runs container code. If the container reports when it is slow, the work runs in place until it does so, unless
     /// the previous run was slow.
     pub(crate) fn run_of<C: Container, T>(&self, container: &C, work: impl FnOnce() -> T) -> T {
-        if !container.tells_when_long() || self.was_long.load(Ordering::Relaxed) {
-            return self.run(container.may_take_long(), work);
+        if !hints::tells_when_long(container) || self.was_long.load(Ordering::Relaxed) {
+            return self.run(hints::may_take_long(container), work);
         }
         let begun = Instant::now();
         let done = if self.may_go_elsewhere() { long::watched(let_others_go_on, work) } else { work() };

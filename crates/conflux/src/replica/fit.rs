@@ -1,6 +1,7 @@
 //! Checks whether new code is compatible with the state that it would continue with.
 
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
+use conflux_core::hints;
 use conflux_core::{Container, Payload, Store};
 
 fn text(state: &impl Payload) -> String {
@@ -50,14 +51,14 @@ pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converte
             "the version decreases from {present} to {version}: keep `version` and `migrate` in all later code"
         ));
     }
-    if version > running.version() || !new.migrates() {
+    if version > running.version() || !hints::migrates(new) {
         return None;
     }
     let is_harmless = || {
         let mut again = converted.clone();
-        new.extends(store.state(), converted)
+        hints::extends(new, store.state(), converted)
             && new.take_over(new, &mut again, true).is_ok()
-            && new.extends(converted, &again)
+            && hints::extends(new, converted, &again)
     };
     (!is_harmless()).then(|| {
         format!(

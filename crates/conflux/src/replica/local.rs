@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::hints;
 use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
 use conflux_core::snapshot::carries_code;
@@ -460,16 +461,16 @@ impl<C: Container> AnyReplica for Local<C> {
         let sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Sample { place, state, resets } = sample.filter(|sample| sample.resets == self.resets())?;
         let begun = Instant::now();
-        let digest = comparing.run(self.container().may_take_long(), || digest_foreign(&*state));
+        let digest = comparing.run(hints::may_take_long(&*self.container()), || digest_foreign(&*state));
         Some(SampleDigest { place, resets, digest, took: begun.elapsed() })
     }
 
     fn digest_at(&self, index: Index, comparing: &Offload) -> Option<Result<Digest, PayloadError>> {
-        comparing.run(self.container().may_take_long(), || Some(digest_foreign(&*self.state_at(index)?.state)))
+        comparing.run(hints::may_take_long(&*self.container()), || Some(digest_foreign(&*self.state_at(index)?.state)))
     }
 
     fn action_at(&self, index: Index, comparing: &Offload) -> Option<String> {
-        comparing.run(self.container().may_take_long(), || {
+        comparing.run(hints::may_take_long(&*self.container()), || {
             let json = self.state_at(index)?.action.filter(|action| action.index == index)?.action.to_json();
             Some(json.map_or_else(|error| error.to_string(), |json| json.to_string()))
         })

@@ -18,8 +18,16 @@ use crate::value::payload::Payload;
 
 /// The definition of a replicated, deterministic state, which a node runs.
 ///
-/// A container is a value, so it can also wrap a script or a set of closures. Its three required functions are
-/// synchronous and deterministic: [`decide`](Self::decide) and [`reduce`](Self::reduce) depend only on their arguments.
+/// Three methods are required: [`initial`](Self::initial), [`decide`](Self::decide) and [`reduce`](Self::reduce). They are
+/// synchronous and depend only on their arguments. The others are optional:
+///
+/// | purpose | methods |
+/// |-|-|
+/// | timers | [`wake`](Self::wake) |
+/// | testing | [`invariant`](Self::invariant), [`sample`](Self::sample) |
+/// | new versions | [`version`](Self::version), [`migrate`](Self::migrate) |
+/// | calls by name | [`methods`](Self::methods), [`method`](Self::method) |
+/// | containers with their own runtime, such as a script engine | all from [`save`](Self::save) on |
 ///
 /// ```
 /// use conflux_core::{Container, Context, Reject};
@@ -80,28 +88,44 @@ pub trait Container: Send + Sync + 'static {
         context: &Context<'_>,
     ) -> Result<Option<Self::Action>, Self::Rejection>;
 
-    /// Returns a digest that distinguishes this call from other calls with the same request id.
-    ///
-    /// # Errors
-    /// Fails if the method cannot be serialized, or this container cannot decide it.
-    #[doc(hidden)]
-    fn fingerprint(&self, method: &Self::Method) -> Result<Digest, PayloadError> {
-        method.digest()
-    }
-
-    /// Like [`decide`](Self::decide), but can report a failure without panicking.
-    #[doc(hidden)]
-    fn judge(
-        &self,
-        state: &Self::State,
-        method: Self::Method,
-        context: &Context<'_>,
-    ) -> Result<Result<Option<Self::Action>, Self::Rejection>, Failure> {
-        panics::caught("the method", || self.decide(state, method, context))
-    }
-
     /// Applies an action to the state. Runs on every node, and on the leader's fork.
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>);
+
+    /// Returns the state's next timer: a method and the time to perform it, such as a lease expiry, a reminder or a
+    /// daily job. When it is due, the leader performs the method before all calls that arrive later. The result must
+    /// depend only on the state.
+    ///
+    /// The resulting action must change the state so that it requests a different timer. If it does not, or the method
+    /// fails, the leader retries after a second and then backs off. Timers are limited to bursts of 1,000 calls and a
+    /// sustained 100 per second; beyond that, other calls have priority. Use [`Wake::at_time`] for a wall-clock time.
+    fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
+        let _ = state;
+        None
+    }
+
+    /// Checks a condition that must hold for every state. A panic also counts as a violation.
+    ///
+    /// Development tools, simulations and the checks before an upgrade use it. It is not checked for ordinary calls and
+    /// does not affect their outcomes. Call it through [`holds`].
+    ///
+    /// # Errors
+    /// Returns a description of the violation.
+    fn invariant(&self, state: &Self::State) -> Result<(), String> {
+        let _ = state;
+        Ok(())
+    }
+
+    /// Generates a random call for a simulation to perform, or `None` to skip a turn. The same random stream must
+    /// produce the same calls. Call it through [`sampled`].
+    ///
+    /// The default implementation generates any value of the method type: see [`Payload::sample`]. Override it to
+    /// generate the calls that matter.
+    ///
+    /// # Errors
+    /// Returns a message if no call can be generated.
+    fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
+        Self::Method::sample(random).map(Some).map_err(|error| error.to_string())
+    }
 
     /// Returns the container's version, which distinguishes containers whose actions have different meanings. A node
     /// never applies a batch of a different version: it halts with an error.
@@ -121,126 +145,6 @@ pub trait Container: Send + Sync + 'static {
         let _ = (from_version, state);
     }
 
-    /// Returns a digest of the container's code, if it has one (such as a script's source). Nodes with different
-    /// digests reject each other.
-    fn code(&self) -> Digest {
-        Digest::default()
-    }
-
-    /// Returns the digests that earlier releases of conflux computed for the same code. Data and nodes with one of
-    /// these digests are accepted as belonging to this container.
-    fn earlier_codes(&self) -> Vec<Digest> {
-        Vec::new()
-    }
-
-    /// Returns the container's complete code as bytes, if it can be stored in the history. Nodes then run the cluster's
-    /// code regardless of the code they were started with. Returns `None` if the code is compiled into the program.
-    fn edition(&self) -> Option<Arc<[u8]>> {
-        None
-    }
-
-    /// Creates a container from an [`edition`](Self::edition), with the limits and options of `self`.
-    ///
-    /// # Errors
-    /// Returns the reason the code cannot be loaded.
-    fn of_edition(&self, edition: &[u8]) -> Result<Self, String>
-    where
-        Self: Sized,
-    {
-        let _ = edition;
-        Err("this program's code is compiled in and cannot be replaced at run time: start the new program".into())
-    }
-
-    /// Returns the other version of the container, if the program contains two: see [`After`](crate::After). A node
-    /// runs the same version as its cluster.
-    fn other_version(&self) -> Option<Self>
-    where
-        Self: Sized,
-    {
-        None
-    }
-
-    /// Returns the container that continues a history with this version and code, if the program has one other than `self`.
-    #[doc(hidden)]
-    fn for_history(&self, version: u32, code: Digest) -> Option<Self>
-    where
-        Self: Sized,
-    {
-        let is_it = |it: &Self| it.version() == version && (it.code() == code || it.earlier_codes().contains(&code));
-        if is_it(self) { None } else { self.other_version().filter(is_it) }
-    }
-
-    /// Returns the schema of the container's types, which is used to detect programs with different types.
-    #[doc(hidden)]
-    fn shape(&self) -> Shape
-    where
-        Self: Sized,
-    {
-        Shape::of::<Self>()
-    }
-
-    /// Converts `state` from `before`, the container that the cluster ran until now. `is_trial` is true when the leader
-    /// tests the conversion before proposing anything, in which case resource limits may apply.
-    ///
-    /// # Errors
-    /// Fails if the state cannot be converted.
-    fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), Failure>
-    where
-        Self: Sized,
-    {
-        let _ = is_trial;
-        panics::caught("migrate", || self.migrate(before.version(), state))
-    }
-
-    /// Returns whether the container may have its own [`migrate`](Self::migrate). If so, a version change is assumed to
-    /// change the shape of the state.
-    fn migrates(&self) -> bool {
-        true
-    }
-
-    /// Returns a `version` that the code declares and that has no effect.
-    #[doc(hidden)]
-    fn ignored_version(&self) -> Option<u32> {
-        None
-    }
-
-    /// Returns whether `state` contains everything in `earlier`, so that code written for `earlier` can continue with
-    /// it.
-    fn extends(&self, earlier: &Self::State, state: &Self::State) -> bool {
-        let _ = (earlier, state);
-        false
-    }
-
-    /// Returns whether the container's functions may run for a long time, as a script's can until it reaches a limit.
-    /// If so, the runtime does not let other work wait for the thread that runs them.
-    fn may_take_long(&self) -> bool {
-        false
-    }
-
-    /// Returns whether a slow batch reports itself while it runs, by calling [`long::goes_on`](crate::base::long::goes_on).
-    /// If so, the runtime need not treat short batches as slow.
-    fn tells_when_long(&self) -> bool {
-        false
-    }
-
-    /// Returns whether cloning the state takes constant time and shares unchanged parts. If so, the leader reuses its
-    /// provisional state as the committed state instead of reducing each action twice.
-    fn copies_at_once(&self) -> bool {
-        false
-    }
-
-    /// Returns the state's next timer: a method and the time to perform it, such as a lease expiry, a reminder or a
-    /// daily job. When it is due, the leader performs the method before all calls that arrive later. The result must
-    /// depend only on the state.
-    ///
-    /// The resulting action must change the state so that it requests a different timer. If it does not, or the method
-    /// fails, the leader retries after a second and then backs off. Timers are limited to bursts of 1,000 calls and a
-    /// sustained 100 per second; beyond that, other calls have priority. Use [`Wake::at_time`] for a wall-clock time.
-    fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
-        let _ = state;
-        None
-    }
-
     /// Returns the method names, for the CLI, HTTP and devtools.
     fn methods(&self) -> Vec<String> {
         Self::Method::variants()
@@ -252,30 +156,6 @@ pub trait Container: Send + Sync + 'static {
     /// The error says which name or argument is wrong, and what is allowed.
     fn method(&self, name: &str, arguments: Vec<serde_json::Value>) -> Result<Self::Method, CallError> {
         Self::Method::from_call(name, arguments)
-    }
-
-    /// Generates a random call for a simulation to perform, or `None` to skip a turn. The same random stream must
-    /// produce the same calls. Call it through [`sampled`].
-    ///
-    /// The default implementation generates any value of the method type: see [`Payload::sample`]. Override it to
-    /// generate the calls that matter.
-    ///
-    /// # Errors
-    /// Returns a message if no call can be generated.
-    fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
-        Self::Method::sample(random).map(Some).map_err(|error| error.to_string())
-    }
-
-    /// Checks a condition that must hold for every state. A panic also counts as a violation.
-    ///
-    /// Development tools, simulations and the checks before an upgrade use it. It is not checked for ordinary calls and
-    /// does not affect their outcomes. Call it through [`holds`].
-    ///
-    /// # Errors
-    /// Returns a description of the violation.
-    fn invariant(&self, state: &Self::State) -> Result<(), String> {
-        let _ = state;
-        Ok(())
     }
 
     /// Writes a state for a snapshot and returns the state's digest.
@@ -378,6 +258,144 @@ pub trait Container: Send + Sync + 'static {
         action: &Reduction<'_, Self::Action>,
     ) -> Result<(), Failure> {
         self.reduce_batch(state, batch, std::slice::from_ref(action))
+    }
+
+    /// Returns a digest of the container's code, if it has one (such as a script's source). Nodes with different
+    /// digests reject each other.
+    fn code(&self) -> Digest {
+        Digest::default()
+    }
+
+    /// Returns the digests that earlier releases of conflux computed for the same code. Data and nodes with one of
+    /// these digests are accepted as belonging to this container.
+    fn earlier_codes(&self) -> Vec<Digest> {
+        Vec::new()
+    }
+
+    /// Returns the container's complete code as bytes, if it can be stored in the history. Nodes then run the cluster's
+    /// code regardless of the code they were started with. Returns `None` if the code is compiled into the program.
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        None
+    }
+
+    /// Creates a container from an [`edition`](Self::edition), with the limits and options of `self`.
+    ///
+    /// # Errors
+    /// Returns the reason the code cannot be loaded.
+    fn of_edition(&self, edition: &[u8]) -> Result<Self, String>
+    where
+        Self: Sized,
+    {
+        let _ = edition;
+        Err("this program's code is compiled in and cannot be replaced at run time: start the new program".into())
+    }
+
+    /// Returns the other version of the container, if the program contains two: see [`After`](crate::After). A node
+    /// runs the same version as its cluster.
+    fn other_version(&self) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        None
+    }
+
+    /// Converts `state` from `before`, the container that the cluster ran until now. `is_trial` is true when the leader
+    /// tests the conversion before proposing anything, in which case resource limits may apply.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be converted.
+    fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), Failure>
+    where
+        Self: Sized,
+    {
+        let _ = is_trial;
+        panics::caught("migrate", || self.migrate(before.version(), state))
+    }
+
+    /// Like [`decide`](Self::decide), but can report a failure without panicking.
+    #[doc(hidden)]
+    fn judge(
+        &self,
+        state: &Self::State,
+        method: Self::Method,
+        context: &Context<'_>,
+    ) -> Result<Result<Option<Self::Action>, Self::Rejection>, Failure> {
+        panics::caught("the method", || self.decide(state, method, context))
+    }
+
+    /// Returns a digest that distinguishes this call from other calls with the same request id.
+    ///
+    /// # Errors
+    /// Fails if the method cannot be serialized, or this container cannot decide it.
+    #[doc(hidden)]
+    fn fingerprint(&self, method: &Self::Method) -> Result<Digest, PayloadError> {
+        method.digest()
+    }
+
+    /// Returns the schema of the container's types, which is used to detect programs with different types.
+    #[doc(hidden)]
+    fn shape(&self) -> Shape
+    where
+        Self: Sized,
+    {
+        Shape::of::<Self>()
+    }
+
+    /// Returns the container that continues a history with this version and code, if the program has one other than `self`.
+    #[doc(hidden)]
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        let is_it = |it: &Self| it.version() == version && (it.code() == code || it.earlier_codes().contains(&code));
+        if is_it(self) { None } else { self.other_version().filter(is_it) }
+    }
+
+    /// Returns a `version` that the code declares and that has no effect.
+    #[doc(hidden)]
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
+    /// Returns whether the container's functions may run for a long time, as a script's can until it reaches a limit.
+    /// If so, the runtime does not let other work wait for the thread that runs them.
+    #[doc(hidden)]
+    #[deprecated(note = "a hint for the runtime; applications need not call it")]
+    fn may_take_long(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a slow batch reports itself while it runs, by calling [`long::goes_on`](crate::base::long::goes_on).
+    /// If so, the runtime need not treat short batches as slow.
+    #[doc(hidden)]
+    #[deprecated(note = "a hint for the runtime; applications need not call it")]
+    fn tells_when_long(&self) -> bool {
+        false
+    }
+
+    /// Returns whether cloning the state takes constant time and shares unchanged parts. If so, the leader reuses its
+    /// provisional state as the committed state instead of reducing each action twice.
+    #[doc(hidden)]
+    #[deprecated(note = "a hint for the runtime; applications need not call it")]
+    fn copies_at_once(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the container may have its own [`migrate`](Self::migrate). If so, a version change is assumed to
+    /// change the shape of the state.
+    #[doc(hidden)]
+    #[deprecated(note = "a hint for the runtime; applications need not call it")]
+    fn migrates(&self) -> bool {
+        true
+    }
+
+    /// Returns whether `state` contains everything in `earlier`, so that code written for `earlier` can continue with
+    /// it.
+    #[doc(hidden)]
+    #[deprecated(note = "a hint for the runtime; applications need not call it")]
+    fn extends(&self, earlier: &Self::State, state: &Self::State) -> bool {
+        let _ = (earlier, state);
+        false
     }
 }
 

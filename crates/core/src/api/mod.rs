@@ -1,6 +1,8 @@
 //! The trait that users implement, and the types in its signatures.
 
 pub mod container;
+pub mod hints;
 pub mod reject;
 pub mod shared;
 pub mod wake;
+pub mod wrapper;

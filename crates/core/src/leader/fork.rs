@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::container::{BatchContext, Call, Container, Decided, Decision};
+use crate::api::hints;
 use crate::api::wake::Wake;
 use crate::base::context::{Origin, Stamps};
 use crate::base::digest::Digest;
@@ -188,7 +189,7 @@ impl<C: Container> Fork<C> {
     /// damaged, or unless cloning the state [takes constant time](Container::copies_at_once).
     #[must_use]
     pub fn made(&self) -> Option<Arc<C::State>> {
-        (!self.damaged && self.store.container.copies_at_once()).then(|| self.store.state.clone())
+        (!self.damaged && hints::copies_at_once(&*self.store.container)).then(|| self.store.state.clone())
     }
 
     /// Returns the next call number that a session expects, or `None` if it is not open.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::api::container::{Container, holds};
+use crate::api::hints;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::context::Stamps;
 use crate::base::digest::Digest;
@@ -154,7 +155,7 @@ impl<C: Container> Store<C> {
             self.editions.add(self.first_edition(), None);
         }
         // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
-        let has_new_shape = container.migrates() && container.version() != self.container.version();
+        let has_new_shape = hints::migrates(&*container) && container.version() != self.container.version();
         let edition = Edition {
             code: container.code(),
             version: container.version(),
@@ -162,7 +163,8 @@ impl<C: Container> Store<C> {
             time_ms: self.stamps.time_ms,
             by: upgrade.by().clone(),
             note: upgrade.note().clone(),
-            has_converted: !self.goes_back_to(&container) && (has_new_shape || !container.extends(&self.state, &state)),
+            has_converted: !self.goes_back_to(&container)
+                && (has_new_shape || !hints::extends(&*container, &self.state, &state)),
         };
         self.editions.add(edition, self.container.edition());
         self.code = container.code();
@@ -220,7 +222,9 @@ impl<C: Container> Fork<C> {
         let gone: Vec<String> = before.container.methods().into_iter().filter(|name| !methods.contains(name)).collect();
         let lost = match gone.is_empty() {
             false => format!("these methods would be removed: {}", gone.join(", ")),
-            true if !now.extends(&before.state, &self.store.state) => "`migrate` changes what is in the state".into(),
+            true if !hints::extends(&*now, &before.state, &self.store.state) => {
+                "`migrate` changes what is in the state".into()
+            }
             true if self.store.editions.ran.last().is_some_and(|edition| edition.has_converted) => {
                 "there is no way back after a `migrate` for a new `version`".into()
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::common::{Board, Counter, Method, State, call, commit, opened, quiet_planned_panics, restored, session};
 use conflux_core::container::{holds, sampled};
+use conflux_core::hints;
 use conflux_core::payload::{decode_foreign, digest_foreign, encode_foreign};
 use conflux_core::*;
 use serde_json::{Value, json};
@@ -172,7 +173,7 @@ fn a_container_that_is_shared_is_the_same_one() {
     shared.reduce(&mut state, &6, &context);
     assert_eq!(state, Handle(106));
 
-    assert!(shared.may_take_long() && !Arc::new(Board).may_take_long());
+    assert!(hints::may_take_long(&**shared) && !hints::may_take_long(&Arc::new(Board)));
     assert_eq!(shared.methods(), ["add", "take"]);
     assert_eq!(shared.method("add", vec![json!(1), json!(2)]), Ok(2));
     let mut random = Random::new(7);
@@ -187,7 +188,7 @@ fn a_container_that_is_shared_is_the_same_one() {
 
 #[test]
 fn a_container_that_says_nothing_is_what_most_are() {
-    assert_eq!((Board.version(), Board.code(), Board.may_take_long()), (1, Digest::default(), false));
+    assert_eq!((Board.version(), Board.code(), hints::may_take_long(&Board)), (1, Digest::default(), false));
     assert_eq!(Board.invariant(&State::default()), Ok(()));
     assert!(Counter.methods().is_empty());
     assert_eq!(Board.methods(), ["Claim", "Release", "Panic", "PanicInReducer"]);

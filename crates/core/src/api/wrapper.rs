@@ -1,0 +1,155 @@
+//! Forwards the methods of `Container` from a wrapper to the container inside it.
+
+pub use serde_json::Value;
+
+/// Expands to the associated types and methods of `Container` for a wrapper around a container of type `$C`.
+///
+/// `$inner` borrows that container from the wrapper, and `$wrap` creates a wrapper. The wrapper implements the methods
+/// that produce committed states itself: `initial`, `restore`, `reduce_batch` and `copies_at_once`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! forward_container {
+    ($C:ty, $inner:path, $wrap:path) => {
+        type State = <$C as $crate::Container>::State;
+        type Method = <$C as $crate::Container>::Method;
+        type Action = <$C as $crate::Container>::Action;
+        type Rejection = <$C as $crate::Container>::Rejection;
+
+        fn decide(
+            &self,
+            state: &Self::State,
+            method: Self::Method,
+            context: &$crate::Context<'_>,
+        ) -> Result<Option<Self::Action>, Self::Rejection> {
+            $inner(self).decide(state, method, context)
+        }
+
+        fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &$crate::Context<'_>) {
+            $inner(self).reduce(state, action, context);
+        }
+
+        fn version(&self) -> u32 {
+            $inner(self).version()
+        }
+
+        fn migrate(&self, from_version: u32, state: &mut Self::State) {
+            $inner(self).migrate(from_version, state);
+        }
+
+        fn code(&self) -> $crate::Digest {
+            $inner(self).code()
+        }
+
+        fn earlier_codes(&self) -> Vec<$crate::Digest> {
+            $inner(self).earlier_codes()
+        }
+
+        fn edition(&self) -> Option<::std::sync::Arc<[u8]>> {
+            $inner(self).edition()
+        }
+
+        fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
+            $inner(self).of_edition(edition).map($wrap)
+        }
+
+        fn other_version(&self) -> Option<Self> {
+            $inner(self).other_version().map($wrap)
+        }
+
+        fn for_history(&self, version: u32, code: $crate::Digest) -> Option<Self> {
+            $inner(self).for_history(version, code).map($wrap)
+        }
+
+        fn fingerprint(&self, method: &Self::Method) -> Result<$crate::Digest, $crate::PayloadError> {
+            $inner(self).fingerprint(method)
+        }
+
+        fn shape(&self) -> $crate::Shape {
+            $inner(self).shape()
+        }
+
+        fn judge(
+            &self,
+            state: &Self::State,
+            method: Self::Method,
+            context: &$crate::Context<'_>,
+        ) -> Result<Result<Option<Self::Action>, Self::Rejection>, $crate::Failure> {
+            $inner(self).judge(state, method, context)
+        }
+
+        fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), $crate::Failure> {
+            $inner(self).take_over($inner(before), state, is_trial)
+        }
+
+        fn ignored_version(&self) -> Option<u32> {
+            $inner(self).ignored_version()
+        }
+
+        fn migrates(&self) -> bool {
+            $crate::hints::migrates($inner(self))
+        }
+
+        fn extends(&self, earlier: &Self::State, state: &Self::State) -> bool {
+            $crate::hints::extends($inner(self), earlier, state)
+        }
+
+        fn may_take_long(&self) -> bool {
+            $crate::hints::may_take_long($inner(self))
+        }
+
+        fn tells_when_long(&self) -> bool {
+            $crate::hints::tells_when_long($inner(self))
+        }
+
+        fn wake(&self, state: &Self::State) -> Option<$crate::Wake<Self::Method>> {
+            $inner(self).wake(state)
+        }
+
+        fn methods(&self) -> Vec<String> {
+            $inner(self).methods()
+        }
+
+        fn method(
+            &self,
+            name: &str,
+            arguments: Vec<$crate::wrapper::Value>,
+        ) -> Result<Self::Method, $crate::CallError> {
+            $inner(self).method(name, arguments)
+        }
+
+        fn sample(&self, random: &mut $crate::Random) -> Result<Option<Self::Method>, String> {
+            $inner(self).sample(random)
+        }
+
+        fn invariant(&self, state: &Self::State) -> Result<(), String> {
+            $inner(self).invariant(state)
+        }
+
+        fn save(
+            &self,
+            state: &Self::State,
+            output: &mut dyn ::std::io::Write,
+        ) -> Result<$crate::Digest, $crate::PayloadError> {
+            $inner(self).save(state, output)
+        }
+
+        fn decide_batch(
+            &self,
+            state: &mut Self::State,
+            batch: &$crate::BatchContext,
+            calls: Vec<$crate::Call<Self::Method>>,
+        ) -> $crate::Decided<Self> {
+            let $crate::Decided { decisions, damaged } = $inner(self).decide_batch(state, batch, calls);
+            $crate::Decided { decisions, damaged }
+        }
+
+        fn try_reduce(
+            &self,
+            state: &mut Self::State,
+            batch: &$crate::BatchContext,
+            action: &$crate::Reduction<'_, Self::Action>,
+        ) -> Result<(), $crate::Failure> {
+            $inner(self).try_reduce(state, batch, action)
+        }
+    };
+}
