@@ -4,7 +4,7 @@ mod alone;
 mod compare;
 mod figures;
 // Both count in the same way, so that it costs all the same.
-#[path = "../../crates/cli/src/commands/bench/latencies.rs"]
+#[path = "../../crates/commands/src/commands/bench/latencies.rs"]
 mod latencies;
 mod load;
 mod member;
@@ -15,7 +15,7 @@ mod server;
 mod subject;
 mod transfer;
 mod turns;
-#[path = "../../crates/cli/src/commands/bench/resource_usage.rs"]
+#[path = "../../crates/commands/src/commands/bench/resource_usage.rs"]
 mod usage;
 
 use std::process::ExitCode;

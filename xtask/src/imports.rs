@@ -16,8 +16,13 @@ use crate::steps::Failure;
 const FOLDERS: [&str; 4] = ["apps", "bench", "crates", "xtask"];
 
 /// The folders and top-level files of each large crate, from top to bottom. Each may import only from those after it.
-const STACKS: [(&str, &str); 6] = [
-    ("crates/cli/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
+const STACKS: [(&str, &str); 7] = [
+    (
+        "crates/conflux/src/node",
+        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs propose discovery upgrade divergence \
+         membership leader_requests.rs mailbox read health handle.rs program.rs",
+    ),
+    ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
     (
         "crates/conflux/src",
         "lib.rs api node archive replica raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
@@ -40,10 +45,10 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             let (imports, name) =
                 (modules.imports(), source.strip_prefix(root).unwrap_or(&source).display().to_string());
             found.extend(circles(&imports).into_iter().map(|arrows| format!("a circle in {name}:\n{arrows}")));
-            if let Some((_, stack)) = STACKS.iter().find(|(source, _)| *source == name) {
-                found.extend(
-                    upward(&imports, stack).into_iter().map(|arrow| format!("an upward import in {name}:\n{arrow}")),
-                );
+            for (folder, stack) in STACKS {
+                let Some(inside) = folder.strip_prefix(&name) else { continue };
+                let arrows = upward(&within(&imports, inside), stack);
+                found.extend(arrows.into_iter().map(|arrow| format!("an upward import in {folder}:\n{arrow}")));
             }
         }
     }
@@ -362,6 +367,12 @@ fn circles(imports: &Imports) -> Vec<String> {
         circles.entry(first).or_default().push(arrow(import));
     }
     circles.into_values().map(|arrows| arrows.join("\n")).collect()
+}
+
+/// Returns the imports between the files of a folder such as `/node`, with paths relative to it.
+fn within(imports: &Imports, folder: &str) -> Imports {
+    let relative = |file: &str| Some(format!("/{file}").strip_prefix(folder)?.strip_prefix('/')?.to_owned());
+    imports.iter().filter_map(|((from, to), names)| Some(((relative(from)?, relative(to)?), names.clone()))).collect()
 }
 
 /// Describes the imports from a higher layer of the stack.

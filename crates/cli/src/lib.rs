@@ -29,202 +29,61 @@
 //! With this, `counter dev` opens a prompt on a three-node cluster, `counter check lines.txt` looks for nondeterminism,
 //! and `counter bench --call 'add 1'` measures performance. `counter node` runs one node of a cluster, and commands
 //! such as `counter perform add 1` and `counter state` send requests to it.
+//!
+//! The crate `conflux-commands` has the same `main`, and builds faster because it leaves out scripts and Redis.
 
-mod app;
-mod args;
-mod commands;
-mod container;
-mod incident;
-mod input;
-mod local_cluster;
-mod process;
-mod ui;
-
-use std::ffi::OsStr;
-use std::future::Future;
-use std::path::Path;
 use std::process::ExitCode;
 
-use clap::Parser;
-use clap::error::ErrorKind;
 use conflux_core::Container;
-use conflux_core::snapshot::carries_code;
-
-use crate::app::{OwnCommand, OwnProgram, Program, ProgramCommand, TlsCommand};
-#[cfg(feature = "bench")]
-use crate::commands::bench::Counter;
-#[cfg(feature = "bench")]
-use crate::commands::bench::args::BenchOptions;
-use crate::commands::dev::hot_reload::Edits;
-use crate::commands::node::Settings;
-use crate::container::factory::{Factory, ScriptFactory, SharedFactory};
-use crate::container::invariant::Guarding;
-use crate::incident::args::ReplayOptions;
-use crate::incident::replay::Found;
-use crate::ui::exit::Refusal;
-use crate::ui::output::tell;
-use crate::ui::quote::quoted_path;
-
-pub use crate::ui::exit::Exit;
-
-/// Fuzzing hook: parses the text of a `node` configuration file and returns the settings or the error as text.
-#[doc(hidden)]
-pub fn read_config(text: &str) -> Result<String, String> {
-    commands::node::of_text(text)
-}
 
 /// Runs the `conflux` program, for containers written in JavaScript.
 #[must_use]
 pub fn program() -> ExitCode {
-    let name = "conflux".to_owned();
-    run(&name, |program: Program| match program.command {
-        ProgramCommand::Dev { app, no_check, watch, options } => {
-            let factory = ScriptFactory::load(&app, !no_check)?;
-            let edits = watch.then(|| Edits::watch(&app, !no_check, &factory));
-            block_on(None, commands::dev::run(factory, options, edits))
-        }
-        ProgramCommand::Node { app, arguments } => {
-            let settings = Settings::of(app, *arguments)?;
-            let app = settings.app.as_deref().ok_or_else(|| {
-                Refusal::new("no container given: use conflux node APP.js, or set app = \"APP.js\" in conflux.toml")
-            })?;
-            block_on(None, commands::node::run(ScriptFactory::load(app, false)?.for_nodes()?, settings))
-        }
-        ProgramCommand::Upgrade(options) => commands::remote::upgrade::run(&name, &options),
-        ProgramCommand::Recover { app, arguments } => {
-            commands::recover::recover(&ScriptFactory::load(&app, false)?.for_nodes()?, &arguments)
-        }
-        ProgramCommand::Restore { options, app } => {
-            if options.changed && app.is_none() {
-                return Err(Refusal::new("--changed needs the new script: conflux restore FILE APP.js --changed"));
-            }
-            commands::recover::restore(&ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
-        }
-        ProgramCommand::Replay { options, app } => {
-            let incident = incident::replay::read(&options.file)?;
-            let carries_code =
-                incident.incident.snapshot.as_ref().is_some_and(|snapshot| carries_code(&snapshot.store));
-            let factory = ScriptFactory::named(app.as_deref())?;
-            factory.check_code(&options.file, carries_code)?;
-            if options.test.is_some() && app.is_none() {
-                return Err(Refusal::new("--test needs a script: conflux replay FILE APP.js --test DIR"));
-            }
-            let check = format!("{name} check {}", app.as_deref().map(quoted_path).unwrap_or_default());
-            replayed(factory, incident, options, &check)
-        }
-        // `check` replaces the container's own development check, and can report line numbers.
-        ProgramCommand::Check { app, options } => commands::check::run(&ScriptFactory::advising(&app)?, &options.files),
-        ProgramCommand::Remote(command) => commands::remote::run(&name, command),
-        ProgramCommand::Init { directory, react } => commands::init::run(&directory, react),
-        ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {
-            commands::tls::init(&directory, &names, days)
-        }
-        #[cfg(feature = "relay")]
-        ProgramCommand::Relay { listen, token_file, insecure } => {
-            block_on(None, commands::relay::run(&listen, token_file.as_deref(), insecure))
-        }
-        #[cfg(feature = "sim")]
-        ProgramCommand::Sim { app, options } => {
-            commands::sim::run_script(&app, options, &format!("{name} sim {}", quoted_path(&app)))
-        }
-        #[cfg(feature = "bench")]
-        ProgramCommand::Bench { app: Some(app), call: Some(call), options } => {
-            measure(ScriptFactory::load(&app, false)?, &call, options)
-        }
-        #[cfg(feature = "bench")]
-        ProgramCommand::Bench { options, .. } => {
-            measure(SharedFactory::new(Counter, "the counter".into()), "add 1", options)
-        }
-    })
+    conflux_commands::program()
 }
 
 /// Runs the program for one Rust container. It has the commands of `conflux` except `init`, `tls` and `relay`, and they
 /// take no script file.
 #[must_use]
 pub fn main<C: Container>(container: C) -> ExitCode {
-    let name = own_name(std::env::args_os().next().as_deref());
-    let factory = SharedFactory::new(container, name.clone());
-    run(&name, |program: OwnProgram| match program.command {
-        OwnCommand::Dev { options } => block_on(None, commands::dev::run(Guarding::new(factory), options, None)),
-        OwnCommand::Node { arguments } => block_on(None, commands::node::run(factory, Settings::of(None, *arguments)?)),
-        OwnCommand::Recover { arguments } => commands::recover::recover(&factory, &arguments),
-        OwnCommand::Restore { options } => commands::recover::restore(&factory, &options),
-        OwnCommand::Replay { options } => {
-            replayed(factory, incident::replay::read(&options.file)?, options, &format!("{name} check"))
-        }
-        OwnCommand::Check { options } => commands::check::run(&factory, &options.files),
-        OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
-        OwnCommand::Remote(command) => commands::remote::run(&name, command),
-        #[cfg(feature = "sim")]
-        OwnCommand::Sim { options } => commands::sim::run(factory, options, None, |_| false, &format!("{name} sim")),
-        #[cfg(feature = "bench")]
-        OwnCommand::Bench { call, options } => measure(factory, &call, options),
-    })
+    conflux_commands::main(container)
 }
 
-/// Parses the command line, runs the command and prints any error.
-fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> ExitCode {
-    process::signals::prepare();
-    ui::log::to_stderr();
-    process::panic_hook::place();
-    let done = match args::paths::parsed_from(std::env::args_os()) {
-        Ok(program) => work(program),
-        // `--help` and `--version` are not errors.
-        Err(error) if !error.use_stderr() => {
-            error.print().map(|()| Exit::Good).map_err(|error| Refusal::of_output(&error))
-        }
-        Err(error) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let _ = error.print();
-            Ok(Exit::Usage)
-        }
-        Err(error) => {
-            let given: Vec<String> =
-                std::env::args_os().skip(1).map(|given| given.to_string_lossy().into_owned()).collect();
-            Err(Refusal::new(args::usage::told::<P>(&error, name, &given)))
-        }
-    };
-    let exit = done.unwrap_or_else(|refusal| {
-        if !refusal.is_quiet() {
-            tell!("{name}: {refusal}");
-        }
-        refusal.exit()
-    });
-    exit.into()
+#[doc(hidden)]
+pub use conflux_commands::read_config;
+
+/// The exit status of the program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Exit {
+    /// Every line was answered. A rejection counts as an answer.
+    Good = 0,
+    /// A line was invalid, a call failed, the development check found a problem, an invariant was violated, a replay
+    /// stopped, or the output could not be written.
+    BadLines = 1,
+    /// The command line, a file or an option was invalid. Nothing ran.
+    Usage = 2,
+    /// The single requested call was rejected.
+    Rejected = 3,
+    /// The outcome of a call is unknown.
+    Unknown = 4,
+    /// No node could be reached.
+    Unreachable = 5,
+    /// Nodes have different states at the same index or belong to different clusters, or a replay reached a different
+    /// state than the node.
+    Diverged = 6,
+    /// Ended by SIGHUP: the terminal closed.
+    HungUp = 129,
+    /// Ended by SIGINT (Ctrl-C).
+    Interrupted = 130,
+    /// The reader closed the output before all answers were written.
+    Unread = 141,
+    /// Ended by SIGTERM.
+    Terminated = 143,
 }
 
-/// Replays an incident or writes a test from it. `check` is the command that runs a test, without the file name.
-fn replayed<F: Factory>(factory: F, incident: Found, options: ReplayOptions, check: &str) -> Result<Exit, Refusal> {
-    match &options.test {
-        Some(directory) => incident::regression::write(&factory, &incident, &options, directory, check),
-        None => block_on(None, incident::replay::run(factory, incident, options)),
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> ExitCode {
+        ExitCode::from(exit as u8)
     }
-}
-
-#[cfg(feature = "bench")]
-fn measure<F: Factory>(factory: F, call: &str, options: BenchOptions) -> Result<Exit, Refusal> {
-    block_on(options.threads, commands::bench::run(factory, call, options))
-}
-
-/// Runs `work` on a new runtime with `threads` threads, by default one per core.
-fn block_on(threads: Option<usize>, work: impl Future<Output = Result<Exit, Refusal>>) -> Result<Exit, Refusal> {
-    let mut builder = match threads {
-        Some(1) => tokio::runtime::Builder::new_current_thread(),
-        _ => tokio::runtime::Builder::new_multi_thread(),
-    };
-    if let Some(threads) = threads {
-        builder.worker_threads(threads);
-    }
-    let runtime = builder
-        .enable_all()
-        .build()
-        .map_err(|error| Refusal::new(format!("cannot start the runtime's threads: {error}")))?;
-    let exit = runtime.block_on(work);
-    // Background work, such as a blocked write, must not prevent exit.
-    runtime.shutdown_background();
-    exit
-}
-
-fn own_name(program: Option<&OsStr>) -> String {
-    let stem = program.and_then(|path| Path::new(path).file_stem());
-    stem.map_or_else(|| "program".to_owned(), |stem| stem.to_string_lossy().into_owned())
 }

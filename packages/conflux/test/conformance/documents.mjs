@@ -9,7 +9,7 @@ const docs = fs.readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true 
 
 const PAGES = ['README.md', 'packages/conflux/README.md', ...docs.map((name) => `docs/${name}`)]
 
-const TEMPLATES = ['crates/cli/templates/app.js', 'crates/cli/templates/react/src/app.ts']
+const TEMPLATES = ['crates/commands/templates/app.js', 'crates/commands/templates/react/src/app.ts']
 
 /** Turns a program into the container of its first node. Everything else that the program uses does nothing. */
 const containerIn = (program) => `

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+#[cfg(feature = "redis")]
 use conflux::channel::redis::{RedisChannel, RedisOptions};
 use conflux::channel::shared::ClusterKey;
 use conflux::channel::tcp::{TcpChannel, TcpError, TcpOptions, TlsFiles};
@@ -42,6 +43,9 @@ pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChann
             let with = if tls.is_some() { ", with certificates" } else { "" };
             return Ok((NodeChannel::Tcp(channel), format!("listens at {address}{with}")));
         }
+        #[cfg(not(feature = "redis"))]
+        Medium::Redis { .. } => return Err(Refusal::new(crate::local_cluster::node_channel::NO_REDIS)),
+        #[cfg(feature = "redis")]
         Medium::Redis { url, key_file, ca, identity } => {
             let mut options = RedisOptions::new(url).insecure(settings.insecure);
             if let Some(key) = key(key_file)? {

@@ -14,8 +14,8 @@ use conflux_core::container::holds;
 use conflux_core::{
     Applied, Batch, Code, Committed, Container, Digest, Failure, Halt, Index, Origins, Payload, RestoreError, Store,
 };
-use rcgen::date_time_ymd;
 use serde_json::Value;
+use time::OffsetDateTime;
 
 use crate::container::factory::Factory;
 use crate::container::invariant::{Broken as Unheld, By, Guarded, Guarding};
@@ -583,7 +583,7 @@ fn shown(text: &str) -> String {
 fn utc(time_ms: u64) -> String {
     let since = Duration::from_millis(time_ms).try_into().ok();
     // The file may contain any value, including one after the year 9999.
-    let Some(time) = since.and_then(|since| date_time_ymd(1970, 1, 1).checked_add(since)) else {
+    let Some(time) = since.and_then(|since| OffsetDateTime::UNIX_EPOCH.checked_add(since)) else {
         return format!("{time_ms} ms after 1970");
     };
     let (year, month, day) = (time.year(), u8::from(time.month()), time.day());

@@ -34,7 +34,7 @@ pub(crate) struct Program {
     pub(crate) command: ProgramCommand,
 }
 
-/// What the program can do with containers in JavaScript.
+/// The commands for containers in JavaScript.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProgramCommand {
     /// Run several nodes in this process, with a prompt, or lines from standard input
@@ -117,6 +117,7 @@ pub(crate) enum ProgramCommand {
         #[arg(long)]
         react: bool,
     },
+    #[cfg(feature = "tls-init")]
     /// Create the certificates that nodes authenticate each other with
     Tls {
         #[command(subcommand)]
@@ -161,7 +162,7 @@ pub(crate) enum ProgramCommand {
     },
 }
 
-/// What can be done about certificates.
+/// The subcommands of `tls`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TlsCommand {
     /// Create a certificate authority, or reuse the existing one, and sign a certificate for each node
@@ -187,7 +188,7 @@ pub(crate) struct OwnProgram {
     pub(crate) command: OwnCommand,
 }
 
-/// What such a program can do.
+/// The commands of such a program.
 #[derive(Debug, Subcommand)]
 pub(crate) enum OwnCommand {
     /// Run several nodes in this process, with a prompt, or lines from standard input

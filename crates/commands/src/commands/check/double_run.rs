@@ -3,11 +3,11 @@
 use std::fmt;
 
 use conflux_core::container::holds;
+use conflux_core::difference::paths_that_differ;
 use conflux_core::{
     BatchContext, Call, CallError, CallNumber, Container, Decision, Digest, Failure, Incarnation, Index, Origin,
     Payload, PayloadError, Reduction, SessionId, Stamps, next_wake,
 };
-use conflux_script::paths_that_differ;
 use serde_json::Value;
 
 use crate::container::factory::Factory;

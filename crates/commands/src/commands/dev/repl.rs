@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use conflux::json::{JsonNode, JsonOutcome, JsonPerform};
 use conflux::status::Role;
+use conflux_core::difference::paths_that_differ;
 use conflux_core::{CallError, Index, NodeName};
-use conflux_script::paths_that_differ;
 use futures_core::future::BoxFuture;
 use tokio::time::timeout;
 

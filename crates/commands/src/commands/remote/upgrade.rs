@@ -2,18 +2,21 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use conflux::text::one_line;
-use conflux_core::Index;
+use conflux_core::{Digest, Index};
 use conflux_http::client::Upgrade;
 use conflux_http::{EditionReport, TrialReport};
 use serde_json::Value;
 
 use crate::commands::remote::{At, End, aligned, finish, print_answer, print_line};
-use crate::container::factory::{Factory, ScriptFactory};
+use crate::container::factory::Factory;
+#[cfg(feature = "scripts")]
+use crate::container::script::ScriptFactory;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 
@@ -53,7 +56,7 @@ pub(crate) struct UpgradeOptions {
     flags: UpgradeFlags,
 }
 
-/// How a cluster goes on with something else, whatever that is.
+/// The options of `upgrade` that scripts and Rust programs share.
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeFlags {
     /// Only show what would change
@@ -76,9 +79,10 @@ pub(crate) struct UpgradeFlags {
 }
 
 /// Runs the command. `name` is the program's name.
+#[cfg(feature = "scripts")]
 pub(crate) fn run(name: &str, options: &UpgradeOptions) -> Result<Exit, Refusal> {
-    let factory = options.app.as_deref().map(loaded).transpose()?;
-    finish(name, ask(&options.flags, factory.as_ref(), options.back, options.tested_on.as_deref()))
+    let script = options.app.as_deref().map(loaded).transpose()?;
+    finish(name, ask(&options.flags, script.as_ref(), options.back, options.tested_on.as_deref()))
 }
 
 /// Like `run`, for a program with a built-in container, which has no script to name.
@@ -86,16 +90,20 @@ pub(crate) fn run_own(name: &str, flags: &UpgradeFlags) -> Result<Exit, Refusal>
     finish(name, ask(flags, None, false, None))
 }
 
-fn loaded(app: &Path) -> Result<ScriptFactory, Refusal> {
-    ScriptFactory::load(app, false)?.with_editions()
+/// The script to upgrade to.
+struct NewScript {
+    name: String,
+    code: Digest,
+    edition: Option<Arc<[u8]>>,
 }
 
-fn ask(
-    flags: &UpgradeFlags,
-    factory: Option<&ScriptFactory>,
-    is_back: bool,
-    tested_on: Option<&str>,
-) -> Result<Exit, End> {
+#[cfg(feature = "scripts")]
+fn loaded(app: &Path) -> Result<NewScript, Refusal> {
+    let factory = ScriptFactory::load(app, false)?.with_editions()?;
+    Ok(NewScript { name: factory.name(), code: factory.code(), edition: factory.edition() })
+}
+
+fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_on: Option<&str>) -> Result<Exit, End> {
     let client = flags.at.client()?;
     if flags.format_level {
         return print_answer(&format!("the cluster has format level {}", client.raise_format_level()?));
@@ -105,7 +113,7 @@ fn ask(
         return print_answer(&listed(&editions));
     }
     let present = editions.last().ok_or_else(|| Refusal::new("the node reports no edition"))?;
-    let is_repeated = factory.is_some_and(|factory| factory.code().to_string() == present.code);
+    let is_repeated = script.is_some_and(|script| script.code.to_string() == present.code);
     if let Some(code) = tested_on.filter(|code| !is_repeated && !present.code.starts_with(code)) {
         let (runs, since) = (short(&present.code), present.index);
         tell!(
@@ -114,7 +122,7 @@ fn ask(
         );
         return Ok(Exit::BadLines);
     }
-    let edition = factory.and_then(ScriptFactory::edition);
+    let edition = script.and_then(|script| script.edition.clone());
     let upgrade = Upgrade {
         edition: edition.map(|edition| serde_json::from_slice::<Value>(&edition).expect("an edition is JSON")),
         back: is_back,
@@ -124,8 +132,8 @@ fn ask(
         note: if is_back && flags.note.is_empty() { "taken back".into() } else { flags.note.clone() },
         without: flags.without.clone(),
     };
-    let what = match factory {
-        Some(factory) => factory.name(),
+    let what = match script {
+        Some(script) => script.name.clone(),
         None if is_back => "the previous script".into(),
         None => "the code that the contacted node was started with".into(),
     };
@@ -135,7 +143,7 @@ fn ask(
     let warnings = warnings(&trial, &others);
     if flags.dry_run {
         print_line(&shown(&trial, &warnings, &what))?;
-        if factory.is_some() {
+        if script.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
                 short(&present.code)
@@ -151,7 +159,7 @@ fn ask(
     if now.index == present.index {
         return print_answer(&format!("{what}: the cluster already runs it, since index {}", now.index));
     }
-    let has_way_back = !now.converted && (can_upgrade || factory.is_some());
+    let has_way_back = !now.converted && (can_upgrade || script.is_some());
     let back = if has_way_back { "; `conflux upgrade --back` reverts the upgrade" } else { "" };
     tell!("{what}: the cluster runs it since index {}{back}", now.index);
     Ok(Exit::Good)

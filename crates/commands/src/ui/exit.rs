@@ -6,33 +6,20 @@ use std::process::ExitCode;
 
 use crate::ui::text::shortened;
 
-/// The exit status of the program.
+/// The exit status of the program. `conflux_cli::Exit` publishes and documents the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Exit {
-    /// Every line was answered. A rejection counts as an answer.
+pub(crate) enum Exit {
     Good = 0,
-    /// A line was invalid, a call failed, the development check found a problem, an invariant was violated, a replay
-    /// stopped, or the output could not be written.
     BadLines = 1,
-    /// The command line, a file or an option was invalid. Nothing ran.
     Usage = 2,
-    /// The single requested call was rejected.
     Rejected = 3,
-    /// The outcome of a call is unknown.
     Unknown = 4,
-    /// No node could be reached.
     Unreachable = 5,
-    /// Nodes have different states at the same index or belong to different clusters, or a replay reached a different
-    /// state than the node.
     Diverged = 6,
-    /// Ended by SIGHUP: the terminal closed.
     HungUp = 129,
-    /// Ended by SIGINT (Ctrl-C).
     Interrupted = 130,
-    /// The reader closed the output before all answers were written.
     Unread = 141,
-    /// Ended by SIGTERM.
     Terminated = 143,
 }
 

@@ -1,14 +1,10 @@
 //! A container wrapper that checks the invariant after each action.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conflux_core::container::holds;
-use conflux_core::{
-    BatchContext, Call, CallError, Container, Context, Decided, Digest, Failure, Index, NodeName, Payload,
-    PayloadError, Random, Reduction, Shape, Wake,
-};
-use serde_json::Value;
+use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction};
 
 use crate::container::factory::{Factory, Made};
 use crate::ui::exit::Refusal;
@@ -88,6 +84,14 @@ impl<F: Factory> Factory for Guarding<F> {
 }
 
 impl<C: Container> Guarded<C> {
+    fn new(container: C) -> Self {
+        Guarded { container, seen: Mutex::default() }
+    }
+
+    fn inner(&self) -> &C {
+        &self.container
+    }
+
     pub(crate) fn take_broken(&self) -> Vec<Broken> {
         std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner).broken)
     }
@@ -103,10 +107,7 @@ impl<C: Container> Guarded<C> {
 }
 
 impl<C: Container> Container for Guarded<C> {
-    type State = C::State;
-    type Method = C::Method;
-    type Action = C::Action;
-    type Rejection = C::Rejection;
+    conflux_core::forward_container!(C, Guarded::inner, Guarded::new);
 
     fn initial(&self) -> C::State {
         let state = self.container.initial();
@@ -114,139 +115,10 @@ impl<C: Container> Container for Guarded<C> {
         state
     }
 
-    fn decide(
-        &self,
-        state: &C::State,
-        method: C::Method,
-        context: &Context<'_>,
-    ) -> Result<Option<C::Action>, C::Rejection> {
-        self.container.decide(state, method, context)
-    }
-
-    fn reduce(&self, state: &mut C::State, action: &C::Action, context: &Context<'_>) {
-        self.container.reduce(state, action, context);
-    }
-
-    fn version(&self) -> u32 {
-        self.container.version()
-    }
-
-    fn migrate(&self, from_version: u32, state: &mut C::State) {
-        self.container.migrate(from_version, state);
-    }
-
-    fn code(&self) -> Digest {
-        self.container.code()
-    }
-
-    fn edition(&self) -> Option<Arc<[u8]>> {
-        self.container.edition()
-    }
-
-    fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
-        Ok(Guarded { container: self.container.of_edition(edition)?, seen: Mutex::default() })
-    }
-
-    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
-        Some(Guarded { container: self.container.for_history(version, code)?, seen: Mutex::default() })
-    }
-
-    fn other_version(&self) -> Option<Self> {
-        Some(Guarded { container: self.container.other_version()?, seen: Mutex::default() })
-    }
-
-    fn fingerprint(&self, method: &C::Method) -> Result<Digest, PayloadError> {
-        self.container.fingerprint(method)
-    }
-
-    fn shape(&self) -> Shape {
-        self.container.shape()
-    }
-
-    fn judge(
-        &self,
-        state: &C::State,
-        method: C::Method,
-        context: &Context<'_>,
-    ) -> Result<Result<Option<C::Action>, C::Rejection>, Failure> {
-        self.container.judge(state, method, context)
-    }
-
-    fn take_over(&self, before: &Self, state: &mut C::State, is_trial: bool) -> Result<(), Failure> {
-        self.container.take_over(&before.container, state, is_trial)
-    }
-
-    fn ignored_version(&self) -> Option<u32> {
-        self.container.ignored_version()
-    }
-
-    fn migrates(&self) -> bool {
-        self.container.migrates()
-    }
-
-    fn extends(&self, earlier: &C::State, state: &C::State) -> bool {
-        self.container.extends(earlier, state)
-    }
-
-    fn earlier_codes(&self) -> Vec<Digest> {
-        self.container.earlier_codes()
-    }
-
-    fn may_take_long(&self) -> bool {
-        self.container.may_take_long()
-    }
-
-    fn tells_when_long(&self) -> bool {
-        self.container.tells_when_long()
-    }
-
-    // Make the leader reduce committed actions too, so that every node checks each of them.
-    fn copies_at_once(&self) -> bool {
-        false
-    }
-
-    fn wake(&self, state: &C::State) -> Option<Wake<C::Method>> {
-        self.container.wake(state)
-    }
-
-    fn methods(&self) -> Vec<String> {
-        self.container.methods()
-    }
-
-    fn method(&self, name: &str, arguments: Vec<Value>) -> Result<C::Method, CallError> {
-        self.container.method(name, arguments)
-    }
-
-    fn sample(&self, random: &mut Random) -> Result<Option<C::Method>, String> {
-        self.container.sample(random)
-    }
-
-    fn invariant(&self, state: &C::State) -> Result<(), String> {
-        self.container.invariant(state)
-    }
-
-    fn save(&self, state: &C::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {
-        self.container.save(state, output)
-    }
-
     fn restore(&self, input: &mut dyn Read) -> Result<C::State, PayloadError> {
         let state = self.container.restore(input)?;
         self.ask(&state, || By::Saving);
         Ok(state)
-    }
-
-    fn decide_batch(&self, state: &mut C::State, batch: &BatchContext, calls: Vec<Call<C::Method>>) -> Decided<Self> {
-        let Decided { decisions, damaged } = self.container.decide_batch(state, batch, calls);
-        Decided { decisions, damaged }
-    }
-
-    fn try_reduce(
-        &self,
-        state: &mut C::State,
-        batch: &BatchContext,
-        action: &Reduction<'_, C::Action>,
-    ) -> Result<(), Failure> {
-        self.container.try_reduce(state, batch, action)
     }
 
     fn reduce_batch(
@@ -267,6 +139,11 @@ impl<C: Container> Container for Guarded<C> {
             });
         }
         Ok(())
+    }
+
+    // Make the leader reduce committed actions too, so that every node checks each of them.
+    fn copies_at_once(&self) -> bool {
+        false
     }
 }
 

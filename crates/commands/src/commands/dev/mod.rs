@@ -115,7 +115,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     } else {
         (reader::read_stdin(), Some(Progress::new(reader::stdin_bytes(), "lines", true)), None)
     };
-    let edits = edits.map(|edits| edits.told_by(news));
+    let edits = edits.map(|edits| edits.reported_to(news));
     Ok(serve(session, lines, progress, edits, &interrupt).await)
 }
 

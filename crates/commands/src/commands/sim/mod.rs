@@ -11,11 +11,14 @@ use std::time::Duration;
 
 use clap::Args;
 use conflux_core::{Container, Failure};
+#[cfg(feature = "scripts")]
 use conflux_script::{Options, went_over_a_limit};
 use conflux_sim::{Broken, Failed, FaultKind, Kept, Looked, Passed, Promise, Run, Simulation, check_each};
 
 use crate::args::values::{number_between, seconds, seed, threads};
-use crate::container::factory::{Factory, ScriptFactory};
+use crate::container::factory::Factory;
+#[cfg(feature = "scripts")]
+use crate::container::script::ScriptFactory;
 use crate::input::parser::{Body, Line};
 use crate::input::reader;
 use crate::ui::exit::{Exit, Refusal};
@@ -125,6 +128,7 @@ fn part(text: &str) -> Result<Kept, String> {
 
 /// Simulates a script. Calls are limited by steps instead of time, so that results do not depend on the machine's
 /// speed.
+#[cfg(feature = "scripts")]
 pub(crate) fn run_script(app: &Path, options: SimOptions, again: &str) -> Result<Exit, Refusal> {
     let factory = ScriptFactory::load_with(app, Options { count_steps: true, ..Options::default() })?;
     // Exceeding a limit is fatal, because that call would be just as slow every time.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use conflux::json::JsonChange;
 use conflux_core::Index;
-use conflux_script::Difference;
+use conflux_core::difference::Difference;
 use serde_json::{Value, json};
 
 use crate::commands::dev::status_table::Table;

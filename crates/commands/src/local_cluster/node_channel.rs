@@ -1,13 +1,20 @@
 //! Channels between nodes in separate processes.
 
 use conflux::NodeBuilder;
+#[cfg(feature = "redis")]
 use conflux::channel::redis::RedisChannel;
 use conflux::channel::tcp::TcpChannel;
 use conflux::channel::websocket::WebsocketChannel;
 use conflux_core::Container;
 
+/// The error for a Redis address in a build without Redis.
+#[cfg(not(feature = "redis"))]
+pub(crate) const NO_REDIS: &str =
+    "this program was built without Redis: enable the feature `redis` of conflux-commands, or use another channel";
+
 pub(crate) enum NodeChannel {
     Tcp(TcpChannel),
+    #[cfg(feature = "redis")]
     Redis(RedisChannel),
     Relay(WebsocketChannel),
 }
@@ -16,6 +23,7 @@ impl NodeChannel {
     pub(crate) fn give<C: Container>(&self, builder: NodeBuilder<C>) -> NodeBuilder<C> {
         match self {
             NodeChannel::Tcp(channel) => builder.channel(channel.clone()),
+            #[cfg(feature = "redis")]
             NodeChannel::Redis(channel) => builder.channel(channel.clone()),
             NodeChannel::Relay(channel) => builder.channel(channel.clone()),
         }
@@ -25,6 +33,7 @@ impl NodeChannel {
     pub(crate) fn address(&self) -> String {
         match self {
             NodeChannel::Tcp(channel) => channel.local_address().to_string(),
+            #[cfg(feature = "redis")]
             NodeChannel::Redis(channel) => channel.address(),
             NodeChannel::Relay(channel) => channel.address(),
         }
@@ -34,6 +43,7 @@ impl NodeChannel {
     pub(crate) async fn close(&self) {
         match self {
             NodeChannel::Tcp(channel) => channel.close().await,
+            #[cfg(feature = "redis")]
             NodeChannel::Redis(channel) => channel.close().await,
             NodeChannel::Relay(channel) => channel.close().await,
         }

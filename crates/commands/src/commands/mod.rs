@@ -12,4 +12,5 @@ pub(crate) mod relay;
 pub(crate) mod remote;
 #[cfg(feature = "sim")]
 pub(crate) mod sim;
+#[cfg(feature = "tls-init")]
 pub(crate) mod tls;

@@ -7,14 +7,17 @@ use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
+use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::{Digest, Index};
-use conflux_script::{Difference, paths_that_differ};
 use tokio::sync::mpsc;
 
 use crate::commands::dev::prompt::News;
 use crate::commands::dev::repl::Session;
-use crate::container::factory::{Factory, ScriptFactory};
+use crate::container::factory::Factory;
+#[cfg(feature = "scripts")]
+use crate::container::script::ScriptFactory;
 use crate::local_cluster::Cluster;
+use crate::local_cluster::resources::AnyFactory;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
@@ -33,7 +36,14 @@ const PAUSE_OF_TRIAL: u32 = 10;
 /// The maximum number of state differences shown.
 const SHOWN_MAX: usize = 5;
 
-type Edit = Result<ScriptFactory, Refusal>;
+/// An edited script that has loaded.
+pub(crate) struct Edited {
+    name: String,
+    code: Digest,
+    factory: Box<dyn AnyFactory>,
+}
+
+type Edit = Result<Edited, Refusal>;
 
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<Edit>,
@@ -41,11 +51,12 @@ pub(crate) struct Edits {
     /// Set if there is an interactive prompt.
     news: Option<News>,
     /// An edit that is deferred until all nodes are up and connected.
-    waiting: Option<ScriptFactory>,
+    waiting: Option<Edited>,
 }
 
 impl Edits {
     /// Starts watching an already loaded script for edits.
+    #[cfg(feature = "scripts")]
     pub(crate) fn watch(path: &Path, check: bool, loaded: &ScriptFactory) -> Edits {
         let (sender, incoming) = mpsc::channel(1);
         let running = loaded.code();
@@ -55,7 +66,7 @@ impl Edits {
     }
 
     /// Reports edits through the prompt, if there is one.
-    pub(crate) fn told_by(self, news: Option<News>) -> Edits {
+    pub(crate) fn reported_to(self, news: Option<News>) -> Edits {
         Edits { news, ..self }
     }
 
@@ -63,9 +74,9 @@ impl Edits {
     pub(crate) async fn next(edits: &mut Option<Edits>, cluster: &Cluster) -> Edit {
         let Some(edits) = edits else { return pending().await };
         if cluster.is_whole()
-            && let Some(factory) = edits.waiting.take()
+            && let Some(edited) = edits.waiting.take()
         {
-            return Ok(factory);
+            return Ok(edited);
         }
         match edits.incoming.recv().await {
             Some(edit) => edit,
@@ -87,14 +98,14 @@ impl Edits {
 
     async fn taken_up(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {
         self.waiting = None;
-        let factory = edit?;
-        let (name, code) = (factory.name(), factory.code());
+        let edited = edit?;
+        let (name, code) = (edited.name.clone(), edited.code);
         if code == self.running {
             return Ok(format!("{name} matches the running code again"));
         }
         // The cluster restarts from the most up-to-date disk, which may belong to a node that is down.
         if !session.cluster.is_whole() {
-            self.waiting = Some(factory);
+            self.waiting = Some(edited);
             return Ok(format!(
                 "{name} was edited. It will be loaded once all nodes are up and connected: see `:restart` and `:heal`"
             ));
@@ -102,18 +113,18 @@ impl Edits {
         session.pause().await;
         let methods = session.cluster.methods();
         let (index, state) = session.cluster.latest().map(|node| node.state()).unwrap_or_default();
-        let taken = session.cluster.change(Box::new(factory)).await?;
+        let taken = session.cluster.change(edited.factory).await?;
         self.running = code;
         session.cluster.founded().await;
         session.cluster.tell_findings();
         let now = session.cluster.latest().map(|node| node.state().1).unwrap_or_default();
         let (index, notes) = taken.map_or((index, Vec::new()), |taken| (taken.index, taken.notes));
-        Ok(told(&name, index, (&methods, &session.cluster.methods()), &paths_that_differ(&state, &now), &notes))
+        Ok(describe(&name, index, (&methods, &session.cluster.methods()), &paths_that_differ(&state, &now), &notes))
     }
 }
 
 /// Describes what an edit changed.
-fn told(
+fn describe(
     name: &str,
     index: Index,
     (before, now): (&[String], &[String]),
@@ -151,6 +162,7 @@ struct Watcher {
     code: Digest,
 }
 
+#[cfg(feature = "scripts")]
 impl Watcher {
     fn run(mut self, edits: &mpsc::Sender<Edit>) {
         let mut refused = None;
@@ -183,6 +195,7 @@ impl Watcher {
                     earlier != refused
                 }
             };
+            let edit = edit.map(|it| Edited { name: it.name(), code: it.code(), factory: Box::new(it) });
             if is_news && edits.blocking_send(edit).is_err() {
                 return;
             }

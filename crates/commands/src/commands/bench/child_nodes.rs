@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
+#[cfg(feature = "redis")]
 use conflux::channel::redis::{RedisChannel, RedisOptions};
 use conflux::channel::tcp::{TcpChannel, TcpOptions};
 use conflux::{FileDisk, Node};
@@ -92,6 +93,9 @@ impl Drop for Member {
 /// Binds a loopback port, or validates the address of the Redis server.
 pub(super) async fn open(channel: &BenchChannel) -> Result<NodeChannel, Refusal> {
     match channel {
+        #[cfg(not(feature = "redis"))]
+        BenchChannel::Redis(_) => Err(Refusal::new(crate::local_cluster::node_channel::NO_REDIS)),
+        #[cfg(feature = "redis")]
         BenchChannel::Redis(url) => {
             RedisChannel::new(RedisOptions::new(url)).map(NodeChannel::Redis).map_err(Refusal::new)
         }

@@ -1,0 +1,99 @@
+//! Factories that create a container for each node.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use conflux_core::Container;
+
+use crate::ui::exit::Refusal;
+
+pub(crate) trait Factory: Send + Sync + 'static {
+    type Container: Container;
+
+    /// Creates a container that shares nothing with earlier ones that could hide a divergence between nodes.
+    fn make(&self) -> Result<Self::Container, Refusal>;
+
+    /// Returns the container's name for messages.
+    fn name(&self) -> String;
+
+    /// Fails if the script has to come from `file`, but the file contains none.
+    fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
+        if carries_code || !self.is_of_the_data() {
+            return Ok(());
+        }
+        Err(Refusal::new(format!("{}: the file contains no script; pass APP.js after FILE", file.display())))
+    }
+
+    /// Fails if the container is older than the version that saved the state.
+    fn check_version(&self, _saved_by: u32) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// Whether this is a placeholder for the script stored in the data.
+    fn is_of_the_data(&self) -> bool {
+        false
+    }
+
+    /// Returns the problems that the containers have found since the last call, each only once.
+    fn findings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns suggestions for improving the containers' code, each only once.
+    fn advice(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// Tracks the containers of running nodes, and the messages already reported.
+pub(crate) struct Made<C> {
+    alive: Mutex<Vec<Weak<C>>>,
+    told: Mutex<BTreeSet<String>>,
+}
+
+impl<C> Made<C> {
+    pub(crate) fn new() -> Self {
+        Made { alive: Mutex::default(), told: Mutex::default() }
+    }
+
+    pub(crate) fn add(&self, container: C) -> Arc<C> {
+        let container = Arc::new(container);
+        let mut alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
+        alive.retain(|container| container.strong_count() > 0);
+        alive.push(Arc::downgrade(&container));
+        container
+    }
+
+    /// Returns the messages not reported yet. Every node finds the same problems, so duplicates are dropped.
+    pub(crate) fn news(&self, say: impl Fn(&C) -> Vec<String>) -> Vec<String> {
+        let alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
+        let said = alive.iter().filter_map(Weak::upgrade).flat_map(|container| say(&container));
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        said.filter(|said| told.insert(said.clone())).collect()
+    }
+}
+
+/// A factory for a Rust container. All nodes share the same value.
+pub(crate) struct SharedFactory<C> {
+    container: Arc<C>,
+    name: String,
+}
+
+impl<C: Container> SharedFactory<C> {
+    pub(crate) fn new(container: C, name: String) -> Self {
+        SharedFactory { container: Arc::new(container), name }
+    }
+}
+
+impl<C: Container> Factory for SharedFactory<C> {
+    type Container = Arc<C>;
+
+    fn make(&self) -> Result<Arc<C>, Refusal> {
+        Ok(self.container.clone())
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+}
