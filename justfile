@@ -7,8 +7,9 @@ default:
 # Everything that CI checks.
 verify:
     cargo xtask test
+    cargo xtask check
 
-# What is quick of it: no documentation, no examples.
+# Format, lints and unit tests.
 quick:
     cargo xtask test --quick
 
@@ -23,7 +24,7 @@ bless:
 
 # A prompt on three nodes.
 dev app="examples/words.js":
-    cargo run --release -- dev {{app}}
+    cargo run -- dev {{app}}
 
 # Breaks real nodes for so many minutes, and checks every answer.
 chaos minutes="1":

@@ -12,7 +12,7 @@ use crate::reference;
 use crate::steps::{Failure, feed};
 
 /// The prefix of the README's commands.
-const PROGRAM: &str = "cargo run --release -- ";
+const PROGRAM: &str = "cargo run -- ";
 
 /// The folders whose pages are checked.
 const FOLDERS: [&str; 8] = [

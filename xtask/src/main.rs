@@ -34,14 +34,16 @@ Usage: cargo xtask COMMAND
 
 Commands:
   test [--quick] [--keep-going]
-          everything that CI checks, and the set-up for it
-          --quick         only what the compiler says, and unit tests: for while one writes
+          the tests of every promise, the examples and the documents; needs only Rust
+          --quick         only format, lints, imports and unit tests
           --keep-going    do not stop at the first step that fails
+  check [--keep-going]
+          lints, and the tests that need browsers, servers or packages; CI runs `test`, then `check`
   chaos [--minutes N] [--seed N] [--nodes N] [--channel tcp|redis|relay] [--faults KIND,...]
           kill, stop, part, wipe, add and remove real nodes while clients call, and check every answer:
           `cargo xtask chaos --help` says more
   soak [--minutes N] [--from SEED]
-          look for new faults, as before a release: seeds of the simulation, and nodes in every weather
+          everything that is too slow for CI: many seeds, earlier releases, feature sets, long chaos
   bench [compare|transfer|alone]
           conflux beside its peers and the limits of the machine, beside databases, and by itself: `cargo xtask bench --help` says more
   instructions [--bless]
@@ -51,7 +53,7 @@ Commands:
           follow the links of all pages, and run the README's commands; a step of `test`
   npm [--check]
           build the package for Node on this machine: a .tgz, which `npm install` takes
-          --check         test what `cargo build --workspace` made of it; a step of `test`
+          --check         test what `cargo build --workspace` made of it; a step of `check`
           --parts [PLATFORM,...]
                           for a registry: a package for this platform, and one that asks for it and for those of the other PLATFORMs,
                           such as darwin-arm64
@@ -68,25 +70,30 @@ fn main() -> ExitCode {
         ["test", flags @ ..] if flags.iter().all(|flag| matches!(*flag, "--quick" | "--keep-going")) => {
             checks::test(&root(), flags.contains(&"--quick"), flags.contains(&"--keep-going"))
         }
+        ["check"] => checks::check(&root(), false),
+        ["check", "--keep-going"] => checks::check(&root(), true),
         ["bless"] => checks::bless(&root()),
-        ["documents"] => told(documents::check(&root())),
-        ["npm"] => told(npm::pack(&root())),
-        ["npm", "--check"] => told(npm::check(&root())),
-        ["npm", "--parts"] => told(npm::pack_parts(&root(), &[])),
-        ["npm", "--parts", others] => told(npm::pack_parts(&root(), &others.split(',').collect::<Vec<_>>())),
-        ["imports"] => told(imports::check(&root())),
+        ["documents"] => report(documents::check(&root())),
+        ["npm"] => report(npm::pack(&root())),
+        ["npm", "--check"] => report(npm::check(&root())),
+        ["npm", "--parts"] => report(npm::pack_parts(&root(), &[])),
+        ["npm", "--parts", others] => report(npm::pack_parts(&root(), &others.split(',').collect::<Vec<_>>())),
+        ["imports"] => report(imports::check(&root())),
         ["chaos", words @ ..] => return chaos(words),
         ["soak", words @ ..] => return soak(words),
-        ["sanitize"] => told(sanitize::sanitize(&root())),
-        ["instructions"] => told(instructions::check(&root(), false)),
-        ["instructions", "--bless"] => told(instructions::check(&root(), true)),
+        ["sanitize"] => report(sanitize::sanitize(&root())),
+        ["instructions"] => report(instructions::check(&root(), false)),
+        ["instructions", "--bless"] => report(instructions::check(&root(), true)),
         ["bench", "--help" | "-h"] => {
             println!("{}", bench::HELP);
             return ExitCode::SUCCESS;
         }
-        ["bench", words @ ..] => told(bench::bench(&root(), words)),
+        ["bench", words @ ..] => report(bench::bench(&root(), words)),
         ["help" | "--help" | "-h"]
-        | ["test" | "bless" | "documents" | "imports" | "instructions" | "npm" | "sanitize", "--help" | "-h"] => {
+        | [
+            "test" | "check" | "bless" | "documents" | "imports" | "instructions" | "npm" | "sanitize",
+            "--help" | "-h",
+        ] => {
             println!("{HELP}");
             return ExitCode::SUCCESS;
         }
@@ -103,7 +110,7 @@ fn main() -> ExitCode {
 }
 
 /// Prints the error, if any, and returns whether the command succeeded.
-fn told(done: Result<(), steps::Failure>) -> bool {
+fn report(done: Result<(), steps::Failure>) -> bool {
     done.inspect_err(|failure| eprintln!("\n{failure}")).is_ok()
 }
 
@@ -143,13 +150,7 @@ fn soak(words: &[&str]) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     match soak::Options::parse(words) {
-        Ok(options) => match soak::soak(&root(), &options) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(failure) => {
-                eprintln!("\n{failure}");
-                ExitCode::FAILURE
-            }
-        },
+        Ok(options) => ExitCode::from(u8::from(!soak::soak(&root(), &options))),
         Err(wrong) => {
             eprintln!("xtask: {wrong} (see `cargo xtask soak --help`)");
             ExitCode::from(2)

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use crate::npm;
-use crate::steps::{Failure, run};
+use crate::steps::{Steps, run};
+use crate::{checks, npm, tools};
 
 /// The duration and the first seed.
 pub(crate) struct Options {
@@ -16,16 +16,17 @@ pub(crate) struct Options {
 const MINUTES_MAX: f64 = 525_600.0;
 
 pub(crate) const HELP: &str = "\
-Looks for new faults, as before a release: runs seeds of the simulation for a while, the slow tests of the npm package,
-and real nodes for a minute in each weather.
+Runs everything that is too slow for CI, as before a release: reduced feature sets, the lints of bench/ and fuzz/, many
+seeds of the simulation, the slow tests of the npm package, and chaos with each network condition, channel and earlier
+release. The earlier releases are built from the git history.
 
-A seed that breaks a promise is told as it is found, and the next one runs.
+A seed that breaks a promise is reported at once, and the next one runs.
 
 Usage: cargo xtask soak [--minutes N] [--from SEED]
 
 Options:
   --minutes N   for how long seeds are run (default: 10)
-  --from SEED   the first seed (default: one that follows from the time of day, and is told)
+  --from SEED   the first seed (default: derived from the time of day, and printed)
 
 Examples:
   cargo xtask soak --minutes 60
@@ -61,8 +62,19 @@ impl Options {
     }
 }
 
-/// The chaos runs that `cargo xtask test` omits.
-const CHAOS: [&str; 6] = [
+/// Reduced feature sets. All other steps build with the default features.
+const FEATURES: [&str; 6] = [
+    "-p conflux --no-default-features --all-targets",
+    "-p conflux --no-default-features --features redis,tcp,websocket",
+    "-p conflux-cli --no-default-features --lib",
+    "-p conflux-commands",
+    "-p conflux-commands --features bench,sim",
+    "-p conflux-commands --features redis,scripts",
+];
+
+/// The chaos runs that `cargo xtask check` omits.
+const CHAOS: [&str; 7] = [
+    "--old",
     "--oldest",
     "--weather far --faults kill,partition,wipe",
     "--weather slow --faults kill,partition,wipe",
@@ -71,13 +83,29 @@ const CHAOS: [&str; 6] = [
     "--channel relay",
 ];
 
-/// Runs the seeds, the slow tests of the npm package, and the nodes.
-pub(crate) fn soak(root: &Path, options: &Options) -> Result<(), Failure> {
+/// Runs all steps, even if one fails, and returns whether all passed.
+pub(crate) fn soak(root: &Path, options: &Options) -> bool {
+    let mut steps = Steps::new(root, 9, true);
+    steps.step("set-up", |root| checks::install_nextest(root).and_then(|()| tools::set_up(root)));
+    steps.step("feature sets", |root| {
+        FEATURES.iter().try_for_each(|features| run(root, &format!("cargo clippy {features} -- -D warnings"), &[]))
+    });
+    steps.step("bench and fuzz", |root| {
+        ["bench", "fuzz"].iter().try_for_each(|name| run(&root.join(name), "cargo clippy -- -D warnings", &[]))
+    });
+    let from = options.from;
+    let long = "cargo nextest run --cargo-profile soak -p conflux-sim --profile long";
+    steps.cargo("all tests of the simulation", long, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))]);
     // Do not use nextest, which would kill a long-running test.
     let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::seeds::of_the_environment --nocapture";
-    let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), options.minutes.to_string());
-    run(root, line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])?;
-    run(root, "cargo build -p conflux-cli -p conflux-napi", &[])?;
-    npm::soak(root, u32::try_from(options.from % 1_000_000_007).unwrap_or_default())?;
-    CHAOS.iter().try_for_each(|options| run(root, &format!("cargo xtask chaos {options}"), &[]))
+    let (seeds, minutes) = (format!("{from}..{}", u64::MAX), options.minutes.to_string());
+    steps.cargo("new seeds", line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)]);
+    steps.cargo("build", checks::BUILD, &[]);
+    let deploys = "cargo test --workspace --test it reboots_deploys_commands_and_restores";
+    steps.cargo("deploys in any order", deploys, &[("DEPLOY_SEEDS", "60")]);
+    steps.step("the package for Node", |root| npm::soak(root, u32::try_from(from % 1_000_000_007).unwrap_or_default()));
+    steps.step("chaos", |root| {
+        CHAOS.iter().try_for_each(|options| run(root, &format!("cargo xtask chaos {options}"), &[]))
+    });
+    steps.finish()
 }

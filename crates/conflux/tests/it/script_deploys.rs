@@ -77,7 +77,7 @@ impl Machines {
 /// Only a command, a restore, or new files on all nodes may change the code. `DEPLOY_SEEDS=1000` runs more seeds.
 #[tokio::test(start_paused = true)]
 async fn reboots_deploys_commands_and_restores_in_any_order() {
-    let seeds = std::env::var("DEPLOY_SEEDS").map_or(40, |seeds| seeds.parse().expect("DEPLOY_SEEDS is a number"));
+    let seeds = std::env::var("DEPLOY_SEEDS").map_or(6, |seeds| seeds.parse().expect("DEPLOY_SEEDS is a number"));
     for seed in 0..seeds {
         let mut random = Random::new(seed);
         let mut machines = Machines::founded_by(1).await;

@@ -66,7 +66,7 @@ fn chromium() -> PathBuf {
         .find(|program| program.is_file());
     found.expect(
         "this test needs Chromium: `apt-get install chromium`, or CONFLUX_CHROMIUM with the path of one \
-         (`cargo xtask test` installs it where it may)",
+         (`cargo xtask check` installs it where it may)",
     )
 }
 

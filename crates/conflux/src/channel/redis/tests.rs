@@ -22,7 +22,7 @@ struct RunningServer {
 }
 
 impl RunningServer {
-    /// Returns `None` if Redis is not installed. `cargo xtask test` installs it if it may, and reports it otherwise.
+    /// Returns `None` if Redis is not installed. `cargo xtask check` installs it if it may, and reports it otherwise.
     async fn start() -> Option<RunningServer> {
         Self::start_at(free_port()).await
     }
