@@ -1,5 +1,14 @@
 //! Inspects users' types through serde: shapes, sample values and calls by name.
 
+/// Implements `Deserializer` methods by calling others, as `serde::forward_to_deserialize_any!` does for one target.
+macro_rules! forward {
+    ($($method:ident($($name:ident: $type:ty),*) => $target:ident($($argument:ident)?)),* $(,)?) => {
+        $(fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
+            self.$target($($argument,)? visitor)
+        })*
+    };
+}
+
 pub mod call;
 pub(crate) mod sample;
 pub mod shape;

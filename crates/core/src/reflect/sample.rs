@@ -424,6 +424,12 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         visitor.visit_bool(self.once_in(2))
     }
 
+    forward! {
+        deserialize_str() => deserialize_string(), deserialize_bytes() => deserialize_byte_buf(),
+        deserialize_unit_struct(_name: Name) => deserialize_unit(), deserialize_ignored_any() => deserialize_unit(),
+        deserialize_tuple_struct(_name: Name, length: usize) => deserialize_tuple(length),
+    }
+
     numbers! {
         deserialize_u8 visit_u8 whole u8 as u128,
         deserialize_u16 visit_u16 whole u16 as u128,
@@ -450,16 +456,8 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         visitor.visit_char(self.one_of(&['a', 'b', 'c', 'Z', '0', ' ', 'ß', '\u{1f600}']))
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
-        self.deserialize_string(visitor)
-    }
-
     fn deserialize_string<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_string(self.word())
-    }
-
-    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
-        self.deserialize_byte_buf(visitor)
     }
 
     fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
@@ -476,10 +474,6 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         visitor.visit_unit()
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_unit()
-    }
-
     fn deserialize_newtype_struct<V: Visitor<'de>>(mut self, _: Name, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_newtype_struct(self.inside()?)
     }
@@ -490,10 +484,6 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_seq(Items { sampler: self, left, field: None })
-    }
-
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: Name, left: usize, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_seq(Items { sampler: self, left, field: None })
     }
 
@@ -536,10 +526,6 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
             None if !variants.is_empty() => visitor.visit_str(self.one_of(&variants)),
             None => self.deserialize_string(visitor),
         }
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_unit()
     }
 
     /// Matches the log's encoding.

@@ -573,6 +573,12 @@ impl<'de> de::Deserializer<'de> for Filler {
         deserialize_option visit_none, deserialize_unit visit_unit, deserialize_ignored_any visit_unit,
     }
 
+    forward! {
+        deserialize_str() => deserialize_string(), deserialize_bytes() => deserialize_byte_buf(),
+        deserialize_unit_struct(_name: Name) => deserialize_unit(),
+        deserialize_tuple_struct(_name: Name, length: usize) => deserialize_tuple(length),
+    }
+
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         match self.nth % 3 {
             0 => visitor.visit_str(TEXTS[self.nth]),
@@ -581,24 +587,12 @@ impl<'de> de::Deserializer<'de> for Filler {
         }
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_str(TEXTS[self.nth])
-    }
-
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_str(TEXTS[self.nth])
     }
 
-    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_bytes(&[0; 64][..BYTES[self.nth]])
-    }
-
     fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
-        self.deserialize_bytes(visitor)
-    }
-
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_unit()
+        visitor.visit_bytes(&[0; 64][..BYTES[self.nth]])
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, Refused> {
@@ -611,10 +605,6 @@ impl<'de> de::Deserializer<'de> for Filler {
 
     fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_seq(SeqDeserializer::new(std::iter::repeat_n(self.inside()?, left)))
-    }
-
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: Name, left: usize, visitor: V) -> Result<V::Value, Refused> {
-        self.deserialize_tuple(left, visitor)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
