@@ -6,43 +6,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use conflux_core::*;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
-use crate::common::{apply, call, fork, made, opened};
-
-/// A container with the given types that counts its actions.
-#[derive(Debug)]
-struct Of<M, S> {
-    version: u32,
-    made: fn() -> (S, M),
-}
-
-impl<M, S> Container for Of<M, S>
-where
-    M: Clone + std::fmt::Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
-    S: Clone + Serialize + DeserializeOwned + Send + Sync + 'static,
-{
-    type State = (S, u64);
-    type Method = M;
-    type Action = M;
-    type Rejection = Never;
-
-    fn initial(&self) -> (S, u64) {
-        ((self.made)().0, 0)
-    }
-
-    fn decide(&self, _: &(S, u64), method: M, _: &Context<'_>) -> Result<Option<M>, Never> {
-        Ok(Some(method))
-    }
-
-    fn reduce(&self, state: &mut (S, u64), _: &M, _: &Context<'_>) {
-        state.1 += u64::from(self.version);
-    }
-
-    fn version(&self) -> u32 {
-        self.version
-    }
-}
+use crate::common::{Program, apply, call, fork, made, opened};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Old {
@@ -78,13 +44,14 @@ enum Forgets {
     Take,
 }
 
-fn old() -> Of<Old, Vec<String>> {
-    Of { version: 1, made: || (vec!["first".into()], Old::Take) }
+/// Version 1, which counts each action once.
+fn old() -> Program<(Vec<String>, u64), Old> {
+    Program::new((vec!["first".into()], 0), |(_, count), _| *count += 1)
 }
 
-fn new<M: Clone>(version: u32, method: fn() -> M) -> Of<M, BTreeMap<String, u64>> {
-    let _ = method;
-    Of { version, made: || unreachable!("no history begins with it here") }
+/// A later version, which counts each action twice.
+fn new<M>(version: u32) -> Program<(BTreeMap<String, u64>, u64), M> {
+    Program { version, initial: None, ..Program::new((BTreeMap::new(), 0), |(_, count), _| *count += 2) }
 }
 
 fn counted((words, count): (Vec<String>, u64)) -> (BTreeMap<String, u64>, u64) {
@@ -93,7 +60,7 @@ fn counted((words, count): (Vec<String>, u64)) -> (BTreeMap<String, u64>, u64) {
 
 #[test]
 fn both_versions_take_the_same_history_through_the_upgrade() {
-    let after = || After::new(old(), new(2, || More::Clear), counted).expect("it reads all");
+    let after = || After::new(old(), new::<More>(2), counted).expect("it reads all");
     let alone = opened(old());
     let mut leader = fork(&alone);
     let first = made(&mut leader, vec![call(1, 1, None, Old::Take)]);
@@ -130,7 +97,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
 
     // The next release has only the new version, and still lists the upgrade.
     let snapshot = both.save().expect("it is written");
-    let next = Store::restore(Arc::new(new(2, || More::Clear)), &snapshot).expect("it is its version");
+    let next = Store::restore(Arc::new(new::<More>(2)), &snapshot).expect("it is its version");
     assert_eq!((next.digest(), next.editions()), (both.digest(), both.editions()));
     let again = next.save().expect("it is written");
     assert_eq!(Store::restore(Arc::new(after()), &again).expect("it is read").editions().len(), 2);
@@ -141,7 +108,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
 /// A caller may send a call through the old program and retry it through the new one.
 #[test]
 fn a_call_is_the_same_by_either_program_and_none_loses_a_part() {
-    let after = After::new(old(), new(2, || More::Clear), counted).expect("it reads all");
+    let after = After::new(old(), new::<More>(2), counted).expect("it reads all");
     let before = after.other_version().expect("it has both");
     let by = |by: Option<&str>| More::Add { word: "b".into(), by: by.map(str::to_owned) };
     let of_old = Old::Add { word: "b".into() }.digest().expect("it is written");
@@ -158,8 +125,8 @@ fn a_call_is_the_same_by_either_program_and_none_loses_a_part() {
 #[test]
 fn a_conversion_that_depends_on_a_random_order_is_refused() {
     type Many = (HashMap<u64, u64>, u64);
-    let many = || Of { version: 1, made: || ((0..100).map(|n| (n, n)).collect::<HashMap<_, _>>(), Old::Take) };
-    let listed = |version| Of { version, made: || (Vec::new(), More::Clear) };
+    let many = || Program::<Many, Old>::new(((0..100).map(|n| (n, n)).collect(), 0), |_, _| {});
+    let listed = |version| Program::<_, More> { version, ..Program::new((Vec::new(), 0), |_, _| {}) };
     let upgraded = |convert: fn(Many) -> (Vec<u64>, u64)| {
         let after = After::new(many(), listed(2), convert).expect("it reads all");
         let (to, earlier) =
@@ -175,17 +142,14 @@ fn a_conversion_that_depends_on_a_random_order_is_refused() {
 
 #[test]
 fn a_version_that_cannot_read_the_earlier_one_is_refused() {
-    fn refused<M>(version: u32, method: fn() -> M) -> String
-    where
-        M: Clone + std::fmt::Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
-    {
-        After::new(old(), new(version, method), counted).expect_err("it cannot take its place").to_string()
+    fn refused<M: Payload + Clone + std::fmt::Debug>(version: u32) -> String {
+        After::new(old(), new::<M>(version), counted).expect_err("it cannot take its place").to_string()
     }
-    assert!(refused(1, || More::Clear).contains("increase `version()`"));
-    let fewer = refused(2, || Fewer::Add { word: String::new() });
+    assert!(refused::<More>(1).contains("increase `version()`"));
+    let fewer = refused::<Fewer>(2);
     assert!(fewer.contains("no method `Take`"), "{fewer}");
-    let needs = refused(2, || Needs::Take);
+    let needs = refused::<Needs>(2);
     assert!(needs.contains(r#"the method {"Add":{"word":"#) && needs.contains("missing field `by`"), "{needs}");
-    let forgets = refused(2, || Forgets::Take);
+    let forgets = refused::<Forgets>(2);
     assert!(forgets.contains("a part of it is lost"), "{forgets}");
 }

@@ -120,13 +120,14 @@ pub(crate) struct Program<S, A> {
     pub(crate) version: u32,
     pub(crate) code: Digest,
     pub(crate) earlier_codes: Vec<Digest>,
-    pub(crate) initial: S,
+    /// `None` asserts that no history begins with this program.
+    pub(crate) initial: Option<S>,
     pub(crate) reduce: fn(&mut S, &A),
 }
 
 impl<S, A> Program<S, A> {
     pub(crate) fn new(initial: S, reduce: fn(&mut S, &A)) -> Self {
-        Program { version: 1, code: Digest::default(), earlier_codes: Vec::new(), initial, reduce }
+        Program { version: 1, code: Digest::default(), earlier_codes: Vec::new(), initial: Some(initial), reduce }
     }
 }
 
@@ -137,7 +138,7 @@ impl<S: Payload + Clone, A: Payload + Clone + Debug> Container for Program<S, A>
     type Rejection = Never;
 
     fn initial(&self) -> S {
-        self.initial.clone()
+        self.initial.clone().expect("no history begins with this program")
     }
 
     fn decide(&self, _: &S, method: A, _: &Context<'_>) -> Result<Option<A>, Never> {
