@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use conflux::{
-    After, Container, Context, MemoryChannel, MemoryDisk, Never, NewEdition, Node, PerformError, Role, Status,
-};
+use conflux::{After, Container, MemoryChannel, MemoryDisk, NewEdition, Node, PerformError, Role, Status};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{close, runs, says};
+use crate::common::{Program, close, runs, says};
 
 mod v1 {
     use super::*;
@@ -19,25 +17,10 @@ mod v1 {
         Add(String),
     }
 
-    pub(crate) struct Words;
+    pub(crate) type Words = Program<Vec<String>, Act>;
 
-    impl Container for Words {
-        type State = Vec<String>;
-        type Method = Act;
-        type Action = Act;
-        type Rejection = Never;
-
-        fn initial(&self) -> Vec<String> {
-            vec![]
-        }
-
-        fn decide(&self, _: &Vec<String>, act: Act, _: &Context<'_>) -> Result<Option<Act>, Never> {
-            Ok(Some(act))
-        }
-
-        fn reduce(&self, words: &mut Vec<String>, Act::Add(word): &Act, _: &Context<'_>) {
-            words.push(word.clone());
-        }
+    pub(crate) fn words() -> Words {
+        Program::new(vec![], |words, Act::Add(word)| words.push(word.clone()))
     }
 }
 
@@ -47,33 +30,15 @@ enum Act {
     Drop(String),
 }
 
-/// Counts each word.
-struct Words;
+type Words = Program<BTreeMap<String, u64>, Act>;
 
-impl Container for Words {
-    type State = BTreeMap<String, u64>;
-    type Method = Act;
-    type Action = Act;
-    type Rejection = Never;
-
-    fn initial(&self) -> BTreeMap<String, u64> {
-        BTreeMap::new()
-    }
-
-    fn decide(&self, _: &BTreeMap<String, u64>, act: Act, _: &Context<'_>) -> Result<Option<Act>, Never> {
-        Ok(Some(act))
-    }
-
-    fn reduce(&self, words: &mut BTreeMap<String, u64>, act: &Act, _: &Context<'_>) {
-        match act {
-            Act::Add(word) => *words.entry(word.clone()).or_default() += 1,
-            Act::Drop(word) => drop(words.remove(word)),
-        }
-    }
-
-    fn version(&self) -> u32 {
-        2
-    }
+/// Version 2, which counts each word.
+fn words() -> Words {
+    let program = Words::new(BTreeMap::new(), |words, act| match act {
+        Act::Add(word) => *words.entry(word.clone()).or_default() += 1,
+        Act::Drop(word) => drop(words.remove(word)),
+    });
+    Program { version: 2, ..program }
 }
 
 fn both() -> After<v1::Words, Words> {
@@ -82,7 +47,7 @@ fn both() -> After<v1::Words, Words> {
         words.into_iter().for_each(|word| *counts.entry(word).or_default() += 1);
         counts
     };
-    After::new(v1::Words, Words, convert).expect("it reads all of the earlier one")
+    After::new(v1::words(), words(), convert).expect("it reads all of the earlier one")
 }
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -131,7 +96,7 @@ async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_th
     for keeps in [true, false] {
         let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
         let disk = |at: usize| if keeps { disks[at].clone() } else { MemoryDisk::new() };
-        let mut old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+        let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
         old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
         for node in &old {
             // Of the old version: what comes after the upgrade cannot read it.
@@ -168,7 +133,7 @@ async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_th
         // The next release has the new version alone.
         votes(&a).await;
         c.close().await;
-        let c = start(Words, &channel, "c", &disk(2)).await;
+        let c = start(words(), &channel, "c", &disk(2)).await;
         c.perform(add("baz")).await.expect("it serves");
         assert_eq!(*c.state(), counts(&[("bar", 2), ("baz", 2)]));
         a.perform(add("baz")).await.expect("they serve");
@@ -179,7 +144,7 @@ async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_th
 #[tokio::test(start_paused = true)]
 async fn a_cluster_upgrades_without_a_member_that_is_gone() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let mut old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     old.pop().expect("there are three").close().await;
     old.pop().expect("there are two").close().await;
@@ -206,7 +171,7 @@ async fn a_cluster_upgrades_without_a_member_that_is_gone() {
 #[tokio::test(start_paused = true)]
 async fn all_restarted_at_once_they_go_on_with_a_log_that_has_no_snapshot() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     close(old).await;
     let nodes = start_each(both, &channel, &NAMES, &disks).await;
@@ -221,7 +186,7 @@ async fn all_restarted_at_once_they_go_on_with_a_log_that_has_no_snapshot() {
 #[tokio::test(start_paused = true)]
 async fn who_was_down_during_the_upgrade_goes_on_with_the_state_of_the_others() {
     let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
-    let old = start_each(|| v1::Words, &channel, &["a", "b", "c", "d"], &disks).await;
+    let old = start_each(v1::words, &channel, &["a", "b", "c", "d"], &disks).await;
     old[3].perform(v1::Act::Add("foo".into())).await.expect("it is a member");
     old[3].compact().await.expect("it is written");
     close(old).await;
@@ -230,7 +195,7 @@ async fn who_was_down_during_the_upgrade_goes_on_with_the_state_of_the_others() 
         runs(node, 2).await;
     }
     close(nodes).await;
-    let nodes = start_each(|| Words, &channel, &NAMES, &disks).await;
+    let nodes = start_each(words, &channel, &NAMES, &disks).await;
     nodes[0].perform(add("foo")).await.expect("they serve");
     for node in &nodes {
         node.compact().await.expect("it is written");
@@ -250,10 +215,10 @@ async fn nodes_that_convert_the_state_each_in_another_way_go_on_with_one() {
             let nth = CONVERTED.fetch_add(1, Ordering::Relaxed).saturating_sub(1);
             words.into_iter().map(|word| (word, nth)).collect()
         };
-        After::new(v1::Words, Words, convert).expect("it reads all of the earlier one")
+        After::new(v1::words(), words(), convert).expect("it reads all of the earlier one")
     };
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     close(old).await;
     let nodes = start_each(odd, &channel, &NAMES, &disks).await;
@@ -288,7 +253,7 @@ async fn a_new_cluster_never_runs_the_earlier_version() {
 #[tokio::test(start_paused = true)]
 async fn a_new_call_before_joining_reaches_no_old_leader() {
     let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
-    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     let new = start(both(), &channel, "d", &disks[3]).await;
     let (dropped, added) = tokio::join!(new.perform(Act::Drop("foo".into())), new.perform(add("foo")));
@@ -300,23 +265,23 @@ async fn a_new_call_before_joining_reaches_no_old_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_program_without_the_version_of_its_disk_names_it() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     old[2].compact().await.expect("it is written");
     close(old).await;
     let nodes = start_each(both, &channel, &["a", "b"], &disks).await;
     nodes[0].upgrade(NewEdition::started_with().without(["c".into()])).await.expect("two are a majority");
-    let late = Node::builder(Words, "c").founders(NAMES).channel(channel.clone()).disk(disks[2].clone());
+    let late = Node::builder(words(), "c").founders(NAMES).channel(channel.clone()).disk(disks[2].clone());
     let refused = late.open().await.map(drop).expect_err("it cannot read its state").to_string();
     assert!(refused.contains("version 1"), "{refused}");
-    let c = start(Words, &channel, "c", &MemoryDisk::new()).await;
+    let c = start(words(), &channel, "c", &MemoryDisk::new()).await;
     assert_eq!(*c.linearizable_state().await.expect("it joins"), counts(&[("foo", 1)]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_upgrade_goes_without_a_majority() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
-    let mut old = start_each(|| v1::Words, &channel, &NAMES, &disks).await;
+    let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     old.pop().expect("there are three").close().await;
     let c = start(both(), &channel, "c", &disks[2]).await;

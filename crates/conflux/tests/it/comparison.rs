@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use conflux::{Container, Context, Event, Index, Never, Node, NodeBuilder, Status};
+use conflux::{Container, Event, Index, Node, NodeBuilder, Status};
 use tokio::time::timeout;
 
-use crate::common::containers::Numbers;
+use crate::common::containers::{Numbers, Program};
 use crate::common::log::Log;
 use crate::scenarios::cluster::{Cluster, pass_ms, until};
 
@@ -176,10 +176,8 @@ async fn of_a_batch_that_breaks_a_replica_it_shows_nothing() {
     assert_eq!((&*b.state(), b.state().index()), (&Vec::from_iter(1..=10), Index(10)));
 }
 
-/// Serves well, and cannot be written once it is no longer empty.
-struct Unwritable;
-
-#[derive(Clone, Default)]
+/// A state that cannot be written once it is not zero.
+#[derive(Clone)]
 struct Count(u64);
 
 impl serde::Serialize for Count {
@@ -195,29 +193,11 @@ impl<'de> serde::Deserialize<'de> for Count {
     }
 }
 
-impl Container for Unwritable {
-    type State = Count;
-    type Method = u64;
-    type Action = u64;
-    type Rejection = Never;
-
-    fn initial(&self) -> Count {
-        Count(0)
-    }
-
-    fn decide(&self, _: &Count, method: u64, _: &Context<'_>) -> Result<Option<u64>, Never> {
-        Ok(Some(method))
-    }
-
-    fn reduce(&self, count: &mut Count, action: &u64, _: &Context<'_>) {
-        count.0 += action;
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_state_that_cannot_be_written_is_not_compared_and_goes_on() {
     let (log, _guard) = Log::begin();
-    let cluster = Cluster::founded(&NAMES, |_| Unwritable, compared_often).await;
+    let unwritable = |_: &str| Program::new(Count(0), |count, number: &u64| count.0 += number);
+    let cluster = Cluster::founded(&NAMES, unwritable, compared_often).await;
     for _ in 0..50 {
         cluster.node("a").perform(1).await.expect("the cluster serves");
         pass_ms(20).await;

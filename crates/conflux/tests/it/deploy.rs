@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use conflux::{Container, Context, MemoryChannel, MemoryDisk, Never, Node, OpenError, Recovery, Status};
+use conflux::{Container, MemoryChannel, MemoryDisk, Node, OpenError, Recovery, Status};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{close, serving};
+use crate::common::{Program, close, serving};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -27,26 +27,11 @@ macro_rules! program {
                 pub(crate) $field: u64,
             }
 
-            pub(crate) struct Program;
-
-            impl Container for Program {
-                type State = State;
-                type Method = Act;
-                type Action = Act;
-                type Rejection = Never;
-
-                fn initial(&self) -> State {
-                    State::default()
-                }
-
-                fn decide(&self, _: &State, act: Act, _: &Context<'_>) -> Result<Option<Act>, Never> {
-                    Ok(Some(act))
-                }
-
-                fn reduce(&self, state: &mut State, act: &Act, _: &Context<'_>) {
+            pub(crate) fn program() -> Program<State, Act> {
+                Program::new(State::default(), |state, act| {
                     state.done.push(format!("{act:?}"));
                     state.$field += $more;
-                }
+                })
             }
         }
     };
@@ -95,7 +80,7 @@ fn says(status: &Status, what: &[&str]) -> bool {
 #[tokio::test(start_paused = true)]
 async fn all_restarted_with_a_new_field_have_one_state() {
     let machines = Machines::new();
-    let nodes = machines.start_all(|| old::Program).await;
+    let nodes = machines.start_all(old::program).await;
     for (nth, node) in nodes.iter().enumerate() {
         for _ in 0..=nth {
             node.perform(old::Act::Add).await.expect("they serve");
@@ -105,7 +90,7 @@ async fn all_restarted_with_a_new_field_have_one_state() {
     nodes[0].perform(old::Act::Take).await.expect("they serve");
     close(nodes).await;
 
-    let nodes = machines.start_all(|| counts::Program).await;
+    let nodes = machines.start_all(counts::program).await;
     for node in &nodes {
         // Nobody calls: they compare by themselves.
         until(node, "they agree", |status| status.agreed.is_some() && !status.is_mending).await;
@@ -122,13 +107,13 @@ async fn all_restarted_with_a_new_field_have_one_state() {
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_is_refused_until_most_run_the_new_program() {
     let machines = Machines::new();
-    let mut nodes = machines.start_all(|| old::Program).await;
+    let mut nodes = machines.start_all(old::program).await;
     nodes[0].perform(old::Act::Add).await.expect("they serve");
     nodes[0].compact().await.expect("it is written");
 
     // The first one is refused: both sides say what differs, and the others serve.
     nodes.pop().expect("there are three").close().await;
-    let c = machines.start(counts::Program, 2).await.expect("it opens, and waits");
+    let c = machines.start(counts::program(), 2).await.expect("it opens, and waits");
     until(&c, "it says why", |status| says(status, &["c has the state field `count`", "restart"])).await;
     until(&nodes[0], "it says why", |status| says(status, &["refused c", "`count`"])).await;
     nodes[1].perform(old::Act::Add).await.expect("the former program serves");
@@ -140,20 +125,20 @@ async fn a_rolling_restart_is_refused_until_most_run_the_new_program() {
 
     // The way back: the former program goes on there.
     c.close().await;
-    nodes.push(machines.start(old::Program, 2).await.expect("its data were kept"));
+    nodes.push(machines.start(old::program(), 2).await.expect("its data were kept"));
     nodes[2].perform(old::Act::Add).await.expect("all three serve");
     nodes.pop().expect("there are three").close().await;
 
     // The way on: the second one makes the new program that of most, and it goes on with all that was done.
-    let c = machines.start(counts::Program, 2).await.expect("it opens, and waits");
+    let c = machines.start(counts::program(), 2).await.expect("it opens, and waits");
     nodes.pop().expect("there are two").close().await;
-    let b = machines.start(counts::Program, 1).await.expect("it opens");
+    let b = machines.start(counts::program(), 1).await.expect("it opens");
     c.perform(counts::Act::Take).await.expect("the new program serves");
     assert_eq!(b.linearizable_state().await.expect("it serves").done, ["Add", "Add", "Add", "Take"]);
     let a = nodes.pop().expect("there is one");
     until(&a, "it says why", |status| says(status, &["refused", "`count`"])).await;
     a.close().await;
-    let a = machines.start(counts::Program, 0).await.expect("it opens");
+    let a = machines.start(counts::program(), 0).await.expect("it opens");
     a.perform(counts::Act::Add).await.expect("all three serve");
     for node in [&a, &b, &c] {
         until(node, "they agree", |status| status.agreed.is_some() && !status.is_mending && status.notice.is_none())
@@ -172,16 +157,16 @@ async fn a_rolling_restart_is_refused_until_most_run_the_new_program() {
 async fn the_first_node_of_a_new_program_serves_though_nobody_called_it_before() {
     for _ in 0..6 {
         let machines = Machines::new();
-        let mut nodes = machines.start_all(|| old::Program).await;
+        let mut nodes = machines.start_all(old::program).await;
         nodes[0].perform(old::Act::Add).await.expect("they serve");
         nodes.pop().expect("there are three").close().await;
-        let c = machines.start(counts::Program, 2).await.expect("it opens, and waits");
+        let c = machines.start(counts::program(), 2).await.expect("it opens, and waits");
         until(&c, "it says why", |status| says(status, &["`count`"])).await;
         nodes.pop().expect("there are two").close().await;
-        let b = machines.start(counts::Program, 1).await.expect("it opens");
+        let b = machines.start(counts::program(), 1).await.expect("it opens");
         b.perform(counts::Act::Add).await.expect("the new program serves");
         nodes.pop().expect("there is one").close().await;
-        let a = machines.start(counts::Program, 0).await.expect("it opens");
+        let a = machines.start(counts::program(), 0).await.expect("it opens");
         for node in [&a, &b, &c] {
             until(node, "all is well", |status| status.leader.is_some() && status.notice.is_none()).await;
         }
@@ -193,10 +178,10 @@ async fn the_first_node_of_a_new_program_serves_though_nobody_called_it_before()
 #[tokio::test(start_paused = true)]
 async fn a_new_variant_never_reaches_those_who_cannot_read_it() {
     let machines = Machines::new();
-    let mut nodes = machines.start_all(|| old::Program).await;
+    let mut nodes = machines.start_all(old::program).await;
     nodes[0].perform(old::Act::Add).await.expect("they serve");
     nodes.pop().expect("there are three").close().await;
-    let c = machines.start(clears::Program, 2).await.expect("it opens, and waits");
+    let c = machines.start(clears::program(), 2).await.expect("it opens, and waits");
     until(&c, "it says why", |status| says(status, &["c has the action variant `Clear`, which "])).await;
     nodes[0].transfer_leadership(Some("c")).await.expect_err("it cannot lead");
     c.perform(clears::Act::Clear).timeout(Duration::from_secs(2)).await.expect_err("it is refused");
@@ -210,60 +195,34 @@ async fn a_new_variant_never_reaches_those_who_cannot_read_it() {
 #[tokio::test(start_paused = true)]
 async fn a_program_that_cannot_read_what_was_done_does_not_open() {
     let machines = Machines::new();
-    let nodes = machines.start_all(|| old::Program).await;
+    let nodes = machines.start_all(old::program).await;
     nodes[0].perform(old::Act::Take).await.expect("they serve");
     serving(&nodes).await;
     close(nodes).await;
     for at in 0..NAMES.len() {
-        match machines.start(adds::Program, at).await {
+        match machines.start(adds::program(), at).await {
             Err(error) => assert!(error.to_string().contains("`Take`"), "{error}"),
             Ok(node) => panic!("{:?}", node.status()),
         }
     }
-    let nodes = machines.start_all(|| old::Program).await;
+    let nodes = machines.start_all(old::program).await;
     nodes[0].perform(old::Act::Add).await.expect("nothing was lost");
 }
 
-mod sums {
-    use super::*;
-
-    /// Another version, whose new field follows from what was done.
-    pub(crate) struct Program;
-
-    impl Container for Program {
-        type State = counts::State;
-        type Method = counts::Act;
-        type Action = counts::Act;
-        type Rejection = Never;
-
-        fn version(&self) -> u32 {
-            2
-        }
-
-        fn initial(&self) -> counts::State {
-            counts::State::default()
-        }
-
-        fn decide(&self, _: &counts::State, act: counts::Act, _: &Context<'_>) -> Result<Option<counts::Act>, Never> {
-            Ok(Some(act))
-        }
-
-        fn reduce(&self, state: &mut counts::State, act: &counts::Act, context: &Context<'_>) {
-            counts::Program.reduce(state, act, context);
-        }
-
-        fn migrate(&self, from_version: u32, state: &mut counts::State) {
-            assert_eq!((from_version, state.count), (1, 0));
-            state.count = state.done.len() as u64;
-        }
-    }
+/// Version 2, whose new field follows from what was done.
+fn sums() -> Program<counts::State, counts::Act> {
+    let migrate = |from_version: u32, state: &mut counts::State| {
+        assert_eq!((from_version, state.count), (1, 0));
+        state.count = state.done.len() as u64;
+    };
+    Program { version: 2, migrate, ..counts::program() }
 }
 
 /// The issue that this is for: what was done before the last snapshot was missing in the count.
 #[tokio::test(start_paused = true)]
 async fn a_new_version_fills_its_new_field_once() {
     let machines = Machines::new();
-    let nodes = machines.start_all(|| old::Program).await;
+    let nodes = machines.start_all(old::program).await;
     for _ in 0..3 {
         nodes[0].perform(old::Act::Add).await.expect("they serve");
     }
@@ -271,17 +230,17 @@ async fn a_new_version_fills_its_new_field_once() {
     let backup = nodes[0].backup().await.expect("they serve");
     nodes[0].perform(old::Act::Take).await.expect("they serve");
     close(nodes).await;
-    let (recovery, disk) = (Recovery::new(sums::Program, "a").changed(true), &machines.disks[0]);
+    let (recovery, disk) = (Recovery::new(sums(), "a").changed(true), &machines.disks[0]);
     let preview = recovery.preview(disk).expect("it can go on");
     assert_eq!((preview.state().count, preview.ignored()), (4, &[][..]));
     recovery.recover(disk).expect("it can go on");
-    let a = Node::builder(sums::Program, "a").cluster_size(1).channel(MemoryChannel::new()).disk(disk.clone());
+    let a = Node::builder(sums(), "a").cluster_size(1).channel(MemoryChannel::new()).disk(disk.clone());
     let a = a.open().await.expect("it opens");
     a.perform(counts::Act::Add).await.expect("it serves alone");
     assert_eq!((a.state().done.len(), a.state().count), (5, 5));
 
     let disk = MemoryDisk::new();
     recovery.restore(&disk, &backup).expect("it can go on");
-    let again = Recovery::new(sums::Program, "a").changed(true).preview(&disk).expect("it is its own");
+    let again = Recovery::new(sums(), "a").changed(true).preview(&disk).expect("it is its own");
     assert_eq!(again.state().count, 3);
 }

@@ -3,33 +3,24 @@
 use std::time::Duration;
 
 use conflux::disk::SimulatedFiles;
-use conflux::{Container, Context, FileDisk, MemoryChannel, Never, Node, Recovery, Role};
+use conflux::{FileDisk, MemoryChannel, Node, Recovery, Role};
+
+use crate::common::{Program, close};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Numbers, beside a text of so many bytes.
-struct Numbers(usize);
+/// Numbers, beside a text that pads the state.
+type Numbers = Program<(String, Vec<u64>), u64>;
 
 /// Stands for the time.
 const TIME: u64 = u64::MAX;
 
-impl Container for Numbers {
-    type State = (String, Vec<u64>);
-    type Method = u64;
-    type Action = u64;
-    type Rejection = Never;
-
-    fn initial(&self) -> Self::State {
-        ("x".repeat(self.0), vec![])
-    }
-
-    fn decide(&self, _: &Self::State, number: u64, context: &Context<'_>) -> Result<Option<u64>, Never> {
-        Ok(Some(if number == TIME { context.time_ms() } else { number }))
-    }
-
-    fn reduce(&self, (_, numbers): &mut Self::State, number: &u64, _: &Context<'_>) {
-        numbers.push(*number);
-    }
+fn padded(bytes: usize) -> Numbers {
+    Program::deciding(
+        ("x".repeat(bytes), vec![]),
+        |number, context| if number == TIME { context.time_ms() } else { number },
+        |(_, numbers), number| numbers.push(*number),
+    )
 }
 
 /// Three nodes, each with a file system of its own.
@@ -50,7 +41,7 @@ impl Cluster {
     async fn open(&mut self, nth: usize) -> Node<Numbers> {
         let disk = FileDisk::simulated(self.files[nth].clone(), "/data", Duration::from_millis(1));
         let disk = disk.segment_bytes(1 << 20);
-        let builder = Node::builder(Numbers(self.bytes), NAMES[nth]).cluster_size(3).channel(self.channel.clone());
+        let builder = Node::builder(padded(self.bytes), NAMES[nth]).cluster_size(3).channel(self.channel.clone());
         self.seed += 1;
         let builder = builder.disk(disk).seed(self.seed).compaction(20, 1 << 20);
         builder.open().await.unwrap_or_else(|error| panic!("{}: {error}", NAMES[nth]))
@@ -68,12 +59,6 @@ impl Cluster {
 async fn perform(node: &Node<Numbers>, numbers: std::ops::Range<u64>) {
     for number in numbers {
         node.perform(number).await.unwrap_or_else(|error| panic!("{number}: {error}"));
-    }
-}
-
-async fn close(nodes: impl IntoIterator<Item = Node<Numbers>>) {
-    for node in nodes {
-        node.close().await;
     }
 }
 
@@ -253,7 +238,7 @@ async fn a_log_without_room_ends_a_node_which_opens_again() {
 async fn a_clock_that_ran_ahead_is_told_and_left_behind_by_recovery() {
     let disk = FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::from_millis(1));
     let builder = || {
-        let builder = Node::builder(Numbers(0), "a").cluster_size(1).channel(MemoryChannel::new());
+        let builder = Node::builder(padded(0), "a").cluster_size(1).channel(MemoryChannel::new());
         builder.disk(disk.clone())
     };
     const IN_2099: u64 = 4_070_908_800_000;
@@ -266,7 +251,7 @@ async fn a_clock_that_ran_ahead_is_told_and_left_behind_by_recovery() {
     assert!(told.contains("the time of the history is 3 days ahead of this leader's clock"), "{told}");
     node.close().await;
 
-    Recovery::new(Numbers(0), "a").recover(&disk).expect("it holds everything");
+    Recovery::new(padded(0), "a").recover(&disk).expect("it holds everything");
     let node = builder().open().await.expect("the options are good");
     let time = node.perform(TIME).await.expect("it serves").action.expect("there is one");
     assert!(*time < IN_2099, "{}", *time);

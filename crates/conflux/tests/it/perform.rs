@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Action, Method, Words, append, close, leading, open, open_each, open_one, serving};
+use crate::common::{Action, Method, Program, Words, append, close, leading, open, open_each, open_one, serving};
 use conflux::disk::DiskError;
 use conflux::{
     Event, Index, MemoryChannel, MemoryDisk, Node, OpenError, PastOutcome, PerformError, Prediction, RequestId,
@@ -286,10 +286,7 @@ async fn provisional_state_shows_the_uncommitted_log_of_each_node_and_what_a_new
     assert_eq!(*nodes[1].linearizable_state().await.expect("the others serve"), ["committed", "tail", "next"]);
 }
 
-/// A container whose actions have a field that does not travel.
-#[derive(Debug)]
-struct Forgetful;
-
+/// An action with a field that is not serialized.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 struct Partly {
     kept: u64,
@@ -297,29 +294,14 @@ struct Partly {
     lost: u64,
 }
 
-impl conflux::Container for Forgetful {
-    type State = u64;
-    type Method = u64;
-    type Action = Partly;
-    type Rejection = conflux::Never;
-
-    fn initial(&self) -> u64 {
-        0
-    }
-
-    fn decide(&self, _: &u64, method: u64, _: &conflux::Context<'_>) -> Result<Option<Partly>, conflux::Never> {
-        Ok(Some(Partly { kept: method, lost: method }))
-    }
-
-    fn reduce(&self, state: &mut u64, action: &Partly, _: &conflux::Context<'_>) {
-        *state += action.kept + action.lost;
-    }
+fn forgetful() -> Program<u64, u64, Partly> {
+    Program::deciding(0, |n, _| Partly { kept: n, lost: n }, |sum, action| *sum += action.kept + action.lost)
 }
 
 #[tokio::test]
 async fn what_does_not_travel_is_lost_on_the_leader_too() {
     let channel = MemoryChannel::new();
-    let builder = |name: &str| Node::builder(Forgetful, name).cluster_size(3).channel(channel.clone());
+    let builder = |name: &str| Node::builder(forgetful(), name).cluster_size(3).channel(channel.clone());
     let nodes = open_each(&["a", "b", "c"], builder).await;
     nodes[0].perform(7).await.expect("the cluster serves");
     for node in &nodes {

@@ -1,5 +1,6 @@
 //! The containers that the tests share.
 
+use std::fmt::Debug;
 use std::io::{Read, Write};
 
 use conflux::{Container, Context, Digest, Never, Payload, PayloadError, Reject};
@@ -153,5 +154,54 @@ impl Container for Numbers {
 
     fn copies_at_once(&self) -> bool {
         self.copies_at_once
+    }
+}
+
+/// A container made of functions, for tests that need their own types. Each method produces an action.
+pub(crate) struct Program<S, M, A = M> {
+    pub(crate) version: u32,
+    pub(crate) initial: S,
+    pub(crate) decide: fn(M, &Context<'_>) -> A,
+    pub(crate) reduce: fn(&mut S, &A),
+    pub(crate) migrate: fn(u32, &mut S),
+}
+
+impl<S, M> Program<S, M> {
+    /// Creates version 1 of a program in which each method is its own action.
+    pub(crate) fn new(initial: S, reduce: fn(&mut S, &M)) -> Self {
+        Program::deciding(initial, |method, _| method, reduce)
+    }
+}
+
+impl<S, M, A> Program<S, M, A> {
+    pub(crate) fn deciding(initial: S, decide: fn(M, &Context<'_>) -> A, reduce: fn(&mut S, &A)) -> Self {
+        Program { version: 1, initial, decide, reduce, migrate: |_, _| {} }
+    }
+}
+
+impl<S: Payload + Clone, M: Payload + Clone, A: Payload + Debug> Container for Program<S, M, A> {
+    type State = S;
+    type Method = M;
+    type Action = A;
+    type Rejection = Never;
+
+    fn initial(&self) -> S {
+        self.initial.clone()
+    }
+
+    fn decide(&self, _: &S, method: M, context: &Context<'_>) -> Result<Option<A>, Never> {
+        Ok(Some((self.decide)(method, context)))
+    }
+
+    fn reduce(&self, state: &mut S, action: &A, _: &Context<'_>) {
+        (self.reduce)(state, action);
+    }
+
+    fn version(&self) -> u32 {
+        self.version
+    }
+
+    fn migrate(&self, from_version: u32, state: &mut S) {
+        (self.migrate)(from_version, state);
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use conflux::{Container, Disk, MemoryChannel, Node, NodeBuilder};
 
-pub(crate) use containers::{Action, Method, Words};
+pub(crate) use containers::{Action, Method, Program, Words};
 
 pub(crate) fn append(word: &str) -> Method {
     Method::Append(word.into())
