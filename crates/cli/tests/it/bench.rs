@@ -1,6 +1,6 @@
 //! End-to-end tests of `conflux bench`.
 
-use crate::common::{Place, Ran, conflux};
+use crate::common::{Ran, TestDir, conflux};
 use serde_json::Value;
 
 fn run(arguments: &[&str]) -> Ran {
@@ -27,7 +27,7 @@ fn programs_get_a_row_for_each_number_of_callers() {
 
 #[test]
 fn people_get_a_table() {
-    let data = Place::new("bench-table").path("");
+    let data = TestDir::new("bench-table").path("");
     let arguments =
         ["--callers", "2", "--performs", "1000", "--nodes", "1", "--at", "all", "--data", &data, "--limits"];
     let ran = run(&arguments).ended_with(0).prints(&["callers", "p999", "4 KiB appended, fdatasync"]);
@@ -44,7 +44,7 @@ fn as_many_callers_as_are_allowed_all_get_an_answer() {
 
 #[test]
 fn processes_with_disks_are_measured_beside_what_the_machine_can_do() {
-    let data = Place::new("bench-processes");
+    let data = TestDir::new("bench-processes");
     for at in ["leader", "follower"] {
         let arguments = ["--channel", "tcp", "--callers", "1", "--seconds", "0.2", "--at", at, "--limits", "--data"];
         let (bench, _) = measured(&[&arguments[..], &[&data.path("")]].concat());
@@ -64,7 +64,7 @@ fn a_script_is_measured_by_a_line() {
     let script = "export const initialState = 0
 export const methods = { add: (_, number) => ({ type: 'ADD', number }) }
 export const reduce = (count, action) => count + action.number";
-    let app = Place::new("bench-script").write("counter.js", script);
+    let app = TestDir::new("bench-script").write("counter.js", script);
     for channel in ["memory", "tcp"] {
         let arguments = [&*app, "--call", "add 1", "--callers", "2", "--performs", "50", "--channel", channel];
         let (bench, _) = measured(&arguments);
@@ -83,7 +83,7 @@ export const methods = {
   remove({ state }) { if (state.items.length < 5) throw new Error('it is empty'); return { type: 'POP' } },
 }
 export function reduce(state, { type }) { type === 'PUSH' ? state.items.push(1) : state.items.pop() }";
-    let app = Place::new("bench-filled").write("list.js", script);
+    let app = TestDir::new("bench-filled").write("list.js", script);
     let call = [&*app, "--call", "remove", "--callers", "1", "--performs", "20", "--nodes", "1", "--fill"];
     let (bench, ran) = measured(&[&call[..], &["fill 12"]].concat());
     assert_eq!(bench["rows"][0]["without_action"], 12, "12 items are there, and 8 can be removed");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::common::{Place, Ran, WORDS, conflux, words_after};
+use crate::common::{Ran, TestDir, WORDS, conflux, words_after};
 use serde_json::{Value, json};
 
 /// The type of its actions has another name, as after a renaming in an editor.
@@ -47,12 +47,12 @@ fn with_shout() -> String {
 }
 
 /// A script beside its data.
-struct App(Place);
+struct App(TestDir);
 
 impl App {
     /// The script has done what these lines ask for.
     fn new(name: &str, flags: &[&str], script: &str, lines: &str) -> App {
-        let app = App(Place::new(name));
+        let app = App(TestDir::new(name));
         app.edit(script);
         app.dev(flags, lines).ended_with(0);
         app

@@ -1,6 +1,6 @@
 //! End-to-end tests of `conflux check` and `conflux init`.
 
-use crate::common::{Place, Ran, conflux, container};
+use crate::common::{Ran, TestDir, conflux, container};
 use serde_json::{Value, json};
 
 fn check(name: &str, input: &str) -> Ran {
@@ -46,7 +46,7 @@ fn an_initial_state_that_breaks_the_invariant_is_found() {
 #[test]
 fn files_that_are_missing_are_named() {
     conflux(&["check", "no/such/app.js"], "").refused_with(&["no/such/app.js"]);
-    let directory = Place::new("no-lines").path("");
+    let directory = TestDir::new("no-lines").path("");
     for (file, told) in [("no/such/lines.txt", "no/such/lines.txt: No such file"), (&directory, "no-lines/: ")] {
         conflux(&["check", &container("words.js"), file], "").ended_with(2).says(&[told]);
     }
@@ -54,7 +54,7 @@ fn files_that_are_missing_are_named() {
 
 #[test]
 fn the_application_to_start_from_works() {
-    let place = Place::new("started");
+    let place = TestDir::new("started");
     let (directory, app) = (place.path("todo"), place.path("todo/app.js"));
     conflux(&["init", &directory], "").ended_with(0);
     let lines = "add \"buy milk\"\nadd \"call home\"\nadd \"buy milk\"\nadd\ndone 1\ndone 1\ndone 9\nclear\nclear\n";

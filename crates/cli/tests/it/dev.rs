@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::time::{Duration, Instant};
 
-use crate::common::{Place, Ran, Running, conflux, container, program};
+use crate::common::{Ran, Running, TestDir, conflux, container, program};
 use serde_json::{Value, json};
 
 fn dev(options: &[&str], input: &str) -> Ran {
@@ -113,7 +113,7 @@ fn help_is_no_error() {
 
 #[test]
 fn too_few_nodes_for_a_directory_are_refused_at_once() {
-    let data = Place::new("too-few").path("");
+    let data = TestDir::new("too-few").path("");
     let dev = |nodes: &str, input: &str| dev(&["--nodes", nodes, "--data", &data], input);
     dev("3", &append("kept")).ended_with(0);
     dev("1", ":state\n").refused_with(&["holds the data of 3 nodes, a, b, c", "--nodes 1", "pass --nodes 3"]);
@@ -145,7 +145,7 @@ fn what_a_container_may_have_meant_is_said_once() {
     let text = "Object.defineProperty(exports, '__esModule', { value: true })\n\
         exports.methods = { append(word) { return word } }\n\
         exports.reduce = (words = [], word) => word ? [...words, word] : words";
-    let app = Place::new("dev-compiled").write("words.js", text);
+    let app = TestDir::new("dev-compiled").write("words.js", text);
     let ran = conflux(&["dev", &app], "append \"foo\"\n").ended_with(0);
     assert_eq!(ran.answers(), [json!({"method": "append", "index": 1, "action": "foo"})]);
     assert_eq!(ran.stderr.matches("it is CommonJS, so").count(), 1, "{}", ran.stderr);

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{ChildStderr, ChildStdin, ChildStdout};
 
-use crate::common::{Place, Running, program};
+use crate::common::{Running, TestDir, program};
 use serde_json::{Value, json};
 
 const BEFORE: &str = "
@@ -24,7 +24,7 @@ const TAG: &str = "export const tag = (_, word) => ({ type: 'TAG', word })";
 
 /// `conflux dev --watch`, fed line by line.
 struct Dev {
-    place: Place,
+    place: TestDir,
     running: Running,
     input: ChildStdin,
     answers: Lines<BufReader<ChildStdout>>,
@@ -33,7 +33,7 @@ struct Dev {
 
 impl Dev {
     fn start(name: &str, flags: &[&str]) -> Dev {
-        let place = Place::new(name);
+        let place = TestDir::new(name);
         let app = place.write("app.js", BEFORE);
         let data = place.path("data");
         let flags: Vec<&str> = flags.iter().map(|flag| if *flag == "DATA" { &*data } else { flag }).collect();
@@ -60,7 +60,7 @@ impl Dev {
         said
     }
 
-    fn end(mut self) -> Place {
+    fn end(mut self) -> TestDir {
         drop(self.input);
         let said: Vec<String> = self.said.map(|line| line.expect("it is text")).collect();
         assert_eq!(self.running.end(), Some(0), "{said:#?}");

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use crate::common::{PATIENCE, Place, Running, conflux, container, signal, terminal};
+use crate::common::{PATIENCE, Running, TestDir, conflux, container, signal, terminal};
 
 /// Docker kills 10 s after it has told a program to end.
 const END_MAX: Duration = Duration::from_secs(8);
@@ -98,7 +98,7 @@ fn the_first_process_of_a_container_ends_when_told() {
 
 #[test]
 fn a_limit_of_file_sizes_is_as_a_full_disk() {
-    let place = Place::new("limited");
+    let place = TestDir::new("limited");
     let script = "export const initialState = ''\nexport const methods = { set: (_, text) => ({ type: 'SET', text }) }\n\
         export const reduce = (_, action) => action.text\n";
     let app = place.write("app.js", script);
@@ -124,7 +124,7 @@ fn a_node_whose_terminal_is_gone_ends_and_frees_its_port() {
 
 #[test]
 fn a_node_with_certificates_reads_them_again_until_its_terminal_is_gone() {
-    let tls = Place::new("ending-tls");
+    let tls = TestDir::new("ending-tls");
     conflux(&["tls", "init", &tls.path(""), "--names", "a"], "").ended_with(0);
     let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
     let (mut node, terminal) = on_a_terminal(&["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]);

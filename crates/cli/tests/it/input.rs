@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 
-use crate::common::{Node, Place, Ran, conflux, container, free, within};
+use crate::common::{Node, Ran, TestDir, conflux, container, free, within};
 
 const ALONE: [&str; 2] = ["--listen", "127.0.0.1:0"];
 
@@ -14,14 +14,14 @@ fn check(options: &[&[&str]]) -> Ran {
 }
 
 /// Certificates for these nodes.
-fn certificates(name: &str, nodes: &str) -> Place {
-    let tls = Place::new(name);
+fn certificates(name: &str, nodes: &str) -> TestDir {
+    let tls = TestDir::new(name);
     conflux(&["tls", "init", &tls.path(""), "--names", nodes], "").ended_with(0);
     tls
 }
 
 /// The same check with the certificate of the first of them.
-fn check_certificate(tls: &Place) -> Ran {
+fn check_certificate(tls: &TestDir) -> Ran {
     let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
     check(&[&ALONE, &["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]])
 }
@@ -69,7 +69,7 @@ fn a_check_refuses_what_a_start_refuses() {
     check(&[&ALONE, &["--heartbeat-interval", "1s"]]).refused_with(&["--heartbeat-interval is 1s"]);
     check(&[&ALONE, &["--deadline", "1h"]]).refused_with(&["--deadline is 1h"]);
 
-    let (app, place) = (container("words.js"), Place::new("input-data"));
+    let (app, place) = (container("words.js"), TestDir::new("input-data"));
     let told = ["--data ", "words.js/data cannot be created"];
     check(&[&ALONE, &["--data", &format!("{app}/data")]]).refused_with(&told);
     check(&[&ALONE, &["--data", &place.path("deep/er")]]).ended_with(0);
@@ -97,7 +97,7 @@ fn a_check_refuses_what_a_start_refuses() {
 
 #[test]
 fn a_check_takes_data_and_another_script_that_may_be_deployed() {
-    let place = Place::new("input-other");
+    let place = TestDir::new("input-other");
     let (app, data) = (place.path("app.js"), place.path("data"));
     let words = fs::read_to_string(container("words.js")).expect("it is there");
     for has_called in [false, true] {
@@ -128,7 +128,7 @@ fn a_check_takes_data_and_another_script_that_may_be_deployed() {
 
 #[test]
 fn files_are_read_whatever_saved_them() {
-    let (place, app) = (Place::new("input-saved"), container("words.js"));
+    let (place, app) = (TestDir::new("input-saved"), container("words.js"));
     let node = Node::start(&app, &["--token-file", &place.write("tokens", b"\xef\xbb\xbfadmin 0123456789abcdef\r\n")]);
     let utf16 = "\u{feff}admin 0123456789abcdef\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let tokens = place.write("tokens-utf16", utf16);

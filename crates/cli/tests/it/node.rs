@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{Place, Running, conflux, container, free, program, within};
+use crate::common::{Running, TestDir, conflux, container, free, program, within};
 use conflux_http::client::{Client, PerformOptions};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// Three processes on this machine.
 struct Cluster {
-    place: Place,
+    place: TestDir,
     /// How the nodes find each other, as flags.
     medium: Vec<String>,
     http: [String; 3],
@@ -25,11 +25,11 @@ struct Cluster {
 impl Cluster {
     fn new(name: &str) -> Cluster {
         let [a, b, c] = free();
-        Cluster::over(Place::new(name), &["--peers", &format!("a={a},b={b},c={c}")])
+        Cluster::over(TestDir::new(name), &["--peers", &format!("a={a},b={b},c={c}")])
     }
 
     /// In a directory, by whatever these flags say.
-    fn over(place: Place, medium: &[&str]) -> Cluster {
+    fn over(place: TestDir, medium: &[&str]) -> Cluster {
         let medium = medium.iter().map(|&flag| flag.to_owned()).collect();
         let mut cluster = Cluster { place, medium, http: free(), nodes: [None, None, None] };
         (0..3).for_each(|at| cluster.start(at));
@@ -138,7 +138,7 @@ fn server(command: &mut Command) -> Option<Running> {
 }
 
 /// Nodes and the server they talk by are killed, each while the others run and all at once.
-fn goes_on_whatever_is_killed(place: Place, url: &str, mut running: Running, start: impl Fn() -> Option<Running>) {
+fn goes_on_whatever_is_killed(place: TestDir, url: &str, mut running: Running, start: impl Fn() -> Option<Running>) {
     let key = key(&place);
     let mut cluster = Cluster::over(place, &["--channel", url, "--cluster-size", "3", "--cluster-key-file", &key]);
     append(&cluster.client(0), "first");
@@ -163,7 +163,7 @@ fn goes_on_whatever_is_killed(place: Place, url: &str, mut running: Running, sta
     assert!(cluster.logs().contains("signed with the cluster's key"), "{}", cluster.logs());
 }
 
-fn key(place: &Place) -> String {
+fn key(place: &TestDir) -> String {
     place.write("cluster.key", "the key of all our nodes\n")
 }
 
@@ -172,12 +172,12 @@ fn by_a_relay_the_cluster_goes_on_whatever_is_killed() {
     let [address] = free();
     let start = || server(&mut program(&["relay", "--listen", &address]));
     let relay = start().expect("the program was built for this test");
-    goes_on_whatever_is_killed(Place::new("node-relay"), &format!("ws://{address}/words"), relay, start);
+    goes_on_whatever_is_killed(TestDir::new("node-relay"), &format!("ws://{address}/words"), relay, start);
 }
 
 #[test]
 fn by_a_redis_server_the_cluster_goes_on_whatever_is_killed() {
-    let (place, [address]) = (Place::new("node-redis"), free());
+    let (place, [address]) = (TestDir::new("node-redis"), free());
     let port = address.rsplit_once(':').expect("it has a port").1;
     let directory = place.0.clone();
     let start = || {
@@ -226,7 +226,7 @@ fn the_commands_reach_any_node() {
 
 #[test]
 fn what_cannot_run_is_said_in_a_line_and_checked_beforehand() {
-    let (app, place) = (container("words.js"), Place::new("node-check"));
+    let (app, place) = (container("words.js"), TestDir::new("node-check"));
     let held = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
     let taken = held.local_addr().expect("it is bound").to_string();
     let alone = ["--id", "a", "--cluster-size", "1"];
@@ -268,7 +268,7 @@ fn what_cannot_run_is_said_in_a_line_and_checked_beforehand() {
 /// A node by a relay at this address, and where it serves HTTP.
 fn by_relay(name: &str, relay: &str) -> (Running, String) {
     let (app, key, url, [http]) =
-        (container("words.js"), key(&Place::new(name)), format!("ws://{relay}/words"), free());
+        (container("words.js"), key(&TestDir::new(name)), format!("ws://{relay}/words"), free());
     let options = ["--id", "a", "--cluster-size", "1", "--http", &http, "--channel", &url, "--cluster-key-file", &key];
     let node = server(&mut program(&[&["node", &app], &options[..]].concat()));
     (node.expect("the program was built for this test"), http)

@@ -1,10 +1,10 @@
 //! Tests that a closed or full standard output causes no panic and is reported correctly.
 
-use crate::common::{Place, closed, conflux, conflux_into, container, full};
+use crate::common::{TestDir, closed, conflux, conflux_into, container, full};
 
 #[test]
 fn a_closed_output_ends_it_quietly_and_a_full_one_is_told() {
-    let (place, app) = (Place::new("output"), container("words.js"));
+    let (place, app) = (TestDir::new("output"), container("words.js"));
     let node = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--check"];
     for (run, output) in [("closed", closed as fn() -> _), ("full", full)] {
         let (init, tls) = (place.path(&format!("{run}-app")), place.path(&format!("{run}-tls")));

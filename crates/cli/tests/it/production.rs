@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::common::{Node, Place, conflux, within};
+use crate::common::{Node, TestDir, conflux, within};
 
 fn app(name: &str, more: &str) -> String {
     format!(
@@ -27,7 +27,7 @@ fn has_notice(node: &Node, part: &str) {
 
 #[test]
 fn a_restart_does_not_deploy_files_that_were_refused_or_overtaken() {
-    let place = Place::new("settled");
+    let place = TestDir::new("settled");
     let (file, data) = (place.write("app.js", app("first", "")), place.path("data"));
     let start = || Node::start(&file, &["--data", &data]);
     let node = start();
@@ -53,7 +53,7 @@ fn a_restart_does_not_deploy_files_that_were_refused_or_overtaken() {
 
 #[test]
 fn the_first_start_after_a_restore_is_not_a_deploy() {
-    let place = Place::new("restored-files");
+    let place = TestDir::new("restored-files");
     let (file, data, backup) = (place.write("app.js", app("first", "")), place.path("data"), place.path("backup"));
     let node = Node::start(&file, &[]);
     runs(&node, "first");
@@ -72,7 +72,7 @@ fn the_first_start_after_a_restore_is_not_a_deploy() {
 
 #[test]
 fn a_dry_run_warns_of_code_that_does_not_fit() {
-    let place = Place::new("warnings");
+    let place = TestDir::new("warnings");
     let node = Node::start(&place.write("app.js", app("first", "")), &[]);
     runs(&node, "first");
     let cents = "export const migrate = ({ shop }) => ({ shop: { price: shop.price * 100 } })";
@@ -90,7 +90,7 @@ fn a_dry_run_warns_of_code_that_does_not_fit() {
 
 #[test]
 fn a_dry_run_blames_only_the_action_that_changed() {
-    let place = Place::new("blamed");
+    let place = TestDir::new("blamed");
     let code = |added: &str| {
         format!(
             "export const initialState = {{}}, methods = {{ act: (c, type) => ({{ type }}) }}
@@ -110,7 +110,7 @@ fn a_dry_run_blames_only_the_action_that_changed() {
 
 #[test]
 fn text_of_callers_is_escaped_and_a_failing_timer_fails_the_status() {
-    let place = Place::new("escaped");
+    let place = TestDir::new("escaped");
     let wake = "export const wake = ({ shop }) => shop.text && { at: -5, method: 'fail', args: [shop.text] }";
     let node = Node::start(&place.write("app.js", app("", wake)), &[]);
     let text = r#""x\nforged\u001b[2J\u009b""#;
@@ -127,7 +127,7 @@ fn text_of_callers_is_escaped_and_a_failing_timer_fails_the_status() {
 
 #[test]
 fn pages_exclude_secrets_and_data() {
-    let place = Place::new("www");
+    let place = TestDir::new("www");
     let token = "e4f8a1b3c5d7092e";
     let (tokens, data) = (place.write("tokens", format!("admin {token}")), place.path("data"));
     place.write("key.pem", "-----BEGIN PRIVATE KEY-----");

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 
-use crate::common::{PATIENCE, Place, Running, container, program};
+use crate::common::{PATIENCE, Running, TestDir, container, program};
 
 /// `conflux dev` on a terminal that the test types at.
 struct Terminal {
@@ -22,7 +22,7 @@ impl Terminal {
         let (keys, terminal) = crate::common::terminal();
         let clone = || Stdio::from(terminal.try_clone().expect("a file is cloned"));
         let mut dev = program(&[&["dev", &container("words.js")], flags].concat());
-        dev.env("TERM", "xterm").env("XDG_DATA_HOME", Place::new(name).0);
+        dev.env("TERM", "xterm").env("XDG_DATA_HOME", TestDir::new(name).0);
         let dev = Running::start(dev.stdin(clone()).stdout(clone()).stderr(clone()));
         let screen = Arc::new((Mutex::new(String::new()), Condvar::new()));
         let (mut source, shown) = (keys.try_clone().expect("a file is cloned"), screen.clone());

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::common::{Node, Place, Ran, conflux};
+use crate::common::{Node, Ran, TestDir, conflux};
 
 /// Words, of which some are wrong.
 const WORDS: &str = "
@@ -15,12 +15,12 @@ export const invariant = (state) => !state.words.includes('bad') || 'there is a 
 const TEST: &str = "tests/monday.replay.jsonl";
 
 /// A directory with a script in it, what a node that ran it held, and tests.
-struct Case(Place);
+struct Case(TestDir);
 
 impl Case {
     /// A node appends words; a snapshot is taken where one of them is empty.
     fn new(name: &str, words: &[&str]) -> Case {
-        let case = Case(Place::new(name));
+        let case = Case(TestDir::new(name));
         let node = Node::start(&case.script("app", WORDS), &[]);
         for word in words {
             match *word {

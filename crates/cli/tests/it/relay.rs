@@ -3,13 +3,13 @@
 use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
-use crate::common::{Place, Running, conflux, program};
+use crate::common::{Running, TestDir, conflux, program};
 use conflux::Channel;
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
 
 #[test]
 fn nodes_meet_in_a_room_whose_token_they_have() {
-    let tokens = Place::new("relay").write("rooms.txt", "words open-sesame-all-of-you\n");
+    let tokens = TestDir::new("relay").write("rooms.txt", "words open-sesame-all-of-you\n");
     let arguments = ["relay", "--listen", "ws://127.0.0.1:0/", "--token-file", &tokens];
     let mut relay = Running::start(&mut program(&arguments));
     let mut line = String::new();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::common::{Node, Place, Ran, conflux, free};
+use crate::common::{Node, Ran, TestDir, conflux, free};
 use serde_json::{Value, json};
 
 fn released(file: &str) -> String {
@@ -22,18 +22,18 @@ fn windows() -> String {
 }
 
 /// The data directories of the nodes a, b and c, copied to a new place.
-fn directories(name: &str) -> Place {
+fn directories(name: &str) -> TestDir {
     unpacked(name, &released("shop-cluster.tar.gz"))
 }
 
-fn unpacked(name: &str, archive: &str) -> Place {
-    let place = Place::new(name);
+fn unpacked(name: &str, archive: &str) -> TestDir {
+    let place = TestDir::new(name);
     let unpacked = Command::new("tar").args(["-xzf", archive, "-C", &place.path("")]).status();
     assert!(unpacked.expect("there is a tar").success());
-    Place(place.0.join("cluster"))
+    TestDir(place.0.join("cluster"))
 }
 
-fn recover(script: &str, place: &Place, id: &str, flags: &[&str]) -> Ran {
+fn recover(script: &str, place: &TestDir, id: &str, flags: &[&str]) -> Ran {
     conflux(&[&["recover", script, "--id", id, "--data", &place.path(id)], flags].concat(), "")
 }
 
@@ -80,7 +80,7 @@ fn each_directory_recovers_alone() {
 
 #[test]
 fn backup_restores() {
-    let place = Place::new("released-backup");
+    let place = TestDir::new("released-backup");
     let windows = place.write("shop.js", format!("\u{feff}{}", windows()));
     // The name of the file does not count either.
     let renamed = place.write("my shop.js", fs::read(released("shop.js")).expect("it is there"));
@@ -93,7 +93,7 @@ fn backup_restores() {
 
 #[test]
 fn incident_replays_to_its_digest() {
-    let windows = Place::new("released-incident").write("shop.js", windows());
+    let windows = TestDir::new("released-incident").write("shop.js", windows());
     for script in [released("shop.js"), windows] {
         let ran = conflux(&["replay", &released("shop.incident"), &script, "--state"], "");
         assert_eq!(ran.ended_with(0).answers(), [shop()]);
@@ -168,7 +168,7 @@ mod raffle {
 
     #[test]
     fn backup_restores() {
-        let (place, script) = (Place::new("released-raffle-backup"), released("-2.js"));
+        let (place, script) = (TestDir::new("released-raffle-backup"), released("-2.js"));
         let data = place.path("a");
         conflux(&["restore", &released(".backup"), &script, "--id", "a", "--data", &data], "").ended_with(0);
         assert_serves(&Node::start(&script, &["--data", &data]));

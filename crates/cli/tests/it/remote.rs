@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::ChildStdout;
 use std::time::{Duration, Instant};
 
-use crate::common::{Node, Place, Running, conflux, container, free, program};
+use crate::common::{Node, Running, TestDir, conflux, container, free, program};
 #[cfg(target_os = "linux")]
 use crate::common::{closed, conflux_into, full};
 use serde_json::{Value, json};
@@ -267,7 +267,7 @@ fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
 
 #[test]
 fn tokens_come_from_a_file() {
-    let place = Place::new("tokens");
+    let place = TestDir::new("tokens");
     let strong = place.write("tokens", "# ours\nread rrrrrrrrrrrrrrrrrrrr\nperform pppppppppppppppppppp\n");
     let weak = place.write("weak", "read rrrrrrrrrrrrrrrrrrrr");
     let node = with(&[], &["--token-file", &strong]);
@@ -301,7 +301,7 @@ fn members_are_shown_and_what_cannot_be_is_refused() {
 #[test]
 fn a_backup_is_whole_and_overwrites_nothing() {
     let node = with(&["foo"], &[]);
-    let place = Place::new("backups");
+    let place = TestDir::new("backups");
     let file = place.path("monday.backup");
     node.ask(&["backup", &file]).ended_with(0).says(&["everything up to 1"]);
     let bytes = std::fs::read(&file).expect("it is there");
@@ -328,7 +328,7 @@ fn a_snapshot_is_taken_and_an_incident_is_kept() {
     let node = with(&["one", "two"], &[]);
     assert_eq!(node.ask(&["snapshot"]).ended_with(0).answers()[0]["index"], 2);
     node.ask(&["perform", "append", "\"three\""]).ended_with(0);
-    let place = Place::new("incidents");
+    let place = TestDir::new("incidents");
     let file = place.path("monday.incident");
     node.ask(&["incident", "-o", &file]).ended_with(0).says(&[": a at index 3, a snapshot, "]);
     let bytes = std::fs::read(&file).expect("it is there");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::common::{
-    Node, Place, Ran, Running, WORDS, closed, conflux, conflux_into, container, full, program, words_after,
+    Node, Ran, Running, TestDir, WORDS, closed, conflux, conflux_into, container, full, program, words_after,
 };
 use ::conflux::json::{JsonNode, JsonOutcome, JsonPerform};
 use ::conflux::{Incident, Index, MemoryChannel};
@@ -31,7 +31,7 @@ fn picky() -> String {
     words_after("if (action.word === 'three') throw new Error('no three')")
 }
 
-fn keep(place: &Place, incident: &Incident) -> String {
+fn keep(place: &TestDir, incident: &Incident) -> String {
     place.write("kept.incident", incident.encode())
 }
 
@@ -82,7 +82,7 @@ fn numbered(words: &[&str]) -> Vec<(u64, String)> {
 
 #[test]
 fn a_running_node_s_incident_comes_to_the_same_state() {
-    let (place, app) = (Place::new("replay-node"), container("words.js"));
+    let (place, app) = (TestDir::new("replay-node"), container("words.js"));
     let node = Node::start(&app, &[]);
     let file = place.path("monday.incident");
     for word in ["\"one\"", "\"two\""] {
@@ -121,7 +121,7 @@ fn a_running_node_s_incident_comes_to_the_same_state() {
 
 #[test]
 fn other_code_is_told_and_shown_at_work() {
-    let place = Place::new("replay-changed");
+    let place = TestDir::new("replay-changed");
     let words = ["one", "two", "three", "four"];
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
     let loud = place.write("loud.js", WORDS.replace("action.word]", "action.word.toUpperCase()]"));
@@ -144,7 +144,7 @@ fn other_code_is_told_and_shown_at_work() {
 
 #[test]
 fn a_node_that_stopped_left_what_stops_a_replay() {
-    let place = Place::new("replay-stopped");
+    let place = TestDir::new("replay-stopped");
     let app = place.write("odd.js", ODD);
     // What the performer is told depends on how far its node comes; that the followers stop does not.
     let dev = ["dev", &app, "--no-check", "--data", &place.path("data")];
@@ -167,7 +167,7 @@ fn a_node_that_stopped_left_what_stops_a_replay() {
 
 #[test]
 fn every_place_inside_a_batch_can_be_asked_for() {
-    let place = Place::new("replay-batch");
+    let place = TestDir::new("replay-batch");
     let words = ["one", "two", "three", "four", "five"];
     let app = place.write("plain.js", WORDS);
     let incident = recorded(&app, &words, true);
@@ -189,7 +189,7 @@ fn every_place_inside_a_batch_can_be_asked_for() {
 
 #[test]
 fn the_action_that_breaks_the_invariant_is_named() {
-    let place = Place::new("replay-invariant");
+    let place = TestDir::new("replay-invariant");
     let few = words_after("if (action.word === 'clear') return []")
         + "export const invariant = (state) => state.length < 2 || `${state.length} are too many`";
     let app = place.write("few.js", &few);
@@ -212,7 +212,7 @@ fn the_action_that_breaks_the_invariant_is_named() {
 
 #[test]
 fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
-    let place = Place::new("replay-uncommitted");
+    let place = TestDir::new("replay-uncommitted");
     let app = place.write("plain.js", WORDS);
     let two = recorded(&app, &["one", "two"], false);
     let mut incident = recorded(&app, &["one", "two", "three"], false);
@@ -243,7 +243,7 @@ fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
 
 #[test]
 fn what_is_no_whole_incident_is_refused() {
-    let place = Place::new("replay-damaged");
+    let place = TestDir::new("replay-damaged");
     let app = place.write("plain.js", WORDS);
     let incident = recorded(&app, &["one", "two"], false);
     let bytes = incident.encode();
@@ -279,7 +279,7 @@ fn what_is_no_whole_incident_is_refused() {
 #[cfg(unix)]
 #[test]
 fn a_pipe_is_refused_and_not_waited_for() {
-    let place = Place::new("replay-pipe");
+    let place = TestDir::new("replay-pipe");
     let pipe = place.path("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().expect("every Unix has it").success());
     replay(&pipe, &place.write("plain.js", WORDS), &[]).refused_with(&["it is a pipe or a device"]);
@@ -288,7 +288,7 @@ fn a_pipe_is_refused_and_not_waited_for() {
 #[cfg(unix)]
 #[test]
 fn whoever_has_read_enough_ends_it_quietly() {
-    let place = Place::new("replay-unread");
+    let place = TestDir::new("replay-unread");
     let app = place.write("plain.js", WORDS);
     let file = keep(&place, &recorded(&app, &["one", "two"], false));
     for flags in [&[][..], &["--state"]] {
@@ -304,7 +304,7 @@ fn whoever_has_read_enough_ends_it_quietly() {
 #[cfg(unix)]
 #[test]
 fn an_interrupt_ends_it_cleanly() {
-    let place = Place::new("replay-interrupted");
+    let place = TestDir::new("replay-interrupted");
     // Many batches, so that it is between two of them in good time.
     let words: Vec<String> = (0..400).map(|n| n.to_string()).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();

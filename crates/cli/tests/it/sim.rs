@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 
-use crate::common::{Place, Ran, Running, conflux, conflux_into, container, full, program};
+use crate::common::{Ran, Running, TestDir, conflux, conflux_into, container, full, program};
 
 const SHORT: [&str; 8] =
     ["--seeds", "2", "--seconds", "5", "--nodes", "3", "--faults", "kill,partition,loss,duplication,delay"];
@@ -70,7 +70,7 @@ export const reduce = (state, { d }) => ({ n: state.n + d })
 
 #[test]
 fn what_is_wrong_with_a_container_is_told() {
-    let place = Place::new("sim-wrong");
+    let place = TestDir::new("sim-wrong");
     let hidden = format!("let calls = 0\n{}", COUNTER.replace("n: state.n + d", "n: ++calls"));
     let with = |more: &str| format!("{COUNTER}{more}");
     for (script, options, parts) in [
@@ -108,7 +108,7 @@ fn what_is_wrong_with_a_container_is_told() {
 #[test]
 fn a_call_without_an_end_ends_the_run() {
     let script = COUNTER.replace("() => ({ d: 1 })", "() => { for (;;) {} }");
-    let app = Place::new("sim-endless").write("app.js", script);
+    let app = TestDir::new("sim-endless").write("app.js", script);
     let run = || sim(&app, &["--seed", "3", "--seconds", "1", "--nodes", "1"]).ended_with(1);
     let told = "the container's calls terminate: up: up ran longer than 500ms and was stopped at ";
     assert_eq!(run().prints(&[told, "app.js:3"]).stdout, run().stdout, "it is stopped by its steps");
@@ -117,7 +117,7 @@ fn a_call_without_an_end_ends_the_run() {
 #[test]
 fn what_was_called_is_told_and_only_what_broke_first() {
     let script = format!("{COUNTER}export const invariant = ({{ n }}) => n >= 0 || `n is ${{n}}`");
-    let app = Place::new("sim-told").write("app.js", script);
+    let app = TestDir::new("sim-told").write("app.js", script);
     let parts = ["perform ", ": down ", "whose action is {\"d\":-1}\n  before: {\"n\":0}\n  after:  {\"n\":-1}"];
     let ran = sim(&app, &["--seeds", "3", "--seconds", "5"]).ended_with(1).prints(&parts);
     assert_eq!(ran.stdout.matches("BROKEN").count(), 1, "{}", ran.stdout);
@@ -125,7 +125,7 @@ fn what_was_called_is_told_and_only_what_broke_first() {
 
 #[test]
 fn calls_that_fail_are_told_and_are_no_success_where_nothing_else_is() {
-    let place = Place::new("sim-failing");
+    let place = TestDir::new("sim-failing");
     let throws = COUNTER.replace("() => ({ d: 1 })", "({ state }) => state.no.way");
     let app = place.write("app.js", &throws);
     let ran = sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0);
@@ -142,7 +142,7 @@ fn calls_that_fail_are_told_and_are_no_success_where_nothing_else_is() {
 
 #[test]
 fn a_trace_replaces_nothing_before_it_is_there() {
-    let place = Place::new("sim-trace");
+    let place = TestDir::new("sim-trace");
     let (app, trace) = (place.write("app.js", COUNTER), place.write("trace.json", "mine"));
     let (lines, helper) = (place.write("lines.txt", "up\n"), place.write("helper.js", "mine"));
     let short = |options: &[&str]| sim(&app, &[&["--seconds", "1", "--nodes", "3"], options].concat());
@@ -162,7 +162,7 @@ fn a_trace_replaces_nothing_before_it_is_there() {
 
 #[test]
 fn what_is_no_call_is_told() {
-    let place = Place::new("sim-calls");
+    let place = TestDir::new("sim-calls");
     let app = place.write("app.js", COUNTER);
     for (line, told) in [(":kill a", "this is a `dev` command"), ("@z up", "leave out @z"), ("sideways", "sideways")] {
         let lines = place.write("lines.txt", format!("up\n{line}\n"));
@@ -176,7 +176,7 @@ fn what_is_no_call_is_told() {
 #[test]
 fn simulated_nodes_say_nothing_here() {
     let script = COUNTER.replace("() => ({ d: 1 })", "() => { console.log('hello'); return { d: 1 } }");
-    let app = Place::new("sim-silent").write("app.js", script);
+    let app = TestDir::new("sim-silent").write("app.js", script);
     let ran = sim(&app, &["--seeds", "6", "--seconds", "10", "--faults", "disk-full,disk-error"]);
     // Where that takes long, it is told how far it is.
     assert!(ran.stderr.lines().all(|line| line.ends_with(" of 6 seeds hold")), "{}", ran.stderr);
@@ -194,7 +194,7 @@ fn an_output_that_cannot_be_written_is_no_broken_promise() {
 #[cfg(unix)]
 #[test]
 fn whoever_interrupts_it_is_told_how_far_it_was() {
-    let place = Place::new("sim-interrupted");
+    let place = TestDir::new("sim-interrupted");
     let app = place.write("app.js", COUNTER);
     let begun = |options: &[&str]| Running::start(program(&[&["sim", &app], options].concat()).stdin(Stdio::null()));
     let ended = |mut sim: Running, signal: &str, status: i32| {

@@ -2,20 +2,20 @@
 
 use std::fs;
 
-use crate::common::{Place, Ran, conflux};
+use crate::common::{Ran, TestDir, conflux};
 use conflux::channel::tcp::TlsFiles;
 
-fn init(tls: &Place, names: &str) -> Ran {
+fn init(tls: &TestDir, names: &str) -> Ran {
     conflux(&["tls", "init", &tls.path(""), "--names", names], "")
 }
 
-fn files(tls: &Place, stem: &str) -> TlsFiles {
+fn files(tls: &TestDir, stem: &str) -> TlsFiles {
     TlsFiles::new(tls.path(&format!("{stem}.pem")), tls.path(&format!("{stem}-key.pem")), tls.path("ca.pem"))
 }
 
 #[test]
 fn every_node_gets_what_it_needs_and_a_command() {
-    let tls = Place::new("tls-init");
+    let tls = TestDir::new("tls-init");
     let ran = init(&tls, "a,b,Node C").ended_with(0);
     assert_eq!(
         tls.names(""),
@@ -40,7 +40,7 @@ fn every_node_gets_what_it_needs_and_a_command() {
 #[test]
 fn keys_are_for_their_owner_only() {
     use std::os::unix::fs::PermissionsExt;
-    let tls = Place::new("tls-modes");
+    let tls = TestDir::new("tls-modes");
     init(&tls, "a").ended_with(0);
     for name in tls.names("").iter().filter(|name| name.ends_with("-key.pem")) {
         let mode = fs::metadata(tls.path(name)).expect("it is there").permissions().mode();
@@ -50,7 +50,7 @@ fn keys_are_for_their_owner_only() {
 
 #[test]
 fn an_authority_that_is_there_signs_for_one_more_and_nothing_is_overwritten() {
-    let tls = Place::new("tls-more");
+    let tls = TestDir::new("tls-more");
     init(&tls, "a,b").ended_with(0);
     let (ca, key) = (tls.read("ca.pem"), tls.read("a-key.pem"));
     init(&tls, "a,c").refused_with(&["a.pem, ", "a-key.pem: already exists and is never overwritten"]);
@@ -62,7 +62,7 @@ fn an_authority_that_is_there_signs_for_one_more_and_nothing_is_overwritten() {
 
 #[test]
 fn what_cannot_be_is_refused_and_leaves_nothing() {
-    let tls = Place::new("tls-refused");
+    let tls = TestDir::new("tls-refused");
     init(&tls, "a,a").refused_with(&["a.pem would be written twice"]);
     init(&tls, "ca").refused_with(&["ca.pem would be written twice"]);
     init(&tls, "a,a-key").refused_with(&["a-key.pem would be written twice"]);
@@ -78,7 +78,7 @@ fn what_cannot_be_is_refused_and_leaves_nothing() {
     init(&tls, "a").refused_with(&["ca-key.pem: there is no -----BEGIN PRIVATE KEY----- in it"]);
 
     // The key of another authority.
-    let (one, other) = (Place::new("tls-one"), Place::new("tls-other"));
+    let (one, other) = (TestDir::new("tls-one"), TestDir::new("tls-other"));
     init(&one, "a").ended_with(0);
     init(&other, "a").ended_with(0);
     fs::copy(one.path("ca-key.pem"), other.path("ca-key.pem")).expect("both are there");

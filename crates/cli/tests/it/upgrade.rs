@@ -1,6 +1,6 @@
 //! Tests of `conflux upgrade` and of scripts stored in a cluster's history.
 
-use crate::common::{Node, Place, conflux, within};
+use crate::common::{Node, TestDir, conflux, within};
 use serde_json::json;
 
 const BEFORE: &str = "
@@ -21,7 +21,7 @@ export const invariant = (state) => state.count === state.words.length
 
 #[test]
 fn a_cluster_goes_on_with_another_script() {
-    let place = Place::new("upgraded");
+    let place = TestDir::new("upgraded");
     let (before, after) = (place.write("before.js", BEFORE), place.write("after.js", AFTER));
     let node = Node::start(&before, &[]);
     for word in ["\"foo\"", "\"bar\""] {
@@ -68,7 +68,7 @@ fn a_cluster_goes_on_with_another_script() {
 /// It ran before there were upgrades.
 #[test]
 fn a_script_that_is_too_large_for_upgrades_runs() {
-    let place = Place::new("large");
+    let place = TestDir::new("large");
     let app = place.write("app.js", format!("{BEFORE}\n// {}", "x".repeat(4 << 20)));
     let node = Node::start(&app, &[]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
@@ -77,7 +77,7 @@ fn a_script_that_is_too_large_for_upgrades_runs() {
 
 #[test]
 fn data_bring_their_script_along() {
-    let place = Place::new("carried");
+    let place = TestDir::new("carried");
     let (app, data, file) = (place.write("app.js", BEFORE), place.path("data"), place.path("kept.backup"));
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
@@ -120,7 +120,7 @@ fn data_bring_their_script_along() {
 
 #[test]
 fn the_second_of_two_operators_is_refused() {
-    let place = Place::new("operators");
+    let place = TestDir::new("operators");
     let [first, second, third] = [1, 2, 3].map(|n| place.write(&format!("v{n}.js"), format!("{BEFORE}\n// {n}")));
     let node = Node::start(&first, &[]);
     node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
@@ -136,7 +136,7 @@ fn the_second_of_two_operators_is_refused() {
 /// On the present state, the last action has no effect by either script.
 #[test]
 fn actions_are_tried_on_the_state_before_them() {
-    let place = Place::new("tried");
+    let place = TestDir::new("tried");
     let script = |name: &str| {
         let text = "export const initialState = false, methods = { on: () => ({ type: 'NAME' }) }
                     export const reduce = (state, action) => action.type === 'NAME' || state";
@@ -149,7 +149,7 @@ fn actions_are_tried_on_the_state_before_them() {
 
 #[test]
 fn a_dry_run_stops_an_endless_reducer() {
-    let place = Place::new("endless-reducer");
+    let place = TestDir::new("endless-reducer");
     let node = Node::start(&place.write("app.js", BEFORE), &[]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
     for endless in ["for (;;) {}", "for (const word of state.words) state.words.push(word.repeat(2))"] {
@@ -161,7 +161,7 @@ fn a_dry_run_stops_an_endless_reducer() {
 /// `migrate` needs a word, and the state before the first action has none.
 #[test]
 fn a_dry_run_names_actions_that_it_cannot_try() {
-    let place = Place::new("untried");
+    let place = TestDir::new("untried");
     let node = Node::start(&place.write("app.js", BEFORE), &[]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
     let migrate = "export const migrate = (state) => ({ ...state, first: state.words[0].length })";
@@ -171,7 +171,7 @@ fn a_dry_run_names_actions_that_it_cannot_try() {
 
 #[test]
 fn a_deploy_with_an_endless_migrate_is_refused() {
-    let place = Place::new("endless");
+    let place = TestDir::new("endless");
     let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
@@ -188,7 +188,7 @@ fn a_deploy_with_an_endless_migrate_is_refused() {
 
 #[test]
 fn a_frequent_action_hides_no_renamed_one_in_a_large_state() {
-    let place = Place::new("rare");
+    let place = TestDir::new("rare");
     let script = |name: &str| {
         let text = "export const initialState = { text: 'x'.repeat(8e6), n: 0 }
                     export const methods = { often: () => ({ type: 'OFTEN' }), rare: () => ({ type: 'NAME' }) }
@@ -204,7 +204,7 @@ fn a_frequent_action_hides_no_renamed_one_in_a_large_state() {
 
 #[test]
 fn a_failing_wake_is_found_before_it_runs() {
-    let place = Place::new("wake");
+    let place = TestDir::new("wake");
     let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
@@ -225,7 +225,7 @@ fn a_failing_wake_is_found_before_it_runs() {
 
 #[test]
 fn a_reducer_that_throws_is_found_before_it_runs() {
-    let place = Place::new("throws");
+    let place = TestDir::new("throws");
     let node = Node::start(&place.write("app.js", BEFORE), &[]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
     let mistyped = place.write("new.js", BEFORE.replace("words.push", "wrods.push"));

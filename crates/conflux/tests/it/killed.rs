@@ -75,13 +75,13 @@ fn killed_at_any_moment() {
 
 /// What the process said is durable.
 #[derive(Default)]
-struct Told {
+struct Durable {
     next: u64,
     votes: u64,
     snapshots: u64,
 }
 
-fn run_and_kill(path: &Path, after: Duration) -> Told {
+fn run_and_kill(path: &Path, after: Duration) -> Durable {
     let mut child = Command::new(std::env::current_exe().expect("the test is a program"))
         .args(["--exact", "killed::killed_at_any_moment", "--nocapture"])
         .env(DIRECTORY, path)
@@ -91,7 +91,7 @@ fn run_and_kill(path: &Path, after: Duration) -> Told {
     let stdout = child.stdout.take().expect("it is piped");
     let (begun, begins) = mpsc::channel();
     let reader = std::thread::spawn(move || {
-        let mut told = Told::default();
+        let mut told = Durable::default();
         for line in BufReader::new(stdout).lines() {
             let line = line.expect("it is text");
             let mut words = line.split(' ');

@@ -12,7 +12,7 @@ use conflux::{JsonChange, JsonEvent};
 use super::*;
 
 /// A received request.
-struct Asked {
+struct ReceivedRequest {
     /// The method and path, such as `POST /perform`.
     what: String,
     body: Value,
@@ -22,12 +22,12 @@ struct Asked {
 
 struct Server {
     url: String,
-    asked: Receiver<Asked>,
+    asked: Receiver<ReceivedRequest>,
 }
 
 impl Server {
     /// Starts a server that responds with `answer`, or closes the connection if it returns `None`.
-    fn start(answer: impl Fn(&Asked) -> Option<String> + Send + 'static) -> Server {
+    fn start(answer: impl Fn(&ReceivedRequest) -> Option<String> + Send + 'static) -> Server {
         let (listener, url) = listen();
         let (tell, asked) = mpsc::channel();
         thread::spawn(move || {
@@ -35,7 +35,7 @@ impl Server {
             while let Ok((mut stream, _)) = listener.accept() {
                 let Ok((what, body)) = read(&stream) else { continue };
                 let count = counts.entry(what.clone()).or_default();
-                let asked = Asked { what, body, nth: *count };
+                let asked = ReceivedRequest { what, body, nth: *count };
                 *count += 1;
                 let answer = answer(&asked).unwrap_or_default();
                 // Record the request before the client sees the response.
@@ -78,11 +78,11 @@ fn read(stream: &TcpStream) -> io::Result<(String, Value)> {
 }
 
 /// A node that responds to `GET /time` with `time` and to everything else with `answer`.
-fn node_at(time: String, answer: impl Fn(&Asked) -> Option<String> + Send + 'static) -> Server {
+fn node_at(time: String, answer: impl Fn(&ReceivedRequest) -> Option<String> + Send + 'static) -> Server {
     Server::start(move |asked| if asked.what == "GET /time" { Some(time.clone()) } else { answer(asked) })
 }
 
-fn node(answer: impl Fn(&Asked) -> Option<String> + Send + 'static) -> Server {
+fn node(answer: impl Fn(&ReceivedRequest) -> Option<String> + Send + 'static) -> Server {
     node_at(time(), answer)
 }
 

@@ -204,16 +204,16 @@ pub(crate) fn container(name: &str) -> String {
 }
 
 /// A new, empty directory, and files that are written there.
-pub(crate) struct Place(pub(crate) PathBuf);
+pub(crate) struct TestDir(pub(crate) PathBuf);
 
-impl Place {
-    pub(crate) fn new(name: &str) -> Place {
+impl TestDir {
+    pub(crate) fn new(name: &str) -> TestDir {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         if path.exists() {
             fs::remove_dir_all(&path).expect("it was made by an earlier run");
         }
         fs::create_dir_all(&path).expect("cargo's directory is writable");
-        Place(path)
+        TestDir(path)
     }
 
     /// The path of a file in it.

@@ -24,7 +24,7 @@ pub(crate) enum Method {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Told {
+pub(crate) struct SeenContext {
     pub(crate) index: u64,
     pub(crate) time_ms: u64,
     pub(crate) elapsed: Duration,
@@ -32,17 +32,17 @@ pub(crate) struct Told {
     pub(crate) draw: u64,
 }
 
-impl Told {
-    fn by(context: &Context<'_>) -> Told {
+impl SeenContext {
+    fn of(context: &Context<'_>) -> SeenContext {
         let (index, time_ms, elapsed) = (context.index().0, context.time_ms(), context.elapsed());
-        Told { index, time_ms, elapsed, draw: context.random().next_u64() }
+        SeenContext { index, time_ms, elapsed, draw: context.random().next_u64() }
     }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Action {
     pub(crate) method: Method,
-    told: Told,
+    told: SeenContext,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub(crate) struct State {
     pub(crate) words: Vec<String>,
     taken: BTreeSet<String>,
     /// What the method and the reducer of each action were told.
-    pub(crate) told: Vec<(Told, Told)>,
+    pub(crate) told: Vec<(SeenContext, SeenContext)>,
 }
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Container for Board {
         match &method {
             Method::Claim(thing) if state.taken.contains(thing) => Err("it is taken".into()),
             Method::Free(thing) if !state.taken.contains(thing) => Err("it is free".into()),
-            _ => Ok(Some(Action { method, told: Told::by(context) })),
+            _ => Ok(Some(Action { method, told: SeenContext::of(context) })),
         }
     }
 
@@ -95,7 +95,7 @@ impl Container for Board {
                 format!("toil {ms}")
             }
         });
-        state.told.push((action.told, Told::by(context)));
+        state.told.push((action.told, SeenContext::of(context)));
     }
 }
 
