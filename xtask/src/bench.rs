@@ -8,10 +8,13 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Measures conflux, in one go on this machine: beside openraft alone, etcd and hiqlite (bench/RESULTS.md and its plot), beside
-PostgreSQL and SQLite by transfers of money (bench/TRANSFER.md and its plot), the npm package beside conflux 1.1.8 (bench/NPM.md, only if
-it is named), and by itself (bench/ALONE.md): histories, states,
-clusters, actions, reads, subscribers, failover, catching up, scripts, memory.
+Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `npm`.
+
+Commands:
+  compare   against plain openraft, etcd and hiqlite; writes bench/RESULTS.md and its plot
+  transfer  money transfers, against PostgreSQL and SQLite; writes bench/TRANSFER.md and its plot
+  npm       the npm package against conflux 1.1.8; writes bench/NPM.md
+  alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes bench/ALONE.md
 
 Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
@@ -20,17 +23,17 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
 
 Options:
-  --seconds S            how long each row is measured, each time (default: 2 beside others, 1 alone)
-  --rounds N             how often each row is measured: ratios are medians over rounds (default: 5)
-  --callers N,...        how many callers ask at once, a row for each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
-  --accounts N           how many accounts money is transferred between (default: 100000)
-  --kills N              how often a leader is killed (default: 100)
-  --state-max BYTES      the largest state, of which memory must hold five (default: 1000000000)
+  --seconds S            the duration of each measurement (default: 2; alone: 1)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5)
+  --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
+  --accounts N           the number of accounts (default: 100000)
+  --kills N              the number of leader kills (default: 100)
+  --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
   --history-max ACTIONS  the longest history (default: 10000000)
 
-A peer that is missing is installed as a package of Debian's, by root; else it is left out, with a line that says how to get it.
-The server in Node for SQLite gets its package by npm. Nothing else should run meanwhile. The defaults take about an hour, and what
-peers are made of is built in ten minutes.
+When run as root, this installs missing peers from Debian's packages. Otherwise it skips them and prints how to install them.
+npm installs the dependency of the SQLite server. Keep the machine otherwise idle. The defaults take about an hour, and building
+the peers takes ten minutes.
 
 Examples:
   cargo xtask bench
@@ -82,7 +85,8 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     let (parts, words) = match words {
         [part, rest @ ..] if !part.starts_with('-') => {
             let found = PARTS.iter().find(|known| known.name == *part);
-            let found = found.ok_or_else(|| format!("bench: there is no {part:?} (see `cargo xtask bench --help`)"))?;
+            let found =
+                found.ok_or_else(|| format!("bench: unknown benchmark {part:?} (see `cargo xtask bench --help`)"))?;
             (std::slice::from_ref(found), rest)
         }
         words => (&PARTS[..], words),
@@ -90,7 +94,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     // Report unknown options before the long build.
     let knows = |option: &str| parts.iter().any(|part| part.options.contains(&option));
     if let Some(wrong) = words.iter().step_by(2).find(|word| !knows(word)) {
-        return Err(format!("bench: there is no option {wrong:?} (see `cargo xtask bench --help`)"));
+        return Err(format!("bench: unknown option {wrong:?} (see `cargo xtask bench --help`)"));
     }
     let mut with_etcd = parts.iter().any(|part| part.name == "compare");
     for (name, shows) in parts.iter().flat_map(|part| part.packages) {
@@ -125,7 +129,12 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
 
 /// Benchmarks the npm package against conflux 1.
 fn npm(root: &Path, words: &[&str]) -> Result<(), Failure> {
-    package(root, "redis-server", on_path("redis-server"), "for one of the rows: `sudo apt-get install redis-server`")?;
+    package(
+        root,
+        "redis-server",
+        on_path("redis-server"),
+        "the Redis benchmark needs it: `sudo apt-get install redis-server`",
+    )?;
     npm::pack(root)?;
     run(root, "npm install --no-package-lock --prefix bench/npm", &[])?;
     let line = format!("node bench/npm/compare.js --package {} {}", npm::file(), words.join(" "));

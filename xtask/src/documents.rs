@@ -47,16 +47,16 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let tested = read(&root.join(TESTED))?;
     for (page, text) in &pages.0 {
         if (text.contains("```rust") || text.contains("```no_run")) && !tested.contains(page) {
-            return Err(format!("{page} has examples in Rust that nothing compiles: name the page in {TESTED}"));
+            return Err(format!("{page} has Rust examples that are not compiled: add the page to {TESTED}"));
         }
     }
-    println!("     {} links in {} pages lead somewhere", pages.follow(root)?, pages.0.len());
-    println!("     {} tests that pages name are there", pages.find_tests(root)?);
+    println!("     {} links in {} pages are valid", pages.follow(root)?, pages.0.len());
+    println!("     {} tests named in pages exist", pages.find_tests(root)?);
     for (page, file) in SHOWN {
         if !pages.0[page].contains(read(&root.join(file))?.trim_end()) {
-            return Err(format!("{page} does not show {file} as it is"));
+            return Err(format!("the copy of {file} in {page} is out of date"));
         }
-        println!("     {page} shows {file} as it is");
+        println!("     the copy of {file} in {page} is up to date");
     }
     let text = &pages.0["README.md"];
     // Strip what a shell would handle: the prompt, a comment and input redirection.
@@ -74,7 +74,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         let ran = feed(root, &built(root, "conflux"), &arguments, &input, PATIENCE)?;
         if ran.status != Some(0) {
             return Err(format!(
-                "a command of README.md ended with {:?}: {line}\n{}{}",
+                "a command in README.md exited with {:?}: {line}\n{}{}",
                 ran.status, ran.stdout, ran.stderr
             ));
         }
@@ -110,7 +110,7 @@ impl Pages {
                 let (file, heading) = link.split_once('#').unwrap_or((link, ""));
                 let path = if file.is_empty() { PathBuf::from(page) } else { plain(&folder.join(file)) };
                 if !root.join(&path).exists() {
-                    return Err(format!("{page} has a link to {link}: there is no {}", path.display()));
+                    return Err(format!("{page} has a link to {link}: {} does not exist", path.display()));
                 }
                 let linked = self.0.get(&*path.to_string_lossy());
                 if !heading.is_empty() && linked.is_some_and(|text| !headings(text).any(|there| there == heading)) {
@@ -129,7 +129,7 @@ impl Pages {
             for (file, test) in tests_named(text) {
                 let code = read(&root.join("crates").join(file)).map_err(|error| format!("{page}: {error}"))?;
                 if !code.contains(test) {
-                    return Err(format!("{page} names the test {test}: crates/{file} has none of that name"));
+                    return Err(format!("{page} names the test {test}: crates/{file} has no such test"));
                 }
                 found += 1;
             }

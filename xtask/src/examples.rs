@@ -65,7 +65,7 @@ fn one(
     println!("     {name}");
     let ran = work()?;
     if ran.status != Some(0) {
-        return Err(format!("example {name} ended with {:?}\n{}{}", ran.status, ran.stdout, ran.stderr));
+        return Err(format!("example {name} exited with {:?}\n{}{}", ran.status, ran.stdout, ran.stderr));
     }
     let file = directory.join(format!("{name}.expected"));
     if compare == Compare::Write {
@@ -78,12 +78,12 @@ fn one(
     let differs = ran.stdout.lines().zip(expected.lines()).position(|(came, wanted)| came != wanted);
     let line = differs.unwrap_or_else(|| ran.stdout.lines().count().min(expected.lines().count()));
     Err(format!(
-        "example {name} printed something else than {} says, at line {}\n  expected: {}\n  came:     {}\n\
-         if that is right, `cargo xtask bless` writes it down\n{}",
+        "the output of example {name} differs from {} at line {}\n  expected: {}\n  got:      {}\n\
+         if the change is intended, run `cargo xtask bless`\n{}",
         file.display(),
         line + 1,
-        expected.lines().nth(line).unwrap_or("(the end)"),
-        ran.stdout.lines().nth(line).unwrap_or("(the end)"),
+        expected.lines().nth(line).unwrap_or("(end of output)"),
+        ran.stdout.lines().nth(line).unwrap_or("(end of output)"),
         ran.stderr,
     ))
 }

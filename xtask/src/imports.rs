@@ -44,7 +44,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             files += modules.0.len();
             let (imports, name) =
                 (modules.imports(), source.strip_prefix(root).unwrap_or(&source).display().to_string());
-            found.extend(circles(&imports).into_iter().map(|arrows| format!("a circle in {name}:\n{arrows}")));
+            found.extend(circles(&imports).into_iter().map(|arrows| format!("an import cycle in {name}:\n{arrows}")));
             for (folder, stack) in STACKS {
                 let Some(inside) = folder.strip_prefix(&name) else { continue };
                 let arrows = upward(&within(&imports, inside), stack);
@@ -54,7 +54,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     }
     if !found.is_empty() {
         return Err(format!(
-            "{}\nhand the lower file what it needs as an argument, or move what both need below them",
+            "{}\npass the dependency to the lower file as an argument, or move the shared code below both files",
             found.join("\n")
         ));
     }
@@ -122,11 +122,7 @@ impl Modules {
             place.push(child.clone());
             let files = [format!("{}.rs", place.join("/")), format!("{}/mod.rs", place.join("/"))];
             let file = files.into_iter().find(|file| source.join(file).is_file());
-            self.add(
-                source,
-                file.ok_or_else(|| format!("no file is there for the module {}", place.join("::")))?,
-                place,
-            )?;
+            self.add(source, file.ok_or_else(|| format!("no file found for the module {}", place.join("::")))?, place)?;
         }
         self.0.insert(place, module);
         Ok(())
@@ -362,8 +358,7 @@ fn circles(imports: &Imports) -> Vec<String> {
     let mut circles: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for import in imports.iter().filter(|((from, to), _)| is_mutual(from, to)) {
         let from = &*import.0.0;
-        let first =
-            reaches[from].iter().find(|other| is_mutual(from, other)).expect("the file itself is in its circle");
+        let first = reaches[from].iter().find(|other| is_mutual(from, other)).expect("a file is part of its own cycle");
         circles.entry(first).or_default().push(arrow(import));
     }
     circles.into_values().map(|arrows| arrows.join("\n")).collect()

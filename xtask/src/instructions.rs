@@ -30,7 +30,7 @@ const PERCENT_MAX: u64 = 8;
 
 /// Counts instructions and fails if a count exceeds its baseline. With `bless`, saves the counts as the new baseline.
 pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
-    package(root, "valgrind", on_path("valgrind"), "to count instructions: `sudo apt-get install valgrind`")?;
+    package(root, "valgrind", on_path("valgrind"), "counting instructions needs it: `sudo apt-get install valgrind`")?;
     let program = build(root)?;
     let mut counted = BTreeMap::new();
     for path in PATHS {
@@ -49,17 +49,19 @@ pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
     let mut above = Vec::new();
     for (path, count) in &counted {
         let known =
-            known.get(path).ok_or_else(|| format!("{KNOWN} says nothing of {path:?}; write it anew (--bless)"))?;
+            known.get(path).ok_or_else(|| format!("{KNOWN} has no entry for {path:?}; regenerate it with --bless"))?;
         println!("     {count:>12}  {path} (known: {known})");
         if *count > known + known * PERCENT_MAX / 100 {
-            above.push(format!("{path}: {count} instructions, and it was {known}"));
+            above.push(format!("{path}: {count} instructions, baseline {known}"));
         }
     }
     if above.is_empty() {
         return Ok(());
     }
     let above = above.join("\n");
-    Err(format!("{above}\nIf that is worth it, say why and run `cargo xtask instructions --bless`."))
+    Err(format!(
+        "{above}\nIf the increase is justified, explain it in the commit and run `cargo xtask instructions --bless`."
+    ))
 }
 
 fn known(text: &str) -> Result<BTreeMap<String, u64>, Failure> {
@@ -67,7 +69,9 @@ fn known(text: &str) -> Result<BTreeMap<String, u64>, Failure> {
         let (count, path) = line.trim().split_once("  ")?;
         Some((path.to_owned(), count.parse().ok()?))
     };
-    text.lines().map(|text| line(text).ok_or_else(|| format!("{KNOWN}: {text:?} is no count and name"))).collect()
+    text.lines()
+        .map(|text| line(text).ok_or_else(|| format!("{KNOWN}: expected a count and a name, got {text:?}")))
+        .collect()
 }
 
 /// Builds the benchmark and returns its path, as reported by Cargo.
@@ -91,11 +95,11 @@ fn count(root: &Path, program: &Path, path: &str) -> Result<u64, Failure> {
         .args(["--count", path])
         .current_dir(root)
         .output()
-        .map_err(|error| format!("valgrind cannot be run: {error}"))?;
+        .map_err(|error| format!("cannot run valgrind: {error}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     let collected = said.lines().find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok());
     match collected {
         Some(count) if count > 0 => Ok(count),
-        _ => Err(format!("nothing was counted of {path:?}:\n{said}")),
+        _ => Err(format!("no instructions were counted for {path:?}:\n{said}")),
     }
 }

@@ -34,33 +34,33 @@ Usage: cargo xtask COMMAND
 
 Commands:
   test [--quick] [--keep-going]
-          the tests of every promise, the examples and the documents; needs only Rust
+          test every promise, the examples and the documents; needs only Rust
           --quick         only format, lints, imports and unit tests
           --keep-going    do not stop at the first step that fails
   check [--keep-going]
           lints, and the tests that need browsers, servers or packages; CI runs `test`, then `check`
   chaos [--minutes N] [--seed N] [--nodes N] [--channel tcp|redis|relay] [--faults KIND,...]
-          kill, stop, part, wipe, add and remove real nodes while clients call, and check every answer:
-          `cargo xtask chaos --help` says more
+          kill, pause, partition, wipe, add and remove real nodes under load, and check every response;
+          see `cargo xtask chaos --help`
   soak [--minutes N] [--from SEED]
           everything that is too slow for CI: many seeds, earlier releases, feature sets, long chaos
   bench [compare|transfer|alone]
-          conflux beside its peers and the limits of the machine, beside databases, and by itself: `cargo xtask bench --help` says more
+          benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]
-          count the instructions of the core's hot paths, against those that are known
-          --bless         what is counted is what is known from now on
+          count the instructions of the core's hot paths, and compare them with the baseline
+          --bless         save the counts as the new baseline
   documents
-          follow the links of all pages, and run the README's commands; a step of `test`
+          check the links of all pages, and run the README's commands; a step of `test`
   npm [--check]
-          build the package for Node on this machine: a .tgz, which `npm install` takes
-          --check         test what `cargo build --workspace` made of it; a step of `check`
+          build the npm package for this platform, as a .tgz for `npm install`
+          --check         test the package with the output of `cargo build --workspace`; a step of `check`
           --parts [PLATFORM,...]
-                          for a registry: a package for this platform, and one that asks for it and for those of the other PLATFORMs,
-                          such as darwin-arm64
-  imports whether files import downward only; a step of `test`
+                          for a registry: a package for this platform, and a main package that depends on it and on the
+                          packages of the other PLATFORMs, such as darwin-arm64
+  imports check that files import downward only; a step of `test`
   sanitize
-          the tests of scripts' states under the address sanitizer: they hold the only unsafe code. Linux on x86-64
-  bless   regenerate the expected output of the examples, and the reference of the commands
+          test script states, which contain the only unsafe code, under AddressSanitizer; x86-64 Linux only
+  bless   regenerate the expected output of the examples, and the command reference
   help    this text";
 
 fn main() -> ExitCode {
@@ -102,7 +102,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
         other => {
-            eprintln!("xtask: there is no command {:?} (see `cargo xtask --help`)", other.join(" "));
+            eprintln!("xtask: unknown command {:?} (see `cargo xtask --help`)", other.join(" "));
             return ExitCode::from(2);
         }
     };
@@ -140,7 +140,7 @@ fn chaos(words: &[&str]) -> ExitCode {
 
 #[cfg(not(unix))]
 fn chaos(_: &[&str]) -> ExitCode {
-    eprintln!("xtask: chaos sends signals: it needs a Unix system");
+    eprintln!("xtask: chaos needs a Unix system, because it sends signals");
     ExitCode::from(2)
 }
 
@@ -161,5 +161,5 @@ fn soak(words: &[&str]) -> ExitCode {
 /// The directory of the workspace.
 fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.parent().expect("xtask lies in the workspace").to_owned()
+    here.parent().expect("xtask is inside the workspace").to_owned()
 }

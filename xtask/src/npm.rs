@@ -29,7 +29,7 @@ pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
     place_built(root, "dist")?;
     let file = packed(root, root)?;
-    println!("\nmade {}; in another directory: npm install {}", file.display(), file.display());
+    println!("\nbuilt {}; to install it in a project: npm install {}", file.display(), file.display());
     Ok(())
 }
 
@@ -38,10 +38,10 @@ pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
 pub(crate) fn pack_parts(root: &Path, others: &[&str]) -> Result<(), Failure> {
     pack(root)?;
     let into = target(root).join("npm");
-    fs::create_dir_all(&into).map_err(|error| format!("cannot make {}: {error}", into.display()))?;
+    fs::create_dir_all(&into).map_err(|error| format!("cannot create {}: {error}", into.display()))?;
     let [own, common] = part(&root.join(file()), others, &into)?;
-    println!("\nmade {}: publish it first, and from each other platform its own", own.display());
-    println!("made {}: publish it last", common.display());
+    println!("\nbuilt {}: publish it first, along with the packages built on the other platforms", own.display());
+    println!("built {}: publish it last", common.display());
     Ok(())
 }
 
@@ -58,7 +58,7 @@ fn packed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
 /// Builds the package's JavaScript and copies a profile's binaries into the package.
 fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
     let place = root.join(PACKAGE).join("native").join(machine()?);
-    fs::create_dir_all(&place).map_err(|error| format!("cannot make {}: {error}", place.display()))?;
+    fs::create_dir_all(&place).map_err(|error| format!("cannot create {}: {error}", place.display()))?;
     run(&root.join(PACKAGE), "npm ci --no-audit --no-fund", &[])?;
     run(&root.join(PACKAGE), "npm run --silent build", &[])?;
     BUILT.iter().try_for_each(|(from, to)| copy(&target(root).join(profile).join(from), &place.join(to)))
@@ -97,7 +97,7 @@ pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
 /// Calls `check` with a temporary directory and the package's file in it.
 fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
-    fs::create_dir_all(&elsewhere).map_err(|error| format!("cannot make {}: {error}", elsewhere.display()))?;
+    fs::create_dir_all(&elsewhere).map_err(|error| format!("cannot create {}: {error}", elsewhere.display()))?;
     let checked = packed(root, &elsewhere).and_then(|file| check(&elsewhere, &file));
     let _ = fs::remove_dir_all(&elsewhere);
     checked
@@ -122,7 +122,7 @@ fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> 
         for (place, example) in examples.iter().enumerate() {
             run_example(elsewhere, example).map_err(|why| format!("example {} of {page} {why}", place + 1))?;
         }
-        println!("     {page}: {} examples print what they say", examples.len());
+        println!("     {page}: {} examples print the documented output", examples.len());
     }
     for entry in fs::read_dir(root.join(EXAMPLES)).map_err(|error| format!("{EXAMPLES}: {error}"))? {
         let from = entry.map_err(|error| format!("{EXAMPLES}: {error}"))?.path();
@@ -144,7 +144,7 @@ fn test_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failur
 /// Tests the split packages, as they would be installed from a registry.
 fn installed_in_parts(elsewhere: &Path, file: &Path) -> Result<(), Failure> {
     let into = elsewhere.join("parts");
-    fs::create_dir_all(&into).map_err(|error| format!("cannot make {}: {error}", into.display()))?;
+    fs::create_dir_all(&into).map_err(|error| format!("cannot create {}: {error}", into.display()))?;
     let [own, common] = part(file, &[], &into)?;
     run(&into, "npm init -y --silent", &[])?;
     run(&into, &format!("npm install --no-audit --no-fund {} {}", own.display(), common.display()), &[])?;
@@ -164,5 +164,5 @@ fn run_example(elsewhere: &Path, example: &str) -> Result<(), Failure> {
     if ran.stdout == expected && ran.status == Some(0) {
         return Ok(());
     }
-    Err(format!("ended with {:?} and printed\n{}{}and not\n{expected}", ran.status, ran.stdout, ran.stderr))
+    Err(format!("exited with {:?} and printed\n{}{}instead of\n{expected}", ran.status, ran.stdout, ran.stderr))
 }

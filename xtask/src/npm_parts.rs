@@ -19,7 +19,7 @@ pub(crate) fn part(file: &Path, others: &[&str], into: &Path) -> Result<[PathBuf
 fn parted(file: &Path, others: &[&str], work: &Path, into: &Path) -> Result<[PathBuf; 2], Failure> {
     let here = machine()?;
     let (own, common) = (work.join(&here), work.join("package"));
-    let wrong = |error: std::io::Error| format!("cannot part {}: {error}", file.display());
+    let wrong = |error: std::io::Error| format!("cannot split {}: {error}", file.display());
     fs::create_dir_all(&own).map_err(wrong)?;
     run(work, &format!("tar -xzf {}", file.display()), &[])?;
     let built = common.join("native");

@@ -11,7 +11,7 @@ pub(crate) const VERSION: &str = "2.0.0";
 
 /// Runs `npm pack` in a directory and returns the archive.
 pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {
-    let into = into.to_str().ok_or("the directory's name is no text")?;
+    let into = into.to_str().ok_or("the directory's name is not valid UTF-8")?;
     let output = typed(package, "npm pack --silent --pack-destination").arg(into).output();
     let output = output.map_err(|error| format!("cannot run npm: {error}"))?;
     if !output.status.success() {

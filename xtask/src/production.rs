@@ -39,14 +39,14 @@ const SECONDS_MAX: u64 = 120;
 
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     if !cfg!(target_os = "linux") {
-        println!("     three loopback addresses, systemd's units and nginx: on Linux only");
+        println!("     skipped: this step needs Linux, for three loopback addresses, systemd units and nginx");
         return Ok(());
     }
     package(
         root,
         "nginx",
         on_path("nginx"),
-        "for the recipes of docs/operating/production.md: `sudo apt-get install nginx`",
+        "the recipes of docs/operating/production.md need it: `sudo apt-get install nginx`",
     )?;
     let page = read(&root.join(PAGE))?;
     let place = target(root).join("production");
@@ -72,7 +72,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(format!(
-        "a recipe of {PAGE} ended with {:?}, in {}:\n{}{}",
+        "a recipe of {PAGE} exited with {:?}, in {}:\n{}{}",
         ran.status,
         place.display(),
         ran.stdout,
@@ -86,7 +86,7 @@ fn recipe<'a>(page: &'a str, words: &str) -> Result<&'a str, Failure> {
     let found: Vec<&str> = blocks.filter(|block| format!("{block}\n").contains(words)).collect();
     match found.as_slice() {
         [block] => Ok(block),
-        _ => Err(format!("{PAGE} has {} recipes with {words:?}, and one is expected", found.len())),
+        _ => Err(format!("{PAGE} has {} recipes with {words:?}; expected exactly one", found.len())),
     }
 }
 

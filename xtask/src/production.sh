@@ -32,7 +32,7 @@ systemctl() {
     "stop conflux") stop ;;
     "restart conflux") stop; start ;;
     "enable conflux-backup.timer") eval "$(recipe conflux-backup.service | sed -n 's/^ExecStart=//p' | sed 's/%%/%/g')" ;;
-    *) echo "systemctl $*: there is no stand-in for this"; return 1 ;;
+    *) echo "systemctl $*: not supported by this stub"; return 1 ;;
     esac
 }
 start() {
@@ -90,7 +90,7 @@ ask '/subscribe?from=0' --no-buffer > events 2> /dev/null &
 until grep -q second events; do sleep 0.1; done
 kill $proxy
 
-echo "---- a backup, put back"
+echo "---- restoring a backup"
 run timer.sh
 backup=$(basename "$here"/backups/*.backup)
 for machine in 1 2 3; do run aside.sh; done
@@ -101,7 +101,7 @@ for machine in 2 3; do start; done
 machine=1
 run votes.sh
 
-echo "---- copies of data directories, put back"
+echo "---- restoring copies of data directories"
 all_ready
 for machine in 1 2 3; do
     stop

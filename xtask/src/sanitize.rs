@@ -11,7 +11,7 @@ pub(crate) fn sanitize(root: &Path) -> Result<(), Failure> {
     let environment = [
         ("RUSTC_BOOTSTRAP", "1"),
         ("RUSTFLAGS", "-Zsanitizer=address"),
-        ("CARGO_TARGET_DIR", target.to_str().ok_or("the path of the target directory is no UTF-8")?),
+        ("CARGO_TARGET_DIR", target.to_str().ok_or("the path of the target directory is not valid UTF-8")?),
         ("PROGRAMS", "1000"),
     ];
     let line = "cargo test -p conflux-script --target x86_64-unknown-linux-gnu --test it -- drafts:: values:: redux:: plain:: spread::";

@@ -16,7 +16,10 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         look(root, &root.join(folder), &mut count, &mut found)?;
     }
     if !found.is_empty() {
-        return Err(format!("a select! does not begin with `biased;`, so that chance decides:\n{}", found.join("\n")));
+        return Err(format!(
+            "a select! does not begin with `biased;`, so it polls its branches in random order:\n{}",
+            found.join("\n")
+        ));
     }
     println!("     {count} begin with `biased;`");
     Ok(())

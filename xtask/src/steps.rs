@@ -116,8 +116,9 @@ pub(crate) fn feed(
     command.args(arguments).current_dir(root);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("cannot run: {shown}\n{error}"))?;
-    let mut stdin = child.stdin.take().expect("it is piped");
-    let (mut out, mut err) = (child.stdout.take().expect("it is piped"), child.stderr.take().expect("it is piped"));
+    let mut stdin = child.stdin.take().expect("the stream is piped");
+    let (mut out, mut err) =
+        (child.stdout.take().expect("the stream is piped"), child.stderr.take().expect("the stream is piped"));
     let input = input.to_owned();
     // A program may end before it has read everything.
     thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
@@ -136,7 +137,10 @@ pub(crate) fn feed(
         }
     };
     let text = |reader: thread::JoinHandle<std::io::Result<String>>| {
-        reader.join().expect("reading does not panic").map_err(|error| format!("no text came from: {shown}\n{error}"))
+        reader
+            .join()
+            .expect("reading does not panic")
+            .map_err(|error| format!("cannot read the output of: {shown}\n{error}"))
     };
     Ok(Ran { stdout: text(stdout)?, stderr: text(stderr)?, status: status.code() })
 }

@@ -14,32 +14,31 @@ const NODE_MIN: u32 = 20;
 /// Installs missing tools where possible, or fails with instructions.
 pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     match node() {
-        Some(version) if version >= NODE_MIN => println!("     node is there"),
+        Some(version) if version >= NODE_MIN => println!("     found node"),
         Some(version) => return Err(format!("node is version {version}: install {NODE_MIN} or newer, for client.js")),
         None => return Err(format!("node is missing: install version {NODE_MIN} or newer, for client.js")),
     }
     let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || BROWSERS.iter().any(|name| on_path(name));
-    let hint =
-        "for the client in a browser: `sudo apt-get install chromium`, or set CONFLUX_CHROMIUM to the path of one";
+    let hint = "the browser tests need it: `sudo apt-get install chromium`, or set CONFLUX_CHROMIUM to its path";
     package(root, "chromium", chromium, hint)?;
     // Without Redis, its tests would pass without checking anything.
-    let hint = "for the Redis channel: `sudo apt-get install redis-server`";
+    let hint = "the Redis channel needs it: `sudo apt-get install redis-server`";
     package(root, "redis-server", on_path("redis-server"), hint)
 }
 
 /// Installs a Debian package unless it is already `there`. Fails with `hint` without root or `apt-get`.
 pub(crate) fn package(root: &Path, name: &str, there: bool, hint: &str) -> Result<(), Failure> {
     if there {
-        println!("     {name} is there");
+        println!("     found {name}");
         return Ok(());
     }
     if on_path("apt-get") && said("id", "-u").is_some_and(|id| id.trim() == "0") {
-        println!("     {name} is missing, so it is installed");
+        println!("     {name} is missing; installing it");
         let quiet = [("DEBIAN_FRONTEND", "noninteractive")];
         run(root, "apt-get update -q", &quiet)?;
         return run(root, &format!("apt-get install -y -q --no-install-recommends {name}"), &quiet);
     }
-    Err(format!("{name} is missing, {hint}"))
+    Err(format!("{name} is missing; {hint}"))
 }
 
 /// Returns Node's major version.

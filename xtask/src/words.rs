@@ -21,7 +21,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     input.push_str(":state\n@b append 0\n@b :state\n@c append 0\n@c :state\n");
     let ran = feed(root, &built(root, "conflux"), &["dev", "examples/words.js"], &input, Duration::from_secs(120))?;
     if ran.status != Some(0) {
-        return Err(format!("`conflux dev examples/words.js` ended with {:?}\n{}", ran.status, ran.stderr));
+        return Err(format!("`conflux dev examples/words.js` exited with {:?}\n{}", ran.status, ran.stderr));
     }
     let states: Vec<&str> = ran.stdout.lines().filter(|line| line.starts_with("{\"state\":")).collect();
     let expected = format!("{{\"state\":[{}],\"index\":{}}}", words.join(","), words.len());
@@ -30,7 +30,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             Some(state) if *state == expected => {}
             state => {
                 return Err(format!(
-                    "node {node} holds other words than the input\nexpected {expected}\ncame     {state:?}"
+                    "the words of node {node} differ from the input\nexpected {expected}\ngot      {state:?}"
                 ));
             }
         }

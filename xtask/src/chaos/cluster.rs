@@ -206,7 +206,7 @@ impl Cluster {
     /// Kills a node with SIGKILL. Returns `false` if it was already down.
     pub(super) fn kill(&mut self, at: usize) -> Result<bool, String> {
         let Some(process) = self.take(at) else { return Ok(false) };
-        process.kill().map(|_| true).map_err(|error| format!("{} cannot be killed: {error}", NAMES[at]))
+        process.kill().map(|_| true).map_err(|error| format!("cannot kill {}: {error}", NAMES[at]))
     }
 
     /// Sends SIGTERM to these nodes and waits for them to exit.
@@ -223,7 +223,8 @@ impl Cluster {
         for (at, mut process) in ending {
             let status = process.wait(END_PATIENCE);
             if status.and_then(|status| status.code()) != Some(0) {
-                let status = status.map_or_else(|| format!("still there after {END_PATIENCE:?}"), |it| it.to_string());
+                let status =
+                    status.map_or_else(|| format!("still running after {END_PATIENCE:?}"), |it| it.to_string());
                 self.note_ending(at, format!("{status}, after SIGTERM"));
             }
         }
@@ -316,7 +317,7 @@ impl Cluster {
     /// Kills the server with SIGKILL. Returns `false` if none is running.
     pub(super) fn kill_server(&mut self) -> Result<bool, String> {
         let Some(process) = self.server.process.take() else { return Ok(false) };
-        process.kill().map(|_| true).map_err(|error| format!("the server cannot be killed: {error}"))
+        process.kill().map(|_| true).map_err(|error| format!("cannot kill the server: {error}"))
     }
 
     /// Ends all faults: restores links, resumes paused nodes and starts stopped ones.

@@ -120,7 +120,7 @@ impl Faults<'_> {
         self.cluster.look();
         match self.cluster.endings.get(before) {
             None => Ok(()),
-            Some(ending) => Err(Halt::Failed(format!("{} ended by itself: {}", ending.life, ending.status))),
+            Some(ending) => Err(Halt::Failed(format!("{} exited unexpectedly: {}", ending.life, ending.status))),
         }
     }
 
@@ -185,13 +185,13 @@ impl Faults<'_> {
                 self.cluster.network.set(&one.hit, way, Mode::Pass);
                 let (broken, stalled) = (now.broken - one.before.broken, now.stalled - one.before.stalled);
                 self.tally.count(kind, "connections broken", broken);
-                self.tally.count(kind, "chunks held up", stalled);
+                self.tally.count(kind, "chunks stalled", stalled);
                 self.hit(kind, broken + stalled > 0);
             }
             Fault::Slow { .. } => {
                 let slowed = self.cluster.network.counts().slowed - one.before.slowed;
                 self.cluster.network.set(&one.hit, Way::Both, Mode::Pass);
-                self.tally.count(kind, "chunks late", slowed);
+                self.tally.count(kind, "chunks delayed", slowed);
                 self.hit(kind, slowed > 0);
             }
             Fault::Server { .. } => self.cluster.start_server()?,
@@ -249,9 +249,9 @@ impl Faults<'_> {
         self.await_vote(at)?;
         if self.incarnation(at) == earlier {
             let name = self.cluster.name(at);
-            return Err(Halt::Failed(format!("promise 10: {name} has lost its disk and is still {earlier:?}")));
+            return Err(Halt::Failed(format!("promise 10: {name} lost its disk but kept the incarnation {earlier:?}")));
         }
-        self.tally.count(Kind::Wipe, "seats taken again", 1);
+        self.tally.count(Kind::Wipe, "voters rejoined", 1);
         self.hit(Kind::Wipe, true);
         Ok(())
     }
@@ -280,7 +280,7 @@ impl Faults<'_> {
             None if self.cluster.world.is_interrupted() => return Err(Halt::Interrupted),
             ended => {
                 return Err(Halt::Failed(format!(
-                    "promise 10: {name} was removed, so it says so and ends with status 1; but it ended with {ended:?}"
+                    "promise 10: {name} was removed, and must log that and exit with status 1; got {ended:?}"
                 )));
             }
         }
@@ -310,7 +310,7 @@ impl Faults<'_> {
         }
         let client = &self.cluster.world.slots[self.cluster.world.members()[0]].client;
         if client.status().is_some_and(|status| status["format_level"] == 3) {
-            return Err(Halt::Failed("the format level rose by itself, and closed the way back".into()));
+            return Err(Halt::Failed("the format level rose without a request, which prevents a rollback".into()));
         }
         self.ask_members("/format-level", &json!({}), "raising the format level").map(drop)
     }
@@ -345,7 +345,7 @@ impl Faults<'_> {
                 self.pause(LOOK_EVERY * 5)?;
             }
         }
-        Err(Halt::Failed(format!("promise 10: {what} was not done in {MEMBER_PATIENCE:?}: {said}")))
+        Err(Halt::Failed(format!("promise 10: {what} did not succeed within {MEMBER_PATIENCE:?}: {said}")))
     }
 
     fn incarnation(&self, at: usize) -> Option<String> {
@@ -368,7 +368,7 @@ impl Faults<'_> {
         }
         let name = self.cluster.name(at);
         let said = said.map_or_else(|| "nothing".to_owned(), |status| status.to_string());
-        Err(Halt::Failed(format!("promise 10: {name} does not vote after {MEMBER_PATIENCE:?}; it says {said}")))
+        Err(Halt::Failed(format!("promise 10: {name} does not vote after {MEMBER_PATIENCE:?}; last status: {said}")))
     }
 
     /// Takes the leader away and checks that the other nodes serve without it. The leader is killed, or in one-way
@@ -384,7 +384,7 @@ impl Faults<'_> {
                 self.cluster.kill(*at)?;
             }
         }
-        let how = if weather == Weather::OneWay { "does not hear the others, which hear it" } else { "was killed" };
+        let how = if weather == Weather::OneWay { "lost its incoming links" } else { "was killed" };
         let since = format!("since the leader {} {how}", self.cluster.name(lost[0]));
         for at in self.cluster.world.members().into_iter().filter(|at| !lost.contains(at)) {
             self.must_serve(at, LOST_PATIENCE, &since)?;
@@ -404,7 +404,7 @@ impl Faults<'_> {
         self.cluster.heal()?;
         for at in self.cluster.world.members() {
             self.await_vote(at)?;
-            self.must_serve(at, MEMBER_PATIENCE, "though nothing is broken any more")?;
+            self.must_serve(at, MEMBER_PATIENCE, "although all faults are healed")?;
         }
         Ok(())
     }
@@ -419,6 +419,6 @@ impl Faults<'_> {
             return Err(Halt::Interrupted);
         }
         let name = self.cluster.name(at);
-        Err(Halt::Failed(format!("promise 9: {name} answers no perform in {patience:?}, {when}")))
+        Err(Halt::Failed(format!("promise 9: {name} did not answer a perform within {patience:?}, {when}")))
     }
 }

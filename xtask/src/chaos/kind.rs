@@ -27,7 +27,7 @@ impl Kind {
         let all = Kind::of(medium);
         all.iter().find(|kind| kind.word() == word.trim()).copied().ok_or_else(|| {
             let words: Vec<&str> = all.iter().map(|kind| kind.word()).collect();
-            format!("with --channel {}, --faults are {}, not {word:?}", medium.word(), words.join(", "))
+            format!("with --channel {}, --faults accepts {}; got {word:?}", medium.word(), words.join(", "))
         })
     }
 

@@ -11,7 +11,7 @@ pub(crate) enum Medium {
 impl Medium {
     pub(crate) fn parse(word: &str) -> Result<Medium, String> {
         let found = [Medium::Tcp, Medium::Redis, Medium::Relay].into_iter().find(|medium| medium.word() == word);
-        found.ok_or_else(|| format!("--channel is tcp, redis or relay, not {word:?}"))
+        found.ok_or_else(|| format!("--channel must be tcp, redis or relay, not {word:?}"))
     }
 
     pub(crate) fn word(self) -> &'static str {

@@ -62,10 +62,10 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
     }
     if !program.exists() {
         let program = program.display();
-        return Err(format!("{program} is not there: build it first, with `cargo build --workspace`"));
+        return Err(format!("{program} does not exist: build it with `cargo build --workspace`"));
     }
     if *medium == Medium::Redis && !tools::on_path("redis-server") {
-        return Err("redis-server is missing, for --channel redis: `sudo apt-get install redis-server`".to_owned());
+        return Err("--channel redis needs redis-server: `sudo apt-get install redis-server`".to_owned());
     }
     let released = if options.old {
         released::program(root, if options.oldest { released::FIRST } else { released::LAST })?
@@ -73,13 +73,11 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
         None
     };
     if options.old && released.is_none() {
-        println!(
-            "     left out: this copy of the repository has no commit of the last release (git fetch --unshallow)"
-        );
+        println!("     skipped: this clone lacks the commit of the last release (git fetch --unshallow)");
         return Ok(Ended::Good);
     }
     println!(
-        "     seed {seed}: {nodes} nodes by {}, {} callers, weather {}, faults for {}",
+        "     seed {seed}: {nodes} nodes over {}, {} callers, weather {}, faults for {}",
         medium.word(),
         options.callers,
         options.weather.word(),
@@ -89,14 +87,14 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
     let interrupted = listen_for_interrupts()?;
     let run = Run::new(&directory, Programs::new(program, released, options.seed), options, interrupted.clone());
     let result = run.and_then(Run::finish);
-    let kept = format!("what the nodes wrote and hold is in {}", directory.display());
+    let kept = format!("the nodes' logs and data are in {}", directory.display());
     match result {
         Ok(told) => {
             print!("{told}");
             if options.keep {
                 println!("{kept}");
             } else if let Err(error) = std::fs::remove_dir_all(&directory) {
-                return Err(format!("{} cannot be removed: {error}", directory.display()));
+                return Err(format!("cannot remove {}: {error}", directory.display()));
             }
             Ok(Ended::Good)
         }
@@ -104,7 +102,7 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
             println!("interrupted: all nodes were killed; {kept}");
             Ok(Ended::Interrupted)
         }
-        Err(failure) => Err(format!("{failure}\n{kept}\nthe same plan again: cargo xtask chaos {}", again(options))),
+        Err(failure) => Err(format!("{failure}\n{kept}\nto repeat this plan: cargo xtask chaos {}", again(options))),
     }
 }
 
@@ -142,7 +140,7 @@ fn again(options: &Options) -> String {
 
 fn directory(root: &Path, seed: u64) -> Result<PathBuf, Failure> {
     let directory = examples::target(root).join("chaos").join(format!("seed-{seed}-{}", std::process::id()));
-    std::fs::create_dir_all(&directory).map_err(|error| format!("cannot make {}: {error}", directory.display()))?;
+    std::fs::create_dir_all(&directory).map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
     Ok(directory)
 }
 
@@ -152,7 +150,7 @@ fn listen_for_interrupts() -> Result<Arc<AtomicBool>, Failure> {
     let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {
         let flag = signal_hook::flag::register(signal, interrupted.clone());
-        flag.map_err(|error| format!("signals cannot be heard: {error}"))?;
+        flag.map_err(|error| format!("cannot install signal handlers: {error}"))?;
     }
     let watched = interrupted.clone();
     std::thread::spawn(move || {

@@ -20,7 +20,7 @@ impl Network {
         for from in 0..nodes {
             for (to, port) in targets.iter().copied().filter(|(to, _)| *to != Some(from)) {
                 let link = Link::open(port, weather.line(from, to));
-                let link = link.map_err(|error| format!("a link cannot be opened: {error}"))?;
+                let link = link.map_err(|error| format!("cannot open a link: {error}"))?;
                 ways.push(Proxied { from, to, link });
             }
         }
@@ -30,7 +30,7 @@ impl Network {
     /// Returns the address that a node dials to reach another node or the server.
     pub(super) fn dialled(&self, from: usize, to: Option<usize>) -> String {
         let found = self.0.iter().find(|way| way.from == from && way.to == to);
-        format!("127.0.0.1:{}", found.expect("there is one for each way").link.port())
+        format!("127.0.0.1:{}", found.expect("each direction has a link").link.port())
     }
 
     /// Sets the mode of the links between the nodes in `side` and the rest.

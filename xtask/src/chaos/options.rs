@@ -7,43 +7,44 @@ use super::medium::Medium;
 use super::weather::Weather;
 
 pub(crate) const HELP: &str = "\
-Starts real nodes, breaks what can be broken while clients call, heals, and checks every answer. Two of the clients
-are browser stores in Node; what they show is checked, too.
+Starts real nodes, injects faults while clients make calls, heals the cluster, and checks every response. Two of the
+clients are browser stores that run in Node; their states are checked, too.
 
 Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--channel tcp|redis|relay]
                          [--weather calm|far|slow|one-way] [--faults KIND,...] [--old | --oldest] [--keep] [--plan]
 
-  --minutes N     how long things are broken; 0.5 is half a minute [1]
-  --seed N        draws the plan of faults; time and the system stay real [a new one each time, which is told]
+  --minutes N     how long to inject faults; 0.5 is half a minute [1]
+  --seed N        determines the fault plan, but not timing or scheduling [a new seed, which is printed]
   --nodes N       the nodes that found the cluster, 3 to 7; one more is added and removed [3]
-  --callers N     clients that perform, at most 64 [4]
-  --channel C     how the nodes talk: tcp, or a redis-server or `conflux relay` that is started for it [tcp]
-  --weather W     what the links are like for the whole run [calm]. In any other weather, the leader is killed before each
+  --callers N     the number of clients that make calls, at most 64 [4]
+  --channel C     the transport: tcp, or a redis-server or `conflux relay` that is started for the run [tcp]
+  --weather W     the network conditions for the whole run [calm]. In any other weather, the leader is killed before each
                   fault, and the other nodes have to serve within 10 s:
                   far        a link takes 45 or 75 ms each way
                   slow       a link carries 1 MB a second, and some actions have 0.9 MB
-                  one-way    the leader is not killed: it does not hear the other nodes, which hear it, and that stays
-                             so until after the fault. With --channel tcp only
+                  one-way    the leader is not killed: it can send but not receive until the fault is over.
+                             With --channel tcp only
   --faults KIND,...
-                  only these [all that the channel has]:
-                  kill       SIGKILL, one node to all at once
+                  inject only these faults [all that apply to the channel]:
+                  kill       SIGKILL, for one, several or all nodes at once
                   end        SIGTERM
                   pause      SIGSTOP, and SIGCONT a while later
-                  partition  links between nodes are cut, or pass nothing on; both ways or one way
+                  partition  links between nodes are cut or stalled, in one or both directions
                   slow       links between nodes are slow
                   wipe       a node is killed, and starts again without its data
                   members    a node is added, and one is removed
                   transfer   leadership is handed over
                   upgrade    the cluster upgrades to another reducer, while the stores keep the first. Not with --old
                   server     the redis-server or the relay is killed
-  --old           found the cluster with the program of the last release, and start nodes with that or the present one by
-                  turns. Then start all with the present one, raise the format level, and repeat the faults. With --channel tcp only
-  --oldest        the same with the first release, and without raising the level
-  --keep          keep the directory of a run in which all went well, too
-  --plan          show the plan of faults, and do nothing
+  --old           found the cluster with the last release, and restart nodes with that release or the current build.
+                  Then restart all with the current build, raise the format level, and repeat the faults.
+                  With --channel tcp only
+  --oldest        like --old, but with the first release, and without raising the level
+  --keep          keep the run's directory even if the run passes
+  --plan          print the fault plan and exit
 
-A fault that was asked for and never happened fails the run. Exit status: 0 all held, 1 a promise was broken, 2 usage,
-130 interrupted.";
+The run fails if a requested fault never happened.
+Exit status: 0 passed, 1 a promise was violated, 2 usage error, 130 interrupted.";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
@@ -102,19 +103,19 @@ impl Options {
                 "--minutes" => options.length = minutes(value()?)?,
                 "--seed" => {
                     let value = value()?;
-                    options.seed = value.parse().map_err(|_| format!("--seed is a number, not {value:?}"))?;
+                    options.seed = value.parse().map_err(|_| format!("--seed must be a number, not {value:?}"))?;
                 }
                 "--nodes" => options.nodes = count(name, value()?, 3, NODES_MAX)?,
                 "--callers" => options.callers = count(name, value()?, 1, CALLERS_MAX)?,
                 "--weather" => options.weather = Weather::parse(value()?)?,
                 "--channel" => options.medium = Medium::parse(value()?)?,
                 "--faults" => faults = Some(value()?),
-                _ => return Err(format!("there is no option {word:?}")),
+                _ => return Err(format!("unknown option {word:?}")),
             }
         }
         if options.weather == Weather::OneWay && options.medium != Medium::Tcp {
             return Err(format!(
-                "--weather one-way needs --channel tcp: by {}, a node has one connection for both ways",
+                "--weather one-way needs --channel tcp: with {}, a node has one connection for both directions",
                 options.medium.word()
             ));
         }
@@ -141,14 +142,14 @@ impl Options {
 fn minutes(value: &str) -> Result<Duration, String> {
     match value.parse::<f64>() {
         Ok(minutes) if minutes > 0.0 && minutes <= MINUTES_MAX => Ok(Duration::from_secs_f64(minutes * 60.0)),
-        _ => Err(format!("--minutes is a number above 0 and at most {MINUTES_MAX}, not {value:?}")),
+        _ => Err(format!("--minutes must be a number above 0 and at most {MINUTES_MAX}, not {value:?}")),
     }
 }
 
 fn count(name: &str, value: &str, min: usize, max: usize) -> Result<usize, String> {
     match value.parse() {
         Ok(count) if (min..=max).contains(&count) => Ok(count),
-        _ => Err(format!("{name} is a number from {min} to {max}, not {value:?}")),
+        _ => Err(format!("{name} must be a number from {min} to {max}, not {value:?}")),
     }
 }
 
@@ -182,6 +183,6 @@ mod tests {
         assert!(error(&["--weather", "rain"]).contains("calm, far, slow or one-way"));
         assert!(error(&["--channel", "relay", "--old"]).contains("--channel tcp"));
         assert!(error(&["--channel", "relay", "--weather", "one-way"]).contains("--channel tcp"));
-        assert_eq!(error(&["--keep=1"]), "there is no option \"--keep=1\"");
+        assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
     }
 }

@@ -184,7 +184,7 @@ impl fmt::Display for Who {
         match self {
             Who::Leader => f.write_str("the leader"),
             Who::All => f.write_str("all"),
-            Who::Lot { count, lot } => write!(f, "{count} by lot {lot}"),
+            Who::Lot { count, lot } => write!(f, "{count} at random (draw {lot})"),
         }
     }
 }
@@ -197,8 +197,8 @@ impl fmt::Display for Fault {
             Fault::Partition { who, way, stall, .. } => {
                 let way = match way {
                     Way::Both => "",
-                    Way::Out => ", only what they send",
-                    Way::In => ", only what they are sent",
+                    Way::Out => ", outgoing only",
+                    Way::In => ", incoming only",
                 };
                 write!(f, ": {who} from the rest, {}{way}", if *stall { "stalled" } else { "cut" })?;
             }

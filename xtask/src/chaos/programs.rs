@@ -30,7 +30,7 @@ impl Programs {
     pub(super) fn told(&self) -> String {
         let [released, present] = self.starts;
         match self.released {
-            Some(_) => format!("{released} starts of the last release, {present} of this one\n"),
+            Some(_) => format!("{released} starts of the last release, {present} of the current build\n"),
             None => String::new(),
         }
     }

@@ -131,7 +131,7 @@ impl Listener {
 
 fn parse(event: &Event) -> Heard {
     let odd = |why: &str| Heard::Odd(format!("{why}: {event:?}"));
-    let Ok(data) = serde_json::from_str::<Value>(&event.data) else { return odd("no JSON") };
+    let Ok(data) = serde_json::from_str::<Value>(&event.data) else { return odd("invalid JSON") };
     let Some(index) = data["index"].as_u64() else { return odd("no index") };
     // A run never restores a backup, so the generation is always 0.
     let of_this = event
@@ -139,11 +139,11 @@ fn parse(event: &Event) -> Heard {
         .rsplit_once('-')
         .is_some_and(|(history, place)| history.ends_with(".0") && *place == index.to_string());
     if !of_this {
-        return odd("an id of another place");
+        return odd("the id does not match the index");
     }
     match &*event.kind {
         "change" => Entry::of_action(&data["action"])
-            .map_or_else(|| odd("no action of ledger.js"), |entry| Heard::Change { index, entry }),
+            .map_or_else(|| odd("not an action of ledger.js"), |entry| Heard::Change { index, entry }),
         "reset" => State::parse(&data).map_or_else(|why| odd(&why), |state| Heard::Reset { index, sum: state.sum() }),
         _ => odd("an unknown kind"),
     }

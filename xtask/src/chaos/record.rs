@@ -202,7 +202,7 @@ impl State {
     pub(super) fn parse(body: &Value) -> Result<State, String> {
         let bad = || {
             let text = body.to_string();
-            format!("no state of ledger.js: {}", text.chars().take(200).collect::<String>())
+            format!("not a state of ledger.js: {}", text.chars().take(200).collect::<String>())
         };
         let state = &body["state"];
         let number = |value: &Value| value.as_u64().ok_or_else(bad);

@@ -12,16 +12,18 @@ use super::record::{Call, Claim, Heard, Read, ReadKind, Record, STORES, seconds}
 
 /// Formats the table of faults and the counts of observations.
 pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Counts, elapsed: Duration) -> String {
-    let mut text = String::from("fault      planned   done  what it did\n");
+    let mut text = String::from("fault      planned   done  effects\n");
     for kind in &options.faults {
         let (planned, done) = (tally.planned(*kind), tally.done(*kind));
-        writeln!(text, "{:<10} {planned:>7} {done:>6}  {}", kind.word(), tally.effects(*kind)).expect("it is memory");
+        writeln!(text, "{:<10} {planned:>7} {done:>6}  {}", kind.word(), tally.effects(*kind))
+            .expect("writing to memory");
     }
     if !tally.leader_lost.is_empty() {
         let times: Vec<String> = tally.leader_lost.iter().map(|time| seconds(*time)).collect();
-        writeln!(text, "the leader was lost, and all others served after {}", times.join(", ")).expect("it is memory");
+        writeln!(text, "the leader was lost, and all others served after {}", times.join(", "))
+            .expect("writing to memory");
     }
-    let verdict = |call: &Call| call.verdict().map_or("unknown in the end", |answer| answer.claim.word());
+    let verdict = |call: &Call| call.verdict().map_or("still unknown", |answer| answer.claim.word());
     line(&mut text, "performs", record.calls.len(), record.calls.iter().map(verdict));
     let answers = record.calls.iter().flat_map(|call| &call.answers);
     line(&mut text, "answers", answers.clone().count(), answers.map(|answer| answer.claim.word()));
@@ -39,25 +41,25 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         Heard::Odd(_) => "odd",
     };
     line(&mut text, "subscribers", record.listeners.len(), record.listeners.iter().flatten().map(event));
-    writeln!(text, "{:>6} states that stores showed", record.stores.shown.len()).expect("it is memory");
+    writeln!(text, "{:>6} states that stores showed", record.stores.shown.len()).expect("writing to memory");
     let Record { leaders, agreed, snapshots, log, .. } = record;
     let (actions, terms, mega, elapsed) = (log.whole_to(), leaders.len(), links.passed_bytes >> 20, seconds(elapsed));
     let snapshots = if snapshots.is_empty() { "none".to_owned() } else { snapshots.join(", ") };
     let more = format!(
         "{actions} actions, compared at {agreed}; {terms} terms; snapshots at {snapshots}; {mega} MiB between nodes; {elapsed}"
     );
-    writeln!(text, "{more}").expect("it is memory");
+    writeln!(text, "{more}").expect("writing to memory");
     text
 }
 
 /// Formats each call and its answers on one line, for debugging a failed run.
 pub(super) fn calls(record: &Record) -> String {
-    let mut text = String::from("call  method  begun  told before  answers\n");
+    let mut text = String::from("call  method  started  last reported index  answers\n");
     for call in &record.calls {
         let Call { tag, method, begun, told_before, answers, .. } = call;
-        write!(text, "{tag}  {method:?}  {}  {told_before} ", seconds(*begun)).expect("it is memory");
+        write!(text, "{tag}  {method:?}  {}  {told_before} ", seconds(*begun)).expect("writing to memory");
         for answer in answers {
-            write!(text, " {}: {};", answer.node, answer.claim).expect("it is memory");
+            write!(text, " {}: {};", answer.node, answer.claim).expect("writing to memory");
         }
         text.push('\n');
     }
@@ -69,7 +71,7 @@ fn line<'a>(text: &mut String, what: &str, count: usize, words: impl Iterator<It
     let mut parts: BTreeMap<&str, u64> = BTreeMap::new();
     words.for_each(|word| *parts.entry(word).or_default() += 1);
     let parts: Vec<String> = parts.iter().map(|(word, count)| format!("{count} {word}")).collect();
-    writeln!(text, "{count:>6} {what}: {}", parts.join(", ")).expect("it is memory");
+    writeln!(text, "{count:>6} {what}: {}", parts.join(", ")).expect("writing to memory");
 }
 
 /// Lists the faults and client activity that were expected but never happened.

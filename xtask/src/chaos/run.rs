@@ -108,7 +108,7 @@ impl<'a> Run<'a> {
         let table = report::table(options, &tally, &record, links, world.begun.elapsed()) + &programs;
 
         let mut wrong: Vec<String> = Vec::new();
-        wrong.extend(broke.err().map(|halt| failure(halt, "the plan was not done to its end")));
+        wrong.extend(broke.err().map(|halt| failure(halt, "the plan was aborted")));
         match healed {
             Err(halt) => wrong.push(failure(halt, "the cluster did not heal, so nothing more can be checked")),
             Ok(()) => {

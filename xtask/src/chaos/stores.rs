@@ -47,7 +47,7 @@ impl Stores {
         self.process.end();
         match self.process.wait(END_PATIENCE) {
             Some(status) if status.success() => {}
-            status => return Err(format!("the stores ended with {status:?}: see {}", self.output.display())),
+            status => return Err(format!("the stores exited with {status:?}: see {}", self.output.display())),
         }
         fs::read_to_string(&self.output).map_err(|error| format!("cannot read {}: {error}", self.output.display()))
     }

@@ -28,7 +28,7 @@ impl Weather {
     pub(super) fn parse(word: &str) -> Result<Weather, String> {
         let all = [Weather::Calm, Weather::Far, Weather::Slow, Weather::OneWay];
         let found = all.into_iter().find(|weather| weather.word() == word);
-        found.ok_or_else(|| format!("--weather is calm, far, slow or one-way, not {word:?}"))
+        found.ok_or_else(|| format!("--weather must be calm, far, slow or one-way, not {word:?}"))
     }
 
     pub(super) fn word(self) -> &'static str {

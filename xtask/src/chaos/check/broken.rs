@@ -28,7 +28,7 @@ impl Broken {
 impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Broken { promise, what, expected, came } = self;
-        write!(f, "{promise}: {what}\n    expected: {expected}\n    came:     {came}")
+        write!(f, "{promise}: {what}\n    expected: {expected}\n    got:      {came}")
     }
 }
 

@@ -28,13 +28,13 @@ pub(super) fn nothing_lost(record: &Record, log: Log<'_>) -> Vec<Broken> {
             if let (Claim::NotVisible { index }, Some(verdict)) = (&answer.claim, call.verdict())
                 && verdict.claim.index().is_some_and(|decided| decided != *index)
             {
-                let what = format!("call {}, told by {} to be committed", call.tag, answer.node);
+                let what = format!("call {}, reported as committed by {}", call.tag, answer.node);
                 broken.push(Broken::new(DURABLE, what, &answer.claim, &verdict.claim));
             }
             if let Claim::Done { index, entry: Some(entry) } = answer.claim {
                 let (expected, came) = (format!("{entry} at {index}"), at(log, index));
                 if expected != came || entry.tag != call.tag {
-                    let what = format!("call {}, told by {} to be done", call.tag, answer.node);
+                    let what = format!("call {}, reported as done by {}", call.tag, answer.node);
                     broken.push(Broken::new(DURABLE, what, expected, came));
                 }
             }
@@ -57,14 +57,14 @@ pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
             && let Some(other) = told.find(|other| other.claim != first.claim)
         {
             let came = format!("{}, by {}", other.claim, other.node);
-            broken.push(Broken::new(ONCE, format!("what call {tag} came to"), &first.claim, came));
+            broken.push(Broken::new(ONCE, format!("the outcomes reported for call {tag}"), &first.claim, came));
         }
         let Some(place) = places.get(&tag).map(|places| places[0]) else { continue };
-        let was_told = |claim: &str| Broken::new(ONCE, format!("the end of call {tag}"), claim, at(log, place));
+        let was_told = |claim: &str| Broken::new(ONCE, format!("the effect of call {tag}"), claim, at(log, place));
         if let Some(answer) = call.verdict()
             && !matches!(answer.claim, Claim::Done { entry: Some(_), .. })
         {
-            broken.push(was_told(&format!("no effect, as {} told: {}", answer.node, answer.claim)));
+            broken.push(was_told(&format!("no effect, as {} reported: {}", answer.node, answer.claim)));
         }
         // Every attempt was reported as having no effect.
         let never = |claim: &Claim| matches!(claim, Claim::NeverProposed | Claim::Busy | Claim::Unreachable);
@@ -75,10 +75,10 @@ pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
             broken.push(was_told(&format!("no effect: its id is that of call {other}")));
         }
         match call.answers.last().map(|answer| &answer.claim) {
-            Some(Claim::Undecided) => broken.push(was_told("no effect: in the end the log did not know it")),
+            Some(Claim::Undecided) => broken.push(was_told("no effect: the final query did not find it in the log")),
             // A failed attempt says nothing about earlier attempts, but a final query of the log does.
             Some(Claim::NeverProposed) if call.asked_in_the_end => {
-                broken.push(was_told("no effect: in the end the log said that it was given up"));
+                broken.push(was_told("no effect: the final query reported that it was given up"));
             }
             _ => {}
         }
@@ -94,8 +94,8 @@ pub(super) fn in_order(record: &Record, log: Log<'_>) -> Vec<Broken> {
         if let Some(place) = places.get(&call.tag).map(|places| places[0])
             && place <= call.told_before
         {
-            let what = format!("the place of call {}", call.tag);
-            let expected = format!("after {}, which was told when it began", call.told_before);
+            let what = format!("the index of call {}", call.tag);
+            let expected = format!("after {}, which was reported before the call began", call.told_before);
             broken.push(Broken::new(ORDER, what, expected, place));
         }
     }
@@ -108,7 +108,7 @@ pub(super) fn honest_rejections(record: &Record, log: Log<'_>) -> Vec<Broken> {
     for call in &record.calls {
         for answer in &call.answers {
             broken.extend(dishonest(call, &answer.claim, log.len() as u64).map(|(expected, came)| {
-                let what = format!("call {}, told by {}: {}", call.tag, answer.node, answer.claim);
+                let what = format!("call {}, reported by {}: {}", call.tag, answer.node, answer.claim);
                 Broken::new(HONEST, what, expected, came)
             }));
         }
@@ -126,15 +126,18 @@ fn dishonest(call: &Call, claim: &Claim, end: u64) -> Option<(String, String)> {
         _ => return None,
     };
     if index > end {
-        return Some((format!("a place up to {end}, where the log ends"), index.to_string()));
+        return Some((format!("an index up to {end}, where the log ends"), index.to_string()));
     }
     if index < call.told_before {
-        return Some((format!("judged at {} or later, as that was told before", call.told_before), index.to_string()));
+        return Some((
+            format!("decided at {} or later, which was already reported", call.told_before),
+            index.to_string(),
+        ));
     }
     if let Claim::Rejected { seen, .. } = claim
         && *seen != Some(index)
     {
-        return Some((format!("judged on the state at {index}"), format!("judged on the state at {seen:?}")));
+        return Some((format!("decided on the state at {index}"), format!("decided on the state at {seen:?}")));
     }
     let judged = call.method.judge(call.tag, index);
     (judged != told).then(|| (format!("{judged:?} at {index}"), format!("{told:?}")))
@@ -147,12 +150,12 @@ pub(super) fn answered(record: &Record, _: Log<'_>) -> Vec<Broken> {
     for call in &record.calls {
         for answer in &call.answers {
             let expected = match (&answer.claim, call.misuses) {
-                (Claim::Odd(_), _) => "an answer that is described",
-                (Claim::Conflict, None) => "no conflict: the id is its own",
+                (Claim::Odd(_), _) => "a documented response",
+                (Claim::Conflict, None) => "no conflict: the id is unique",
                 (Claim::Done { .. } | Claim::Rejected { .. } | Claim::Failed, Some(_)) => "a conflict: the id was used",
                 _ => continue,
             };
-            let what = format!("what {} told of call {}", answer.node, call.tag);
+            let what = format!("the response of {} to call {}", answer.node, call.tag);
             broken.push(Broken::new(ANSWERED, what, expected, &answer.claim));
         }
         let last = call.answers.last().map(|answer| &answer.claim);
@@ -161,13 +164,8 @@ pub(super) fn answered(record: &Record, _: Log<'_>) -> Vec<Broken> {
             && let Some(last) = last
             && !matches!(last, Claim::Undecided | Claim::Forgotten | Claim::NeverProposed)
         {
-            let what = format!("what became of call {}, when nothing was broken any more", call.tag);
-            broken.push(Broken::new(
-                ANSWERED,
-                what,
-                "what it came to, that it was given up, or that no log knows it",
-                last,
-            ));
+            let what = format!("the outcome of call {} after all faults were healed", call.tag);
+            broken.push(Broken::new(ANSWERED, what, "an outcome, never proposed, undecided or forgotten", last));
         }
     }
     broken
@@ -208,25 +206,25 @@ mod tests {
         assert_broken(&twice, "exactly once", &["how often 0.1", "[2, 5]"]);
         let mut doctored = record();
         doctored.calls[1].answers.push(answer(done(1, 3)));
-        assert_broken(&doctored, "exactly once", &["what call 0.1 came to", "by b"]);
+        assert_broken(&doctored, "exactly once", &["the outcomes reported for call 0.1", "by b"]);
     }
 
     #[test]
     fn an_effect_that_was_denied_is_found() {
         for (claims, word) in [
-            (vec![Claim::Rejected { index: 4, seen: Some(4) }], "as b told"),
+            (vec![Claim::Rejected { index: 4, seen: Some(4) }], "as b reported"),
             (vec![Claim::NeverProposed, Claim::Unreachable], "never proposed"),
-            (vec![Claim::Lost, Claim::Undecided], "did not know it"),
+            (vec![Claim::Lost, Claim::Undecided], "did not find it"),
         ] {
             let mut doctored = with_log(&[entry(0, 1), entry(1, 2), entry(2, 3), entry(4, 4), entry(5, 5)]);
             doctored.calls[5].answers = claims.into_iter().map(answer).collect();
-            assert_broken(&doctored, "exactly once", &["the end of call 0.5", word]);
+            assert_broken(&doctored, "exactly once", &["the effect of call 0.5", word]);
         }
         let mut doctored = with_log(&[entry(0, 1), entry(1, 2), entry(2, 3), entry(4, 4), entry(5, 5)]);
         doctored.calls[5].answers = vec![answer(Claim::Unknown), answer(Claim::NeverProposed)];
         assert!(super::super::all(&doctored).iter().all(|broken| broken.promise != ONCE));
         doctored.calls[5].asked_in_the_end = true;
-        assert_broken(&doctored, "exactly once", &["the end of call 0.5", "it was given up"]);
+        assert_broken(&doctored, "exactly once", &["the effect of call 0.5", "it was given up"]);
         let mut doctored = with_log(&[entry(0, 1), entry(1, 2), entry(2, 3), entry(4, 4), entry(5, 5)]);
         doctored.calls[5].misuses = Some(Tag { caller: 0, number: 1 });
         assert_broken(&doctored, "exactly once", &["its id is that of call 0.1"]);
@@ -245,7 +243,7 @@ mod tests {
         for (claim, words) in [
             (rejected(9, 9), "where the log ends"),
             (rejected(0, 0), "or later"),
-            (rejected(3, 2), "judged on the state at Some(2)"),
+            (rejected(3, 2), "decided on the state at Some(2)"),
             (rejected(4, 4), "Nothing at 4"),
             (answer(Claim::Done { index: 3, entry: None }), "Rejected at 3"),
             (answer(Claim::Failed), "does not fail"),
@@ -263,7 +261,7 @@ mod tests {
         assert_broken(&doctored, "nothing to retry", &["0.5", "status 307"]);
         let mut doctored = record();
         doctored.calls[5].answers.push(answer(Claim::Conflict));
-        assert_broken(&doctored, "nothing to retry", &["0.5", "the id is its own"]);
+        assert_broken(&doctored, "nothing to retry", &["0.5", "the id is unique"]);
         let mut doctored = record();
         doctored.calls[3].misuses = Some(Tag { caller: 0, number: 2 });
         assert_broken(&doctored, "nothing to retry", &["0.3", "a conflict"]);
@@ -271,7 +269,7 @@ mod tests {
         doctored.calls[5].answers = vec![answer(Claim::Unknown), answer(Claim::Lost)];
         assert_eq!(super::super::all(&doctored), []);
         doctored.calls[5].asked_in_the_end = true;
-        assert_broken(&doctored, "nothing to retry", &["became of call 0.5", "came:     lost"]);
+        assert_broken(&doctored, "nothing to retry", &["outcome of call 0.5", "got:      lost"]);
         assert_eq!(doctored.calls[3].method, Method::Judge);
     }
 }

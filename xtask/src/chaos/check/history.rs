@@ -14,25 +14,20 @@ pub(super) fn whole(record: &Record, log: Log<'_>) -> Vec<Broken> {
     if log.len() as u64 == end {
         return Vec::new();
     }
-    vec![Broken::new(
-        ONE,
-        "the log that was read bit by bit",
-        format!("places 1 to {end}"),
-        format!("1 to {}", log.len()),
-    )]
+    vec![Broken::new(ONE, "the log assembled from reads", format!("indexes 1 to {end}"), format!("1 to {}", log.len()))]
 }
 
 /// Checks that all observed states and actions agree with the log.
 pub(super) fn one_history(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for (place, held, other) in &record.log.conflicts {
-        broken.push(Broken::new(ONE, format!("what was read at {place}, twice"), held, other));
+        broken.push(Broken::new(ONE, format!("two reads of the entry at {place}"), held, other));
     }
     for (node, state) in &record.finals {
         broken.extend(differs(ONE, &format!("the last state of {node}"), log, state.index, &state.sum()));
         let newest = record.finals.iter().map(|(_, state)| state.index).max().unwrap_or(0);
         if state.index != newest {
-            broken.push(Broken::new(ONE, format!("the last place of {node}"), newest, state.index));
+            broken.push(Broken::new(ONE, format!("the last index of {node}"), newest, state.index));
         }
     }
     for read in record.reads.iter().filter(|read| read.kind != ReadKind::Provisional) {
@@ -42,11 +37,11 @@ pub(super) fn one_history(record: &Record, log: Log<'_>) -> Vec<Broken> {
         for heard in heard {
             match heard {
                 Heard::Change { index, entry } if at(log, *index) != format!("{entry} at {index}") => {
-                    let what = format!("an action that subscriber {listener} heard");
+                    let what = format!("an action that subscriber {listener} received");
                     broken.push(Broken::new(ONE, what, at(log, *index), format!("{entry} at {index}")));
                 }
                 Heard::Reset { index, sum } => {
-                    let what = format!("the state that subscriber {listener} was given");
+                    let what = format!("the state that subscriber {listener} received");
                     broken.extend(differs(ONE, &what, log, *index, sum));
                 }
                 _ => {}
@@ -72,12 +67,17 @@ pub(super) fn exact_validation(record: &Record, log: Log<'_>) -> Vec<Broken> {
     for (before, entry) in log.iter().enumerate() {
         let before = before as u64;
         if entry.seen != before {
-            broken.push(Broken::new(EXACT, format!("the place that {} saw", entry.tag), before, entry.seen));
+            broken.push(Broken::new(EXACT, format!("the index that {} saw", entry.tag), before, entry.seen));
         }
         match methods.get(&entry.tag) {
             None => {
                 let what = format!("the action at {}", before + 1);
-                broken.push(Broken::new(EXACT, what, "one that was performed", format!("{entry}, by nobody")));
+                broken.push(Broken::new(
+                    EXACT,
+                    what,
+                    "one that was performed",
+                    format!("{entry}, which no caller performed"),
+                ));
             }
             Some(method) => match method.judge(entry.tag, before) {
                 Judged::Action => {}
@@ -99,14 +99,14 @@ fn method_name(method: Method) -> String {
 /// not show it.
 pub(super) fn none_parted(record: &Record, _: Log<'_>) -> Vec<Broken> {
     let parted = record.parted.iter().filter(|(_, times)| **times > 0);
-    parted.map(|(node, times)| Broken::new(ONE, format!("how often the state of {node} parted"), 0, times)).collect()
+    parted.map(|(node, times)| Broken::new(ONE, format!("how often the state of {node} diverged"), 0, times)).collect()
 }
 
 /// A term has one leader.
 pub(super) fn one_leader(record: &Record, _: Log<'_>) -> Vec<Broken> {
     let pairs = record.leaders.iter().zip(record.leaders.iter().skip(1));
     let twice = pairs.filter(|((term, _), (next, _))| term == next);
-    twice.map(|((term, one), (_, other))| Broken::new(ONE, format!("who led in term {term}"), one, other)).collect()
+    twice.map(|((term, one), (_, other))| Broken::new(ONE, format!("the leader of term {term}"), one, other)).collect()
 }
 
 /// Checks that all nodes report the same digest for the same index.
@@ -117,7 +117,7 @@ pub(super) fn digests(record: &Record, _: Log<'_>) -> Vec<Broken> {
         return Vec::new();
     }
     let came: Vec<String> = all.iter().map(|(node, digest)| format!("{node} {digest}")).collect();
-    let expected = format!("one of {} nodes", record.finals.len());
+    let expected = format!("the same digest on {} nodes", record.finals.len());
     vec![Broken::new(ONE, format!("the digests at {index}"), expected, came.join(", "))]
 }
 
@@ -132,21 +132,21 @@ mod tests {
         record.digests.1[2].1 = "2e".into();
         assert_broken(&record, "one history", &["digests at 4", "c 2e"]);
         record.digests.1.pop();
-        assert_broken(&record, "one history", &["digests at 4", "one of 3 nodes"]);
+        assert_broken(&record, "one history", &["digests at 4", "the same digest on 3 nodes"]);
     }
 
     #[test]
     fn a_state_that_parted_on_the_way_is_found() {
         let mut record = record();
         record.parted.extend([("a".to_owned(), 0), ("b".to_owned(), 2)]);
-        assert_broken(&record, "one history", &["the state of b parted", "came:     2"]);
+        assert_broken(&record, "one history", &["the state of b diverged", "got:      2"]);
     }
 
     #[test]
     fn two_leaders_of_one_term_are_found() {
         let mut record = record();
         record.leaders.insert((3, "c".to_owned()));
-        assert_broken(&record, "one history", &["who led in term 3", "expected: b", "came:     c"]);
+        assert_broken(&record, "one history", &["the leader of term 3", "expected: b", "got:      c"]);
     }
 
     #[test]
@@ -164,7 +164,7 @@ mod tests {
         let mut other = state(&[entry(0, 1), entry(8, 2)], 0);
         other.index = 2;
         doctored.log.take(&other);
-        assert_broken(&doctored, "one history", &["at 2, twice", "0.1@1", "0.8@1"]);
+        assert_broken(&doctored, "one history", &["two reads of the entry at 2", "0.1@1", "0.8@1"]);
     }
 
     #[test]
@@ -172,10 +172,10 @@ mod tests {
         let mut doctored = record();
         doctored.finals[0].1.index = 3;
         doctored.finals[0].1.entries.pop();
-        assert_broken(&doctored, "one history", &["the last place of a", "expected: 4"]);
+        assert_broken(&doctored, "one history", &["the last index of a", "expected: 4"]);
         let mut doctored = record();
         doctored.finals.iter_mut().for_each(|(_, state)| state.index = 6);
-        assert_broken(&doctored, "one history", &["bit by bit", "1 to 6"]);
+        assert_broken(&doctored, "one history", &["assembled from reads", "1 to 6"]);
     }
 
     #[test]
@@ -184,12 +184,12 @@ mod tests {
         let log: Vec<_> = [(0, 1), (1, 2), (2, 3), (4, 3)].map(|(number, place)| entry(number, place)).into();
         doctored.log = super::super::super::record::Log::default();
         doctored.log.take(&state(&log, 0));
-        assert_broken(&doctored, "exact validation", &["the place that 0.4 saw", "expected: 3", "came:     2"]);
+        assert_broken(&doctored, "exact validation", &["the index that 0.4 saw", "expected: 3", "got:      2"]);
         let mut doctored = record();
         doctored.calls[2].method = Method::Judge;
         assert_broken(&doctored, "exact validation", &["0.2 of judge after 2", "Nothing", "an action"]);
         let mut doctored = record();
         doctored.calls.remove(0);
-        assert_broken(&doctored, "exact validation", &["0.0@0, by nobody"]);
+        assert_broken(&doctored, "exact validation", &["0.0@0, which no caller performed"]);
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn shown(broken: &[Broken]) -> Vec<String> {
         }
     }
     let more = counts.into_iter().filter(|(_, count)| *count > SHOWN_MAX);
-    shown.extend(more.map(|(promise, count)| format!("{promise}: {} more of it", count - SHOWN_MAX)));
+    shown.extend(more.map(|(promise, count)| format!("{promise}: {} more violations", count - SHOWN_MAX)));
     shown
 }
 
@@ -165,7 +165,7 @@ mod sample {
         all.push(broken("second", 0));
         let shown = super::shown(&all);
         assert_eq!(shown.len(), 5);
-        assert!(shown[3].starts_with("second: call 0\n") && shown[4] == "first: 6 more of it", "{shown:#?}");
+        assert!(shown[3].starts_with("second: call 0\n") && shown[4] == "first: 6 more violations", "{shown:#?}");
     }
 
     #[test]

@@ -3,16 +3,16 @@
 use super::broken::{Broken, Log};
 use crate::chaos::record::Record;
 
-const ENDS: &str = "nothing ends by itself";
+const ENDS: &str = "no process exits unexpectedly";
 
 pub(super) fn check(record: &Record, _: Log<'_>) -> Vec<Broken> {
     let ended = record.endings.iter().map(|ending| {
-        let what = format!("the end of {}", ending.life);
+        let what = format!("the exit of {}", ending.life);
         Broken::new(
             ENDS,
             what,
-            "only what was done to it",
-            format!("{}; it wrote: {}", ending.status, ending.last_line),
+            "no exit without an injected fault",
+            format!("{}; last output: {}", ending.status, ending.last_line),
         )
     });
     let panicked = record.panics.iter().map(|line| Broken::new(ENDS, "a panic", "none", line));
@@ -30,8 +30,8 @@ mod tests {
         let life = Life { node: "c".into(), number: 4 };
         let (status, last_line) = ("exit status: 1".into(), "c: stops: it diverged".into());
         doctored.endings.push(Ending { life, status, last_line });
-        assert_broken(&doctored, "by itself", &["c (process 4)", "exit status: 1", "it diverged"]);
+        assert_broken(&doctored, "exits unexpectedly", &["c (process 4)", "exit status: 1", "it diverged"]);
         doctored.panics.push("a.log: panicked at src/x.rs".into());
-        assert_broken(&doctored, "by itself", &["a panic", "src/x.rs"]);
+        assert_broken(&doctored, "exits unexpectedly", &["a panic", "src/x.rs"]);
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
         let index = read.index;
         if read.kind == ReadKind::Linearizable && index < read.told_by_any {
             let what = format!("a linearizable read at {}", read.node);
-            let expected = format!("{} or later, as that was told before it", read.told_by_any);
+            let expected = format!("{} or later, which was reported before the read", read.told_by_any);
             broken.push(Broken::new(READS, what, expected, index));
         }
         if let Some(life) = &read.life
@@ -27,7 +27,7 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
                 _ => (READS, "committed"),
             };
             let what = format!("a {kind} state of {life}");
-            let expected = format!("{} or later, as it told that itself before", read.told_by_node);
+            let expected = format!("{} or later, which this process had already reported", read.told_by_node);
             broken.push(Broken::new(promise, what, expected, index));
         }
         if let Some(committed) = &read.committed {
@@ -35,13 +35,13 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
             broken.extend(differs(PROVISIONAL, &what, log, read.told_by_node, committed));
         }
         if index != read.sum.dropped + read.sum.length {
-            let what = format!("the place of a state of {}", read.node);
+            let what = format!("the index of a state of {}", read.node);
             let promise = if read.kind == ReadKind::Provisional { PROVISIONAL } else { READS };
             broken.push(Broken::new(promise, what, read.sum.dropped + read.sum.length, index));
         }
     }
     for odd in &record.odd {
-        broken.push(Broken::new(ODD, "what came over HTTP", "an answer that is described", odd));
+        broken.push(Broken::new(ODD, "an HTTP response", "a documented response", odd));
     }
     broken
 }
@@ -55,7 +55,7 @@ mod tests {
     fn a_stale_read_is_found() {
         let mut doctored = record();
         doctored.reads[1].told_by_any = 4;
-        assert_broken(&doctored, "reads", &["a linearizable read at a", "4 or later", "came:     3"]);
+        assert_broken(&doctored, "reads", &["a linearizable read at a", "4 or later", "got:      3"]);
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
     fn a_place_that_is_not_the_states_is_found() {
         let mut doctored = record();
         doctored.reads[0].index = 3;
-        assert_broken(&doctored, "reads", &["the place of a state", "expected: 2"]);
+        assert_broken(&doctored, "reads", &["the index of a state", "expected: 2"]);
         doctored.odd.push("a: GET /state answered 418".into());
         assert_broken(&doctored, "answers", &["418"]);
     }

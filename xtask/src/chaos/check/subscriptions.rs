@@ -16,13 +16,13 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
                 Heard::Began { node, after } => {
                     at = node;
                     if *after != last {
-                        let what = format!("where subscriber {listener} goes on at {at}");
+                        let what = format!("the index from which subscriber {listener} resumes at {at}");
                         broken.push(Broken::new(HOLES, what, last, after));
                     }
                 }
                 Heard::Change { index, .. } => {
                     if *index != last + 1 {
-                        let what = format!("what subscriber {listener} heard at {at} after {last}");
+                        let what = format!("the index that subscriber {listener} received at {at} after {last}");
                         broken.push(Broken::new(HOLES, what, last + 1, index));
                     }
                     last = *index;
@@ -43,12 +43,12 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
                 Heard::Left => {}
                 Heard::Odd(what) => {
                     let event = format!("an event for subscriber {listener} at {at}");
-                    broken.push(Broken::new(HOLES, event, "one that is described", what));
+                    broken.push(Broken::new(HOLES, event, "a documented event", what));
                 }
             }
         }
         if last != log.len() as u64 && !matches!(heard.last(), Some(Heard::Left)) {
-            let what = format!("the last that subscriber {listener} heard, at {at}");
+            let what = format!("the last index that subscriber {listener} received, at {at}");
             broken.push(Broken::new(HOLES, what, log.len(), last));
         }
     }
@@ -64,11 +64,11 @@ mod tests {
     fn a_hole_and_a_repetition_are_found() {
         let mut doctored = record();
         doctored.listeners[0].remove(3);
-        assert_broken(&doctored, "no holes", &["heard at b after 1", "expected: 2", "came:     4"]);
+        assert_broken(&doctored, "no holes", &["received at b after 1", "expected: 2", "got:      4"]);
         let mut doctored = record();
         let again = doctored.listeners[0][1].clone();
         doctored.listeners[0].insert(2, again);
-        assert_broken(&doctored, "no holes", &["heard at a after 1", "came:     1"]);
+        assert_broken(&doctored, "no holes", &["received at a after 1", "got:      1"]);
     }
 
     #[test]
@@ -90,9 +90,13 @@ mod tests {
     fn a_subscriber_that_is_left_behind_and_an_odd_event_are_found() {
         let mut doctored = record();
         doctored.listeners[0].pop();
-        assert_broken(&doctored, "no holes", &["the last that subscriber 0 heard", "expected: 4", "came:     3"]);
-        doctored.listeners[0].push(Heard::Odd("an id of another place".into()));
-        assert_broken(&doctored, "no holes", &["an id of another place"]);
+        assert_broken(
+            &doctored,
+            "no holes",
+            &["the last index that subscriber 0 received", "expected: 4", "got:      3"],
+        );
+        doctored.listeners[0].push(Heard::Odd("the id does not match the index".into()));
+        assert_broken(&doctored, "no holes", &["the id does not match the index"]);
         doctored.listeners[0].pop();
         doctored.listeners[0].push(Heard::Left);
         assert_eq!(super::super::all(&doctored), []);
