@@ -37,6 +37,6 @@ fn redis() -> Result<(Server, u16), String> {
     let mut command = Command::new("redis-server");
     command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", "", "--appendonly", "no"]);
     let server = Server::start(&mut command)
-        .map_err(|error| format!("redis-server cannot be run ({error}): `sudo apt-get install redis-server`"))?;
+        .map_err(|error| format!("cannot run redis-server ({error}): `sudo apt-get install redis-server`"))?;
     Ok((server, port))
 }

@@ -28,7 +28,7 @@ use self::load::Length;
 use self::options::{AloneOptions, CompareOptions, LoadOptions};
 use self::peer::Peer;
 
-/// Measures conflux beside its peers, in one go on one machine
+/// Benchmarks conflux against its peers on one machine
 #[derive(Parser)]
 #[command(name = "conflux-bench")]
 struct Arguments {
@@ -38,27 +38,27 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// All subjects in turns, and the results as a page with a plot
+    /// Measure all subjects in turn, and write a results page with a plot
     Compare(CompareOptions),
-    /// One peer: a line of JSON for each number of callers
+    /// Measure one peer, and print a JSON line for each number of callers
     Peer {
         #[arg(value_enum)]
         peer: Peer,
         #[command(flatten)]
         load: LoadOptions,
     },
-    /// Conflux by itself: all sections, or a piece of the page for one
+    /// Measure conflux alone: all sections, or only the named one
     Alone {
         #[arg(value_enum)]
         section: Option<Section>,
         #[command(flatten)]
         options: AloneOptions,
     },
-    /// The transfer of money: conflux beside PostgreSQL and SQLite in turns, and the results as a page with a plot
+    /// Measure money transfers in conflux, PostgreSQL and SQLite, and write a results page with a plot
     Transfer(transfer::subject::Options),
-    /// The transfer of money, one store and number of callers: a line of JSON
+    /// Measure money transfers for one store and one number of callers, and print a JSON line
     TransferRow(transfer::subject::RowOptions),
-    /// A node that is told what to do by lines
+    /// Run a node that reads commands from stdin
     #[command(hide = true)]
     Member(member::Options),
 }

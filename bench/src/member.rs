@@ -57,18 +57,24 @@ impl Member {
     pub(crate) fn start(kind: Kind, accounts: u32, name: &'static str, directory: &Path) -> Result<Member, String> {
         let failed = |error: std::io::Error| format!("node {name}: {error}");
         let mut process = Command::new(std::env::current_exe().map_err(failed)?)
-            .args(["member", kind.to_possible_value().expect("none is hidden").get_name(), &accounts.to_string(), name])
+            .args([
+                "member",
+                kind.to_possible_value().expect("no variant is hidden").get_name(),
+                &accounts.to_string(),
+                name,
+            ])
             .arg(directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .map_err(failed)?;
-        let input = process.stdin.take().expect("it is piped");
-        let output = BufReader::new(process.stdout.take().expect("it is piped"));
+        let input = process.stdin.take().expect("the stream is piped");
+        let output = BufReader::new(process.stdout.take().expect("the stream is piped"));
         let process = Server(process);
         let mut member = Member { name, address: String::new(), process, input, output };
         let line = member.answer()?;
-        let address = line.strip_prefix(LISTENS).ok_or_else(|| format!("node {name} says {line:?}"))?;
+        let address =
+            line.strip_prefix(LISTENS).ok_or_else(|| format!("unexpected output from node {name}: {line:?}"))?;
         address.clone_into(&mut member.address);
         Ok(member)
     }
@@ -84,7 +90,7 @@ impl Member {
         self.output.read_line(&mut line).map_err(|error| format!("node {}: {error}", self.name))?;
         match line.strip_suffix('\n') {
             Some(line) => Ok(line.to_owned()),
-            None => Err(format!("node {} has ended", self.name)),
+            None => Err(format!("node {} has exited", self.name)),
         }
     }
 
@@ -119,7 +125,7 @@ async fn serve<C: Container>(container: C, method: C::Method, options: &Options)
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         let answer = match line.split_once(' ') {
             Some(("dial", peer)) => {
-                let (name, address) = peer.split_once('=').ok_or("a peer is NAME=ADDRESS")?;
+                let (name, address) = peer.split_once('=').ok_or("expected a peer as NAME=ADDRESS")?;
                 channel.set_peer(name, address).map_err(|error| error.to_string())?;
                 "dialed".to_owned()
             }
@@ -130,9 +136,9 @@ async fn serve<C: Container>(container: C, method: C::Method, options: &Options)
             _ if line == "leads?" => node.status().leader.map_or_else(|| "-".to_owned(), |leader| leader.to_string()),
             _ if line == "has caught up" => match node.linearizable_index().await {
                 Ok(_) => line,
-                Err(error) => format!("has not: {error}"),
+                Err(error) => format!("has not caught up: {error}"),
             },
-            _ => return Err(format!("{line:?} is nothing that a member is told")),
+            _ => return Err(format!("unknown command {line:?}")),
         };
         println!("{answer}");
     }

@@ -7,13 +7,13 @@ use clap::Args;
 
 #[derive(Args)]
 pub(crate) struct CompareOptions {
-    /// The program `conflux`, as it is released
+    /// A release build of the `conflux` program
     #[arg(long, value_name = "FILE")]
     pub(super) conflux: PathBuf,
-    /// Where the page and the plot are written
+    /// The output directory for the page and the plot
     #[arg(long, value_name = "DIR")]
     pub(super) out: PathBuf,
-    /// How often each row is measured: ratios are medians over rounds
+    /// The number of measurements per row; ratios are medians over rounds
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
     #[command(flatten)]
@@ -22,26 +22,26 @@ pub(crate) struct CompareOptions {
 
 #[derive(Args, Clone)]
 pub(crate) struct LoadOptions {
-    /// How many callers ask at once, each awaiting its answer; a row for each number
+    /// The numbers of concurrent callers, one row each. A caller has one call in flight
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 16, 64, 256, 1024, 4096])]
     pub(super) callers: Vec<usize>,
-    /// How long each row is measured
+    /// The duration of each measurement
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub(super) seconds: Duration,
 }
 
 #[derive(Args)]
 pub(crate) struct AloneOptions {
-    /// The program `conflux`, as it is released
+    /// A release build of the `conflux` program
     #[arg(long, value_name = "FILE")]
     pub(super) conflux: PathBuf,
-    /// Where the page is written, when all is measured
+    /// The output directory for the page, which is written only if all sections run
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(super) out: PathBuf,
-    /// How long each row is measured
+    /// The duration of each measurement
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     pub(super) seconds: Duration,
-    /// How often a leader is killed
+    /// The number of leader kills
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(super) kills: u32,
     /// The largest state
@@ -55,5 +55,5 @@ pub(crate) struct AloneOptions {
 pub(crate) fn seconds(word: &str) -> Result<Duration, String> {
     let parsed: Option<f64> = word.parse().ok();
     let sound = parsed.filter(|seconds| *seconds > 0.0 && *seconds <= 3600.0);
-    sound.map(Duration::from_secs_f64).ok_or_else(|| "it is a number above 0, and 3600 at most".to_owned())
+    sound.map(Duration::from_secs_f64).ok_or_else(|| "expected a number above 0 and at most 3600".to_owned())
 }

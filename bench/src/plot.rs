@@ -11,7 +11,7 @@ const SIZE: (u32, u32) = (960, 600);
 /// Answers a second by callers, both in powers.
 pub(crate) fn throughput<S: Copy + Ord + Display>(figures: &Figures<S>, subjects: &[S]) -> Result<String, String> {
     let mut svg = String::new();
-    draw(&mut svg, figures, subjects).map_err(|error| format!("the plot cannot be drawn: {error}"))?;
+    draw(&mut svg, figures, subjects).map_err(|error| format!("cannot draw the plot: {error}"))?;
     Ok(svg)
 }
 

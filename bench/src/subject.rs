@@ -101,7 +101,7 @@ pub(crate) fn measure(
         Subject::ConfluxTcp => command.args(["bench", "--json", "--limits", "--channel", "tcp"]),
         Subject::ConfluxRedis => {
             let server =
-                programs.redis.as_ref().ok_or("there is no redis-server: `sudo apt-get install redis-server`")?;
+                programs.redis.as_ref().ok_or("redis-server is missing: `sudo apt-get install redis-server`")?;
             command.args(["bench", "--json", "--channel", &format!("{server}/?channel=bench")])
         }
         Subject::Openraft => command.args(["peer", "openraft"]),
@@ -121,7 +121,7 @@ pub(crate) fn row_of(mut command: Command) -> Result<Told, String> {
     let value: Option<Value> = said.lines().last().and_then(|line| serde_json::from_str(line).ok());
     let Some(mut value) = value else {
         let told = String::from_utf8_lossy(&output.stderr);
-        return Err(told.lines().last().unwrap_or("it ended without a word").to_owned());
+        return Err(told.lines().last().unwrap_or("the process exited without a result").to_owned());
     };
     match value.get_mut("rows").map(|rows| rows[0].take()) {
         Some(row) => Ok((row, value.get_mut("limits").map(Value::take))),

@@ -36,7 +36,7 @@ pub(crate) fn in_turns<S: Copy + Ord + Display>(
                     }
                     // Whoever cannot be measured at all is not asked again; one that fails with many callers is told.
                     Err(why) => {
-                        println!("{subject:<34} {callers:>5} callers  no figure: {why}");
+                        println!("{subject:<34} {callers:>5} callers  no result: {why}");
                         if figures.of(subject).is_none() {
                             figures.lost.insert(subject, why);
                         } else {
@@ -48,7 +48,7 @@ pub(crate) fn in_turns<S: Copy + Ord + Display>(
             done += 1;
             let minutes = begun.elapsed().as_secs_f64() / 60.0;
             println!(
-                "-- {done} of {all} after {minutes:.1} min, some {:.1} min to go",
+                "-- {done} of {all} after {minutes:.1} min, about {:.1} min left",
                 minutes / done as f64 * (all - done) as f64
             );
         }

@@ -12,7 +12,7 @@ pub(crate) fn milliseconds_of(text: &str) -> Option<u64> {
 }
 
 fn epoch() -> Date {
-    Date::from_calendar_date(1970, Month::January, 1).expect("there was such a day")
+    Date::from_calendar_date(1970, Month::January, 1).expect("the date is valid")
 }
 
 /// Parses a date such as `2026-01-31` into days since 1970.

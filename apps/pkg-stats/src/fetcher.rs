@@ -223,9 +223,9 @@ impl Fetcher {
             Err(trouble) => failed(trouble),
         };
         if let Err(error) = self.node.perform(told).await {
-            eprintln!("pkg-stats: {} was fetched, and could not be kept: {error}", part[0]);
+            eprintln!("pkg-stats: fetched {} but could not store it: {error}", part[0]);
             // Record a failure so that waiting pages stop waiting.
-            let _ = self.node.perform(failed("its answer could not be kept".to_owned().into())).await;
+            let _ = self.node.perform(failed("its response could not be stored".to_owned().into())).await;
         }
     }
 
@@ -236,7 +236,7 @@ impl Fetcher {
             Some(Trouble { why, .. }) if !was_in_trouble => {
                 eprintln!("pkg-stats: cannot fetch {key}: the registry: {why}")
             }
-            None if was_in_trouble => eprintln!("pkg-stats: the registry answers again"),
+            None if was_in_trouble => eprintln!("pkg-stats: the registry is responding again"),
             _ => {}
         }
     }

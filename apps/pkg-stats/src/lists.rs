@@ -75,7 +75,7 @@ impl Lists {
             return Err("this site has no room for more watched packages".into());
         }
         if is_new && self.new.on(today) >= NEW_MAX {
-            return Err("too many lists were begun today: try again tomorrow".into());
+            return Err("too many lists were created today: try again tomorrow".into());
         }
         Ok(true)
     }

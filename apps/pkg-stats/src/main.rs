@@ -48,7 +48,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let runtime = tokio::runtime::Runtime::new().expect("the system has threads to give");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime can start its threads");
     let ended = runtime.block_on(run(options));
     // An unresponsive registry must not block the exit.
     runtime.shutdown_background();
@@ -65,13 +65,13 @@ fn main() -> ExitCode {
 async fn run(options: Options) -> Result<(), String> {
     let config = NpmConfig::of(&Npmrc::load(), options.registry.as_deref(), options.downloads.as_deref())?;
     if !config.ignored.is_empty() {
-        eprintln!("pkg-stats: these settings of npm are not supported, and ignored: {}", config.ignored.join(", "));
+        eprintln!("pkg-stats: ignoring unsupported npm settings: {}", config.ignored.join(", "));
     }
     let registry = Registry::new(config)?;
     conflux_http::resources::raise_file_limit();
     let listener = TcpListener::bind(&options.listen).await;
     let listener = listener
-        .map_err(|error| format!("cannot listen at {}: {error}; name another HOST:PORT by --listen", options.listen))?;
+        .map_err(|error| format!("cannot listen on {}: {error}; pass another HOST:PORT to --listen", options.listen))?;
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     let node = cluster::open(&options).await?;
     let app = Arc::new(App::new(node.clone(), registry));
@@ -108,7 +108,7 @@ async fn tell_notices(node: Node<Site>) {
     let (mut statuses, mut last) = (node.watch_status(), None);
     while let Some(status) = statuses.next().await {
         if status.notice != last {
-            eprintln!("pkg-stats: {}", status.notice.as_deref().unwrap_or("the cluster serves again"));
+            eprintln!("pkg-stats: {}", status.notice.as_deref().unwrap_or("the cluster is available again"));
             last = status.notice;
         }
     }
@@ -119,7 +119,7 @@ async fn told_to_end() {
     #[cfg(unix)]
     {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
-            .expect("the system tells signals");
+            .expect("the SIGTERM handler can be installed");
         tokio::select! {
             _ = tokio::signal::ctrl_c() => {}
             _ = terminate.recv() => {}

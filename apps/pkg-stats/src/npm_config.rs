@@ -42,7 +42,7 @@ impl NpmConfig {
     /// Fails if no registry is configured or an address is invalid.
     pub(crate) fn of(settings: &Npmrc, registry: Option<&str>, downloads: Option<&str>) -> Result<NpmConfig, String> {
         let address = registry.or_else(|| settings.get("registry")).map(str::to_owned).or_else(of_npm);
-        let address = address.ok_or("no registry is known: install npm, or start with --registry URL")?;
+        let address = address.ok_or("no registry is configured: install npm, or start with --registry URL")?;
         let registry = endpoint(settings, "the registry", &address, true)?;
         let scopes =
             settings.names().filter_map(|name| Some((name.strip_suffix(":registry")?, name, settings.get(name)?)));
@@ -55,7 +55,7 @@ impl NpmConfig {
         };
         Ok(NpmConfig {
             scopes: scopes.collect::<Result<_, String>>()?,
-            downloads: downloads.map(|it| endpoint(settings, "the server of downloads", &it, false)).transpose()?,
+            downloads: downloads.map(|it| endpoint(settings, "the downloads server", &it, false)).transpose()?,
             authorities: authorities(settings.get("cafile").map(str::to_owned)),
             ignored: settings.names().filter(is_ignored).map(str::to_owned).collect(),
             registry,
@@ -71,7 +71,7 @@ fn endpoint(settings: &Npmrc, what: &str, address: &str, is_registry: bool) -> R
         None => (None, rest),
     };
     if !matches!(scheme, "http" | "https") {
-        return Err(format!("{what} is {place:?}, and must be an address that begins with https:// or http://"));
+        return Err(format!("{what} is {place:?}; expected a URL that begins with https:// or http://"));
     }
     let of_login = login.map(|login| basic(&percent_decode_str(login).collect::<Vec<_>>()));
     let authorization = credentials(settings, place).filter(|_| is_registry).or(of_login);

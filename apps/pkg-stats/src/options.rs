@@ -4,32 +4,32 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-/// Finds npm packages and shows how they do.
+/// Finds npm packages and shows their statistics.
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]
 pub(crate) struct Options {
-    /// Where browsers reach the site
+    /// The address on which to serve the site
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:3000")]
     pub(crate) listen: String,
-    /// The directory for everything that is kept
+    /// The data directory
     #[arg(long, value_name = "DIR", default_value = "./pkg-stats-data")]
     pub(crate) data: PathBuf,
-    /// The registry [that of this machine's npm]
+    /// The registry [default: the one in npm's configuration]
     #[arg(long, value_name = "URL")]
     pub(crate) registry: Option<String>,
-    /// The server that counts downloads [the registry's, with "api" for "registry" in its name]
+    /// The server that counts downloads [default: the registry's host, with "registry" replaced by "api"]
     #[arg(long, value_name = "URL")]
     pub(crate) downloads: Option<String>,
-    /// On several machines: the name of this node
+    /// The name of this node in a cluster
     #[arg(long, value_name = "ID", default_value = "a")]
     pub(crate) id: String,
-    /// All nodes, this one too, and where they reach each other
+    /// All nodes, including this one, with their cluster addresses
     #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', value_parser = peer)]
     pub(crate) peers: Vec<(String, String)>,
-    /// What other nodes are told to dial, where that is not the address in --peers
+    /// The address that other nodes connect to, if it differs from the one in --peers
     #[arg(long, value_name = "HOST:PORT", requires = "peers")]
     pub(crate) advertise: Option<String>,
-    /// This node's certificate, whose name is its id: `conflux tls init` makes them
+    /// This node's certificate, issued for its id; create it with `conflux tls init`
     #[arg(long, value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
     pub(crate) tls_cert: Option<String>,
     /// The key of that certificate
@@ -38,13 +38,13 @@ pub(crate) struct Options {
     /// The authority that signs the certificates of all nodes
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<String>,
-    /// The data directory was moved or copied here on purpose: join as a new node with what it holds
+    /// The data directory was moved or copied here on purpose: join as a new node with its data
     #[arg(long)]
     pub(crate) moved: bool,
-    /// The name of the machine that the data directory belongs to, where /etc/machine-id changes with each container
+    /// The name of the machine that the data directory belongs to, if /etc/machine-id changes with each container
     #[arg(long, value_name = "NAME")]
     pub(crate) machine: Option<String>,
-    /// Connect nodes on several machines without certificates: anybody who gets there may then command them
+    /// Connect nodes on several machines without certificates: anyone who can reach them can then control them
     #[arg(long)]
     pub(crate) insecure: bool,
 }
@@ -56,7 +56,7 @@ const EXAMPLES: &str = "Examples:
                                               the first of three machines";
 
 fn peer(text: &str) -> Result<(String, String), String> {
-    let (name, address) = text.split_once('=').ok_or("a node is written as ID=HOST:PORT")?;
+    let (name, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
     Ok((name.trim().to_owned(), address.trim().to_owned()))
 }
 

@@ -122,7 +122,7 @@ fn every_page_is_there_and_no_text_becomes_markup() {
         ("/search?q=alert", 200, "evil"),
         ("/@many", 200, "301 packages, the most downloaded first"),
         ("/@many?page=3", 200, "Page 3"),
-        ("/@no-such-user", 404, "Nobody of this name has packages"),
+        ("/@no-such-user", 404, "No packages were found for this user"),
         ("/about", 200, "About Pkg Stats"),
         ("/nothing", 404, "There is no such page"),
         ("/watch/nothing", 404, "There is no such list"),
@@ -200,7 +200,7 @@ fn a_pause_that_the_registry_asks_for_is_kept() {
     let (registry, data) = (Registry::new(), directory());
     registry.set_busy("", 3600);
     let site = Site::start(registry.start(), data.path(), &[]);
-    assert!(site.get("/pkg:react").body.contains("asked to be left alone for 3600 s"));
+    assert!(site.get("/pkg:react").body.contains("Try again in 3600 s"));
     let seen = registry.seen("");
     for name in ["express", "redux", "ky"] {
         assert_eq!(site.get(&format!("/pkg:{name}")).status, 503);
@@ -230,7 +230,7 @@ fn a_busy_search_pauses_and_packages_do_not() {
     registry.set_busy("/search", 0);
     let site = Site::start(registry.start(), data.path(), &[]);
     for text in ["react", "redux"] {
-        assert!(site.get(&format!("/search?q={text}")).body.contains("asked to be left alone for"));
+        assert!(site.get(&format!("/search?q={text}")).body.contains("is limiting requests"));
     }
     assert_eq!((site.get("/pkg:react").status, registry.seen("/search")), (200, 1));
 }
@@ -269,7 +269,7 @@ fn a_package_is_there_without_its_downloads() {
     registry.set_slow("/downloads/", PATIENCE);
     let site = Site::start(registry.start(), data.path(), &[]);
     let begun = Instant::now();
-    assert!(site.get("/pkg:react").body.contains("The downloads are not there yet"));
+    assert!(site.get("/pkg:react").body.contains("The download counts are still loading"));
     assert!(begun.elapsed() < Duration::from_secs(7), "it took {:?}", begun.elapsed());
 
     let (registry, data) = (Registry::new(), directory());

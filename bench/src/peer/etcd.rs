@@ -92,5 +92,5 @@ fn server(nth: usize, peer: &str, client: &str, all: &str, directory: &Path) -> 
         .args(["--logger", "zap", "--log-level", "error", "--data-dir"])
         .arg(directory);
     Server::start(&mut command)
-        .map_err(|error| format!("etcd cannot be run ({error}): `sudo apt-get install etcd-server`"))
+        .map_err(|error| format!("cannot run etcd ({error}): `sudo apt-get install etcd-server`"))
 }

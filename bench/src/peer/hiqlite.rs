@@ -32,7 +32,7 @@ enum Cache {
 pub(crate) async fn measure(path: Path, callers: usize, length: Length) -> Result<Row, String> {
     let data = tempfile::Builder::new().prefix("hiqlite-").tempdir().map_err(|error| error.to_string())?;
     let begun = tokio::time::timeout(START_WAIT, start(data.path()));
-    let client = begun.await.map_err(|_| format!("hiqlite does not serve after {} s", START_WAIT.as_secs()))??;
+    let client = begun.await.map_err(|_| format!("hiqlite is not ready after {} s", START_WAIT.as_secs()))??;
     let row = match path {
         Path::Cache => {
             load(callers, length, &[], |caller| {

@@ -9,16 +9,16 @@ use clap::ValueEnum;
 
 use crate::load::{Length, Row};
 
-/// Whom to measure.
+/// The system to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Peer {
-    /// Three nodes of the engine in this process, with a minimal store in memory
+    /// Three openraft nodes in this process, with a minimal store in memory
     Openraft,
-    /// Three processes of etcd with synced disks, callers at the leader
+    /// Three etcd processes with synced disks; callers use the leader
     Etcd,
-    /// hiqlite's cache: three nodes in this process that talk by loopback, nothing synced
+    /// hiqlite's cache: three nodes in this process, connected over loopback, without syncing
     HiqliteCache,
-    /// hiqlite's SQL: the same, its log written at once and synced by the system when that likes
+    /// hiqlite's SQL: like the cache, but the log is written immediately and synced later by the operating system
     HiqliteSql,
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn measure(callers: usize, length: Length) -> Row {
         max_in_snapshot_log_to_keep: 0,
         ..Config::default()
     };
-    let config = Arc::new(config.validate().expect("the configuration is sound"));
+    let config = Arc::new(config.validate().expect("the configuration is valid"));
     for id in 0..3 {
         let node = Node::new(id, config.clone(), network.clone(), Log::default(), Machine::default());
         let node = node.await.expect("a node with an empty store opens");
@@ -55,7 +55,7 @@ pub(crate) async fn measure(callers: usize, length: Length) -> Row {
     }
     let nodes: Vec<Node> = network.lock().values().cloned().collect();
     let members: BTreeMap<u64, EmptyNode> = (0..3).map(|id| (id, EmptyNode {})).collect();
-    nodes[0].initialize(members).await.expect("it is the first time");
+    nodes[0].initialize(members).await.expect("the cluster is not initialized yet");
     let leader = loop {
         match nodes[0].current_leader().await {
             Some(leader) => break leader,
@@ -85,7 +85,7 @@ struct Network(Arc<Mutex<BTreeMap<u64, Node>>>);
 
 impl Network {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Node>> {
-        self.0.lock().expect("nobody panicked")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -167,7 +167,7 @@ impl Shelf {
 
 impl Log {
     fn lock(&self) -> MutexGuard<'_, Shelf> {
-        self.0.lock().expect("nobody panicked")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }
 

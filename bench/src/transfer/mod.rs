@@ -31,7 +31,8 @@ pub(crate) fn compare(options: &Options) -> Result<(), String> {
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let Bank { accounts, seconds } = &options.bank;
     let figures = in_turns(&subjects, options.rounds, &options.callers, |subject, callers| {
-        let name = |value: Option<clap::builder::PossibleValue>| value.expect("none is hidden").get_name().to_owned();
+        let name =
+            |value: Option<clap::builder::PossibleValue>| value.expect("no variant is hidden").get_name().to_owned();
         let mut command = Command::new(&program);
         command.args([
             "transfer-row",

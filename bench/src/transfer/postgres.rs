@@ -89,12 +89,12 @@ struct Server {
 
 impl Server {
     fn start(connections: usize) -> Result<Server, String> {
-        let failed = |error: std::io::Error| format!("PostgreSQL cannot be run: {error}");
-        let programs = programs().ok_or("there is no PostgreSQL: `sudo apt-get install postgresql`")?;
+        let failed = |error: std::io::Error| format!("cannot run PostgreSQL: {error}");
+        let programs = programs().ok_or("PostgreSQL is missing: `sudo apt-get install postgresql`")?;
         let directory = tempfile::Builder::new().prefix("postgres-").tempdir().map_err(failed)?;
         // The server refuses to run as root. Debian's package has a user for it.
         let user = match directory.path().metadata().map_err(failed)?.uid() {
-            0 => Some(user("postgres").ok_or("there is no user postgres, and root cannot run PostgreSQL")?),
+            0 => Some(user("postgres").ok_or("PostgreSQL cannot run as root, and the user postgres does not exist")?),
             _ => None,
         };
         if let Some((id, group)) = user {
@@ -128,7 +128,7 @@ impl Server {
                     return Ok(client);
                 }
                 Err(error) if begun.elapsed() > START_WAIT => {
-                    return Err(format!("PostgreSQL does not serve: {error}"));
+                    return Err(format!("PostgreSQL is not ready: {error}"));
                 }
                 Err(_) => tokio::time::sleep(ASK_AGAIN).await,
             }

@@ -60,12 +60,12 @@ fn start(file: &Path, accounts: u32) -> Result<(Server, String), String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn();
-    let mut server = Server(process.map_err(|error| format!("node cannot be run: {error}"))?);
+    let mut server = Server(process.map_err(|error| format!("cannot run node: {error}"))?);
     let mut line = String::new();
-    let output = server.0.stdout.take().expect("it is piped");
+    let output = server.0.stdout.take().expect("the stream is piped");
     BufReader::new(output).read_line(&mut line).map_err(|error| error.to_string())?;
     let address = line.trim().strip_prefix(LISTENS);
-    let address = address.ok_or("the server in Node does not start: `npm install --prefix bench/sqlite`")?.to_owned();
+    let address = address.ok_or("the SQLite server did not start; run `npm install --prefix bench/sqlite`")?.to_owned();
     Ok((server, address))
 }
 

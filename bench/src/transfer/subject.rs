@@ -10,13 +10,13 @@ use crate::options::seconds;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Where the page and the plot are written
+    /// The output directory for the page and the plot
     #[arg(long, value_name = "DIR")]
     pub(super) out: PathBuf,
-    /// How often each row is measured: ratios are medians over rounds
+    /// The number of measurements per row; ratios are medians over rounds
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
-    /// How many callers ask at once, each awaiting its answer; a row for each number
+    /// The numbers of concurrent callers, one row each. A caller has one call in flight
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     pub(super) callers: Vec<usize>,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(crate) struct RowOptions {
     pub(super) store: Store,
     #[arg(value_enum)]
     pub(super) choice: Choice,
-    /// How many callers ask at once, each awaiting its answer
+    /// The number of concurrent callers. A caller has one call in flight
     #[arg(long, value_name = "N", default_value_t = 64)]
     pub(super) callers: usize,
     #[command(flatten)]
@@ -38,10 +38,10 @@ pub(crate) struct RowOptions {
 
 #[derive(Args)]
 pub(crate) struct Bank {
-    /// How many accounts there are
+    /// The number of accounts
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
     pub(super) accounts: u32,
-    /// How long each row is measured
+    /// The duration of each measurement
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub(super) seconds: Duration,
 }
@@ -49,11 +49,11 @@ pub(crate) struct Bank {
 /// A program that keeps the accounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Store {
-    /// Three nodes of conflux, the container in Rust
+    /// Three conflux nodes with a Rust container
     ConfluxRust,
-    /// Three nodes of conflux, the container in JavaScript
+    /// Three conflux nodes with a JavaScript container
     ConfluxScript,
-    /// One server of PostgreSQL, the transfer as a function
+    /// One PostgreSQL server, with the transfer as a stored function
     Postgres,
     /// SQLite behind an HTTP server in Node
     Sqlite,
@@ -62,7 +62,7 @@ pub(crate) enum Store {
 /// How the accounts of a transfer are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Choice {
-    /// All alike
+    /// Uniformly
     Uniform,
     /// By a Zipf distribution: a few accounts take part in most transfers
     Hot,

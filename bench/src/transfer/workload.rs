@@ -84,8 +84,8 @@ impl Workload {
                 }
                 return true;
             }
-            Ok(true) => format!("{transfer:?} was carried out, although the balance is short"),
-            Ok(false) => format!("{transfer:?} was refused, although the balance suffices"),
+            Ok(true) => format!("{transfer:?} succeeded despite an insufficient balance"),
+            Ok(false) => format!("{transfer:?} was refused despite a sufficient balance"),
             Err(why) => format!("{transfer:?} was not answered: {why}"),
         };
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(wrong);
@@ -102,7 +102,7 @@ impl Workload {
         }
         let sum: i64 = balances.iter().sum();
         if sum != self.money() {
-            return Err(format!("all accounts hold {sum} together instead of {}", self.money()));
+            return Err(format!("the balances sum to {sum} instead of {}", self.money()));
         }
         for (account, (balance, gain)) in balances.iter().zip(&self.gains).enumerate() {
             let expected = BALANCE + gain.load(Ordering::Relaxed);

@@ -54,7 +54,7 @@ impl World {
         self.follow(to, self.nodes[from].term);
         let common = common(&self.nodes[from].log, &self.nodes[to].log);
         if let Some(entry) = self.nodes[from].log.get(common).cloned() {
-            assert!(self.nodes[to].applied <= common, "the engine takes back what was applied");
+            assert!(self.nodes[to].applied <= common, "the engine truncated an applied entry");
             self.nodes[to].log.truncate(common);
             self.nodes[to].log.push(entry);
         }
@@ -70,7 +70,7 @@ impl World {
                 leader.log[*at].term == leader.term && self.nodes.iter().filter(holds).count() >= quorum
             });
             if let Some(last) = committed {
-                assert!(leader.log.starts_with(&self.committed), "the engine loses what was committed");
+                assert!(leader.log.starts_with(&self.committed), "the engine lost a committed entry");
                 self.committed = leader.log[..=last].to_vec();
                 return self.commit();
             }
@@ -80,7 +80,7 @@ impl World {
     /// Appends a batch in flight to the leader's log. Refusals and lost answers are handled by `answer`.
     pub(crate) fn append(&mut self, node: usize, at: usize) {
         let node = &mut self.nodes[node];
-        let ticket = &mut node.leading.as_mut().expect("it leads").in_flight[at];
+        let ticket = &mut node.leading.as_mut().expect("the node is a leader").in_flight[at];
         node.log.push(Entry { term: node.term, batch: Some(ticket.made.clone()) });
         ticket.stage = Stage::Logged(node.log.len() - 1);
         self.commit();
@@ -89,7 +89,7 @@ impl World {
     /// Appends a batch whose answer was lost.
     pub(crate) fn append_late(&mut self, node: usize, at: usize) {
         let node = &mut self.nodes[node];
-        let made = node.leading.as_mut().expect("it leads").limbo.remove(at);
+        let made = node.leading.as_mut().expect("the node is a leader").limbo.remove(at);
         node.log.push(Entry { term: node.term, batch: Some(made) });
         self.commit();
     }

@@ -92,7 +92,10 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
             return contradiction(format!("batch {:?} is its own predecessor", batch.id));
         }
         if batch.base != self.place {
-            return contradiction(format!("it was judged at place {}, and fits at {}", batch.base, self.place));
+            return contradiction(format!(
+                "its base is place {}, but the chain is at place {}",
+                batch.base, self.place
+            ));
         }
         if batch.elapsed < self.elapsed {
             return contradiction(format!("the clock goes back from {} to {}", self.elapsed, batch.elapsed));
@@ -120,7 +123,7 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
                 let new = Session { floor: 1, next: 1, last_seen: now, outcomes: Vec::new() };
                 match self.sessions.insert(session.clone(), new) {
                     None => Ok(None),
-                    Some(_) => contradiction(format!("session {session:?} is opened, and is open")),
+                    Some(_) => contradiction(format!("session {session:?} is already open")),
                 }
             }
             Record::Void { session, number, floor } => {
@@ -137,7 +140,7 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
                     (Verdict::Conflict, Some(_)) if !same => Outcome::Conflict,
                     (Verdict::Repeated | Verdict::Conflict, _) => {
                         return contradiction(format!(
-                            "call {number} of {session:?} is {verdict:?}, and nothing is so"
+                            "call {number} of {session:?} has the verdict {verdict:?}, but no remembered request id justifies it"
                         ));
                     }
                     (_, Some(_)) => {
@@ -168,10 +171,13 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
 
     fn decide(&mut self, id: &S, number: u64, floor: u64, now: u64, outcome: Outcome) -> Result<(), Contradiction> {
         let Some(session) = self.sessions.get_mut(id) else {
-            return contradiction(format!("call {number} is of session {id:?}, which is not open"));
+            return contradiction(format!("call {number} belongs to session {id:?}, which is not open"));
         };
         if number != session.next {
-            return contradiction(format!("call {number} of session {id:?} is decided, and {} is next", session.next));
+            return contradiction(format!(
+                "call {number} of session {id:?} is decided out of order; expected call {}",
+                session.next
+            ));
         }
         session.outcomes.push(outcome);
         session.next += 1;

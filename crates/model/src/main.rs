@@ -77,18 +77,18 @@ fn main() -> ExitCode {
     let properties = model.properties();
     let checker = model.checker().threads(threads).target_max_depth(depth).timeout(timeout).spawn_dfs().join();
     let (unique, generated, reached) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
-    let end = if begun.elapsed() < timeout { "" } else { ", and the time is over" };
-    println!("{unique} states, reached in {generated} ways, at most {reached} deep, in {:?}{end}", begun.elapsed());
+    let end = if begun.elapsed() < timeout { "" } else { " (timed out)" };
+    println!("{unique} unique states, {generated} generated, maximum depth {reached}, in {:?}{end}", begun.elapsed());
     let mut holds = true;
     for property in properties {
         match (property.expectation, checker.discovery(property.name)) {
             (Expectation::Sometimes, found) => {
                 println!("{}: {}", property.name, if found.is_some() { "yes" } else { "no" });
             }
-            (_, None) => println!("{}: it holds", property.name),
+            (_, None) => println!("{}: holds", property.name),
             (_, Some(path)) => {
                 holds = false;
-                println!("{}: it is broken by", property.name);
+                println!("{}: violated by", property.name);
                 for step in path.clone().into_actions() {
                     println!("    {step}");
                 }

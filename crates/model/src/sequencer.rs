@@ -37,7 +37,7 @@ impl World {
 
     pub(crate) fn fork(&mut self, node: usize) {
         let node = &mut self.nodes[node];
-        node.leading.as_mut().expect("it leads").fork = Some(node.store.clone());
+        node.leading.as_mut().expect("the node is a leader").fork = Some(node.store.clone());
     }
 
     /// Returns the possible inputs for a leader's next batch.
@@ -82,8 +82,8 @@ impl World {
     /// Makes a batch, and hands it to the engine.
     pub(crate) fn propose(&mut self, model: &Model, node: usize, request: Request) {
         let term = self.nodes[node].term;
-        let leading = self.nodes[node].leading.as_mut().expect("it leads");
-        let mut fork = leading.fork.take().expect("it has a fork");
+        let leading = self.nodes[node].leading.as_mut().expect("the node is a leader");
+        let mut fork = leading.fork.take().expect("the leader has a fork");
         leading.counter += 1;
         let id = BatchId { term, counter: leading.counter };
         let mut elapsed = fork.ledger.elapsed;
@@ -160,7 +160,7 @@ impl World {
 
     /// The engine refuses a batch, or its answer is lost.
     pub(crate) fn answer(&mut self, node: usize, at: usize, stage: Stage, mutant: Mutant) {
-        let leading = self.nodes[node].leading.as_mut().expect("it leads");
+        let leading = self.nodes[node].leading.as_mut().expect("the node is a leader");
         let ticket = &mut leading.in_flight[at];
         let before = std::mem::replace(&mut ticket.stage, stage);
         if stage == Stage::Refused {

@@ -59,7 +59,7 @@ impl stateright::Model for Model {
             }
             steps.extend(world.requests(self, node).into_iter().map(|request| Step::Propose { node, request }));
             if let Some(leading) = &it.leading {
-                // The engine takes batches in order, and may skip any of them.
+                // The engine appends batches in order, and may skip any of them.
                 if let Some(at) = leading.in_flight.iter().position(|ticket| ticket.stage == Stage::Queued) {
                     steps.push(Step::Append { node, at });
                     if spent.refusals < bounds.refusals {
@@ -138,17 +138,17 @@ impl fmt::Display for Step {
             }
             Step::Fork { node } => write!(f, "node {node} forks"),
             Step::Propose { node, request } => write!(f, "node {node} proposes {request:?}"),
-            Step::Append { node, at } => write!(f, "node {node}'s engine takes batch {at} in flight"),
+            Step::Append { node, at } => write!(f, "node {node}'s engine appends batch {at} in flight"),
             Step::Refuse { node, at } => write!(f, "node {node}'s engine refuses batch {at} in flight"),
             Step::Lose { node, at } => write!(f, "node {node}'s engine loses the answer to batch {at} in flight"),
-            Step::AppendLate { node, at } => write!(f, "node {node}'s engine takes lost batch {at} after all"),
+            Step::AppendLate { node, at } => write!(f, "node {node}'s engine appends lost batch {at} after all"),
             Step::Replicate { from, to } => write!(f, "node {from} replicates to node {to}"),
             Step::Apply { node } => write!(f, "node {node} applies"),
-            Step::Elect { node, voter } => write!(f, "node {node} leads, voted for by node {voter}"),
+            Step::Elect { node, voter } => write!(f, "node {node} becomes leader with the vote of node {voter}"),
             Step::Save { node } => write!(f, "node {node} takes a snapshot"),
             Step::Install { from, to } => write!(f, "node {from}'s snapshot is installed on node {to}"),
-            Step::Crash { node } => write!(f, "node {node} crashes and starts again"),
-            Step::ExpireLocally { node } => write!(f, "node {node} lets sessions expire by itself"),
+            Step::Crash { node } => write!(f, "node {node} crashes and restarts"),
+            Step::ExpireLocally { node } => write!(f, "node {node} expires sessions locally"),
         }
     }
 }

@@ -64,7 +64,7 @@ fn committed(world: &World, from: usize) -> impl Iterator<Item = Event> {
 /// Returns the observable events of a step.
 fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
     let mut events = Vec::new();
-    let leading = |world: &'_ World, node: usize| world.nodes[node].leading.clone().expect("it leads");
+    let leading = |world: &'_ World, node: usize| world.nodes[node].leading.clone().expect("the node is a leader");
     match step {
         Step::Propose { node, .. } => {
             let made = leading(after, node).in_flight.last().expect("it was proposed").made.clone();
@@ -101,7 +101,7 @@ fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
     for told in &after.told[before.told.len()..] {
         let origin = usize::from(told.call.origin);
         let line = &before.lines[origin];
-        let at = line.pending.iter().position(|pending| pending.call == told.call).expect("somebody waits for it");
+        let at = line.pending.iter().position(|pending| pending.call == told.call).expect("a caller is waiting");
         let session = session_name(SessionId { origin: told.call.origin, number: line.session });
         let answer = match told.answer {
             Answer::Done { place } => trace::Answer::Done { place },

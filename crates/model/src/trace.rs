@@ -2,7 +2,7 @@
 //!
 //! A run is a chronological sequence of [`Event`]s. [`validate`] replays the committed log under the rules of the
 //! chain and of sessions. It checks which batches are applied or skipped, each node's place after each batch, the
-//! outcome of each call, and what callers were told and when.
+//! outcome of each call, and the content and timing of each answer to a caller.
 //!
 //! ```
 //! use conflux_model::batch::{Batch, Record, Verdict};
@@ -308,22 +308,26 @@ impl Judge {
     fn propose(&mut self, node: &str, term: u64, batch: &Batch) -> Judged {
         let id = &batch.id;
         if self.proposed.contains_key(id) || *id == self.root {
-            return broken(Rule::IdsAreGivenOnce, format!("{node} gives {id} to a second batch"));
+            return broken(Rule::IdsAreGivenOnce, format!("{node} reuses the batch id {id}"));
         }
         let proposer = self.proposers.entry(term).or_insert_with(|| node.into());
         if proposer != node {
-            return broken(Rule::OneProposerATerm, format!("{node} makes {id} in term {term}, and so did {proposer}"));
+            return broken(
+                Rule::OneProposerATerm,
+                format!("{node} proposes {id} in term {term}, whose proposer is {proposer}"),
+            );
         }
         let base = match self.proposed.get(&batch.prev) {
             Some(prev) => prev.leads_to,
             None if batch.prev == self.root => 0,
             None => {
-                let why = format!("{id} is judged on {}, which nobody has made", batch.prev);
+                let why = format!("{id} follows {}, which was never proposed", batch.prev);
                 return broken(Rule::JudgedOnItsPredecessor, why);
             }
         };
         if batch.base != base {
-            let why = format!("{id} is judged at place {}, and {} leads to {base}", batch.base, batch.prev);
+            let why =
+                format!("{id} is based on place {}, but its predecessor {} leads to {base}", batch.base, batch.prev);
             return broken(Rule::JudgedOnItsPredecessor, why);
         }
         let takes_place =
@@ -337,14 +341,14 @@ impl Judge {
     fn proposal(&mut self, id: &str) -> Judged<&mut Proposal> {
         match self.proposed.get_mut(id) {
             Some(proposal) => Ok(proposal),
-            None => broken(Rule::ProposedFirst, format!("nobody has proposed {id}")),
+            None => broken(Rule::ProposedFirst, format!("{id} was never proposed")),
         }
     }
 
     fn refuse(&mut self, id: &str) -> Judged {
         let proposal = self.proposal(id)?;
         if let Fate::Appended(index) | Fate::Committed(index) = proposal.fate {
-            return broken(Rule::RefusedStaysOut, format!("{id} is refused, and is in the log at {index}"));
+            return broken(Rule::RefusedStaysOut, format!("{id} is refused, but is in the log at {index}"));
         }
         proposal.fate = Fate::Refused;
         self.seen.refused += 1;
@@ -358,11 +362,9 @@ impl Judge {
                 proposal.fate = Fate::Appended(index);
                 Ok(())
             }
-            Fate::Refused => {
-                broken(Rule::RefusedStaysOut, format!("{id} was refused, and comes into the log at {index}"))
-            }
+            Fate::Refused => broken(Rule::RefusedStaysOut, format!("{id} was refused, but is appended at {index}")),
             Fate::Appended(other) | Fate::Committed(other) => {
-                broken(Rule::InTheLogOnce, format!("{id} comes into the log at {index}, and is there at {other}"))
+                broken(Rule::InTheLogOnce, format!("{id} is appended at {index}, but is already in the log at {other}"))
             }
         }
     }
@@ -378,7 +380,7 @@ impl Judge {
             return if known == id {
                 Ok(())
             } else {
-                broken(Rule::OneLog, format!("{id:?} is committed at {index}, where {known:?} was"))
+                broken(Rule::OneLog, format!("{id:?} is committed at {index}, which already holds {known:?}"))
             };
         }
         if self.log.is_empty() {
@@ -386,7 +388,7 @@ impl Judge {
         }
         let due = self.first_index + self.log.len() as u64;
         if index != due {
-            return broken(Rule::OneLog, format!("{index} is committed, and {due} comes next"));
+            return broken(Rule::OneLog, format!("{index} is committed out of order; expected {due}"));
         }
         let batch = match id {
             None => None,
@@ -394,10 +396,10 @@ impl Judge {
                 let proposal = self.proposal(id)?;
                 match proposal.fate {
                     Fate::Refused => {
-                        return broken(Rule::RefusedStaysOut, format!("{id} was refused, and is committed at {index}"));
+                        return broken(Rule::RefusedStaysOut, format!("{id} was refused, but is committed at {index}"));
                     }
                     Fate::Appended(other) | Fate::Committed(other) if other != index => {
-                        let why = format!("{id} is committed at {index}, and is in the log at {other}");
+                        let why = format!("{id} is committed at {index}, but is in the log at {other}");
                         return broken(Rule::InTheLogOnce, why);
                     }
                     _ => proposal.fate = Fate::Committed(index),
@@ -424,7 +426,7 @@ impl Judge {
             if let Record::Open { session } = record
                 && !self.opened.insert(session.clone())
             {
-                let why = format!("batch {} opens session {session}, which was open once", batch.id);
+                let why = format!("batch {} reopens session {session}", batch.id);
                 return broken(Rule::ExpiredStaysExpired, why);
             }
         }
@@ -436,7 +438,7 @@ impl Judge {
             let call = (session.clone(), *number);
             if self.denied.contains(&call) && outcome != Outcome::Void {
                 let why = format!(
-                    "call {number} of {session} was told never to have been proposed, and comes to {outcome:?}"
+                    "call {number} of {session} was reported as never proposed, but has the outcome {outcome:?}"
                 );
                 return broken(Rule::NeverMeansNever, why);
             }
@@ -464,14 +466,14 @@ impl Judge {
         let passed_over = (is + 1..index).find(|index| self.entry(*index).is_some_and(|entry| entry.batch.is_some()));
         if index <= is || passed_over.is_some() {
             let due = passed_over.unwrap_or(is + 1);
-            return broken(Rule::AppliedInOrder, format!("{node} applies {index}, and {due} comes next there"));
+            return broken(Rule::AppliedInOrder, format!("{node} applies {index} out of order; expected {due}"));
         }
         if *chain != verdict {
-            let why = format!("{node} has {verdict:?} {id} at {index}, and by the chain it is {chain:?}");
+            let why = format!("{node} reports {id} at {index} as {verdict:?}, but the chain requires {chain:?}");
             return broken(Rule::TheChainDecides, why);
         }
         if entry.place != place {
-            let why = format!("behind {index}, {node} is at place {place}, and ought to be at {}", entry.place);
+            let why = format!("after entry {index}, {node} is at place {place}; expected {}", entry.place);
             return broken(Rule::PlacesAgree, why);
         }
         self.nodes.insert(node.into(), index);
@@ -488,7 +490,7 @@ impl Judge {
         };
         if (is_place, is_head) != (place, head) {
             let why = format!(
-                "{node} is restored to place {place}, head {head}, and behind {index} there is place {is_place}, head {is_head}"
+                "{node} is restored to place {place}, head {head}, but entry {index} leads to place {is_place}, head {is_head}"
             );
             return broken(Rule::PlacesAgree, why);
         }
@@ -510,7 +512,7 @@ impl Judge {
                     Some((index, outcome)) => broken(
                         Rule::NeverMeansNever,
                         format!(
-                            "call {number} of {session} was never proposed, it is said, and at {index} came to {outcome:?}"
+                            "call {number} of {session} is reported as never proposed, but was decided at {index} as {outcome:?}"
                         ),
                     ),
                 };
@@ -524,17 +526,18 @@ impl Judge {
         };
         let outcome = told.map_or(Outcome::Conflict, |(verdict, place)| Outcome::Judged { verdict, place });
         let Some((index, is)) = decided else {
-            let why = format!("call {number} of {session} is told to have come to {outcome:?}, and is not decided");
+            let why = format!("call {number} of {session} is reported as {outcome:?}, but is not decided");
             return broken(Rule::ToldWhatWasDecided, why);
         };
         if is != outcome {
-            let why = format!("call {number} of {session} is told to have come to {outcome:?}, and came to {is:?}");
+            let why = format!("call {number} of {session} is reported as {outcome:?}, but its outcome is {is:?}");
             return broken(Rule::ToldWhatWasDecided, why);
         }
         let applied = self.nodes.get(node).copied().unwrap_or(0);
         if applied < index {
-            let why =
-                format!("call {number} of {session} is told at {node}, which has applied {applied}; it is at {index}");
+            let why = format!(
+                "call {number} of {session} is at {index}, but {node} reports it after applying only {applied}"
+            );
             return broken(Rule::ToldAfterOwnApply, why);
         }
         Ok(())
@@ -546,7 +549,7 @@ impl Judge {
             Some((_, Outcome::Judged { place: is, .. })) if is == place => Ok(()),
             is => broken(
                 Rule::ToldWhatWasDecided,
-                format!("call {number} of {session} is told to be committed at place {place}, and is {is:?}"),
+                format!("call {number} of {session} is reported as committed at place {place}, but is {is:?}"),
             ),
         }
     }

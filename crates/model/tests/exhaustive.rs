@@ -14,7 +14,7 @@ fn holds(bounds: Bounds, states: usize) {
     let begun = Instant::now();
     let checker = Model::new(bounds).checker().threads(2).spawn_dfs().join();
     let (unique, generated, depth) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
-    println!("{unique} states, reached in {generated} ways, at most {depth} deep, in {:?}", begun.elapsed());
+    println!("{unique} unique states, {generated} generated, maximum depth {depth}, in {:?}", begun.elapsed());
     assert!(checker.is_done());
     checker.assert_properties();
     assert_eq!(unique, states);

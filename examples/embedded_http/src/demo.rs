@@ -63,7 +63,7 @@ fn customers_and_operators([first, second]: &[String; 2]) -> Result<(), Box<dyn 
 
     println!("at first: {}", seen(first)?);
     let done = flags.perform("set", vec![json!("new-checkout"), json!(50)], &Default::default())?;
-    println!("an operator, by the first instance: {} at {}", done.action.unwrap_or_default(), done.index);
+    println!("an operator, through the first instance: {} at {}", done.action.unwrap_or_default(), done.index);
     // The second instance may hear of it a moment later; a linearizable read waits for that.
     let state = elsewhere.state(true)?;
     println!("the second instance holds {}", state.state);
@@ -72,8 +72,8 @@ fn customers_and_operators([first, second]: &[String; 2]) -> Result<(), Box<dyn 
     println!("the same at both instances: {}", here == there);
 
     match flags.perform("set", vec![json!("new-checkout"), json!(150)], &Default::default()) {
-        Err(ClientError::Refused { refusal, .. }) => println!("a mistake is refused: {}", refusal.message),
-        other => return Err(format!("150 of a hundred came to {other:?}").into()),
+        Err(ClientError::Refused { refusal, .. }) => println!("an invalid call is rejected: {}", refusal.message),
+        other => return Err(format!("expected a rejection of 150 percent, got {other:?}").into()),
     }
     let said = ureq::post(format!("{second}/launch/new-checkout")).send_empty()?.into_body().read_to_string()?;
     println!("the shop's own route, at the second instance: {said}");

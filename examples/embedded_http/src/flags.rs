@@ -42,9 +42,11 @@ impl Container for Flags {
     fn decide(&self, flags: &Self::State, method: Method, _: &Context<'_>) -> Result<Option<Action>, Reject> {
         match method {
             Method::Set(flag, _) if flag.is_empty() || flag.len() > NAME_BYTES_MAX => {
-                Err(format!("a flag has a name of 1 to {NAME_BYTES_MAX} bytes, not {}", flag.len()).into())
+                Err(format!("a flag's name must have 1 to {NAME_BYTES_MAX} bytes, not {}", flag.len()).into())
             }
-            Method::Set(_, percent) if percent > 100 => Err(format!("{percent} of a hundred cannot be").into()),
+            Method::Set(_, percent) if percent > 100 => {
+                Err(format!("the percentage must be at most 100, not {percent}").into())
+            }
             Method::Set(flag, percent) if flags.get(&flag) == Some(&percent) => Ok(None),
             Method::Set(flag, percent) => Ok(Some(Action::Set { flag, percent })),
             Method::Remove(flag) if !flags.contains_key(&flag) => Ok(None),

@@ -43,7 +43,7 @@ async fn checkout(State(node): State<Node<Flags>>, Path(customer): Path<String>)
 async fn launch(State(node): State<Node<Flags>>, Path(flag): Path<String>) -> (StatusCode, String) {
     match node.perform(Method::Set(flag.clone(), 100)).await {
         Ok(done) if done.action.is_some() => (StatusCode::OK, format!("{flag} is on for everybody")),
-        Ok(_) => (StatusCode::OK, format!("{flag} was on for everybody before")),
+        Ok(_) => (StatusCode::OK, format!("{flag} was already on for everybody")),
         Err(error) => (conflux_http::status_of(&error), error.to_string()),
     }
 }

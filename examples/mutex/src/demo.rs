@@ -37,7 +37,7 @@ pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
     println!("worker-1 has the lock, token {first}, for 2 s");
     match acquire(&nodes[1], "worker-2", 60_000).await {
         Err(PerformError::Rejected { .. }) => println!("worker-2, at another node, is refused: worker-1 holds it"),
-        other => return Err(format!("two hold the lock: {other:?}").into()),
+        other => return Err(format!("two workers hold the lock: {other:?}").into()),
     }
 
     println!("worker-2 waits for its turn; worker-1 pauses in the middle of its work, longer than its lease");
@@ -47,7 +47,7 @@ pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
 
     println!("worker-1 wakes up, sure that it still has the lock, and writes");
     let Err(refusal) = storage.write(first, "worker-1's report") else {
-        return Err("the storage took a write under a lost lock".into());
+        return Err("the storage accepted a write under a lost lock".into());
     };
     println!("the storage: {refusal}");
 
@@ -88,6 +88,6 @@ async fn acquire(node: &Node<Locks>, holder: &str, lease_ms: u64) -> Result<u64,
     let done = node.perform(Method::Acquire("report".into(), holder.into(), lease_ms)).await?;
     match done.action.as_deref() {
         Some(Action::Acquired { token, .. }) => Ok(*token),
-        other => unreachable!("acquire either acquires or is refused, but it came to {other:?}"),
+        other => unreachable!("unexpected outcome of acquire: {other:?}"),
     }
 }

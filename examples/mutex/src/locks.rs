@@ -103,7 +103,7 @@ impl fmt::Display for Refusal {
             Refusal::Held { holder, left_ms } => write!(f, "held by {holder} for up to {left_ms} ms more"),
             Refusal::Lost { token } => write!(f, "token {token} does not hold the lock any more: acquire it again"),
             Refusal::Argument(what) => f.write_str(what),
-            Refusal::Full(most) => write!(f, "{most} are there already, no more are allowed"),
+            Refusal::Full(most) => write!(f, "the limit of {most} locks or waiters is reached"),
         }
     }
 }
@@ -198,7 +198,7 @@ fn end_of_lease(now: Duration, lease_ms: u64) -> Result<Duration, Refusal> {
     if (1..=LEASE_MS_MAX).contains(&lease_ms) {
         Ok(now + Duration::from_millis(lease_ms))
     } else {
-        Err(Refusal::Argument(format!("a lease must be 1 to {LEASE_MS_MAX} ms, but {lease_ms} came")))
+        Err(Refusal::Argument(format!("a lease must be 1 to {LEASE_MS_MAX} ms, got {lease_ms}")))
     }
 }
 

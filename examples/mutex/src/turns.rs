@@ -53,7 +53,7 @@ async fn asked(node: &Node<Locks>, holder: &str) -> Result<u64, Box<dyn Error>> 
         match node.perform(Method::Acquire("report".into(), holder.into(), 60_000)).await {
             Ok(done) => match done.action.as_deref() {
                 Some(Action::Acquired { token, .. }) => return Ok(*token),
-                other => return Err(format!("acquire came to {other:?}").into()),
+                other => return Err(format!("unexpected outcome of acquire: {other:?}").into()),
             },
             Err(PerformError::Rejected { .. }) => tokio::time::sleep(PAUSE).await,
             Err(error) => return Err(error.into()),

@@ -29,17 +29,18 @@ impl Process {
         let (input, output) = (child.stdin.take(), child.stdout.take().ok_or("its output is piped")?);
         let mut process = Process { child, input, output: BufReader::new(output).lines(), address: String::new() };
         let said = process.line()?;
-        process.address = said.strip_prefix("listens at ").ok_or(format!("{name} said {said:?}"))?.into();
+        process.address =
+            said.strip_prefix("listens at ").ok_or(format!("unexpected output from {name}: {said:?}"))?.into();
         Ok(process)
     }
 
     fn line(&mut self) -> Ended<String> {
-        Ok(self.output.next().ok_or("a process ended: its errors are above")??)
+        Ok(self.output.next().ok_or("a process exited: its errors are above")??)
     }
 
     /// Says a line, and waits for the answer to it.
     fn ask(&mut self, line: &str) -> Ended<String> {
-        writeln!(self.input.as_ref().ok_or("its input is at its end")?, "{line}")?;
+        writeln!(self.input.as_ref().ok_or("its input is closed")?, "{line}")?;
         self.line()
     }
 
@@ -47,7 +48,7 @@ impl Process {
     fn end(&mut self) -> Ended<()> {
         drop(self.input.take());
         if !self.child.wait()?.success() {
-            return Err("a process did not end well: its errors are above".into());
+            return Err("a process failed: its errors are above".into());
         }
         Ok(())
     }
@@ -113,7 +114,7 @@ pub(crate) fn run() -> Ended<()> {
     cluster.ask(1, "append two")?;
     cluster.ask(2, "append three")?;
 
-    println!("b is killed; the others go on");
+    println!("b is killed; the others continue");
     cluster.processes[1].kill()?;
     cluster.ask(0, "append four")?;
     cluster.ask(2, "append one")?;
@@ -141,6 +142,6 @@ pub(crate) fn run() -> Ended<()> {
     for process in &mut cluster.processes {
         process.end()?;
     }
-    println!("all have ended, gracefully");
+    println!("all have exited gracefully");
     Ok(())
 }

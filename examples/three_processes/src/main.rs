@@ -19,7 +19,7 @@ fn main() -> ExitCode {
     let ended = match &arguments[..] {
         [] => demo::run(),
         [id, directory, listen, peers @ ..] => node::run(id, directory, listen, peers),
-        _ => Err("give an id, a directory, an address and the peers as NAME=ADDRESS; or nothing at all".into()),
+        _ => Err("expected no arguments, or an id, a directory, an address and the peers as NAME=ADDRESS".into()),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,

@@ -37,7 +37,11 @@ impl Container for Words {
 
     fn decide(&self, words: &Vec<String>, method: Method, _: &Context<'_>) -> Result<Option<Action>, Reject> {
         let Method::Append(word) = method;
-        if words.contains(&word) { Err("it is there already".into()) } else { Ok(Some(Action::Appended(word))) }
+        if words.contains(&word) {
+            Err("the word is already in the list".into())
+        } else {
+            Ok(Some(Action::Appended(word)))
+        }
     }
 
     fn reduce(&self, words: &mut Vec<String>, Action::Appended(word): &Action, _: &Context<'_>) {
@@ -84,8 +88,9 @@ async fn serve(id: &str, directory: &str, listen: &str, peers: &[String]) -> Res
 }
 
 fn set_peer(channel: &TcpChannel, peer: &str) -> Result<(), Box<dyn Error>> {
-    let (name, address) =
-        peer.split_once('=').ok_or_else(|| format!("{peer:?} is none of: append WORD, state, NAME=ADDRESS"))?;
+    let (name, address) = peer
+        .split_once('=')
+        .ok_or_else(|| format!("unknown command {peer:?}; expected append WORD, state or NAME=ADDRESS"))?;
     Ok(channel.set_peer(name, address)?)
 }
 

@@ -107,7 +107,7 @@ fn takes_gzip(headers: &HeaderMap) -> bool {
 
 fn compressed(text: &[u8]) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::with_capacity(text.len() / 3), Compression::new(5));
-    encoder.write_all(text).and_then(|()| encoder.finish()).expect("memory takes all").into()
+    encoder.write_all(text).and_then(|()| encoder.finish()).expect("writing to memory cannot fail").into()
 }
 
 fn zipped(gzip: Bytes) -> Response {

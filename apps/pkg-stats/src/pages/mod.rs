@@ -67,7 +67,7 @@ async fn named(
     let path = percent_decode_str(uri.path()).decode_utf8_lossy();
     let path = path.trim_end_matches('/');
     if method != Method::GET && method != Method::HEAD {
-        return Message::new(StatusCode::METHOD_NOT_ALLOWED, "That cannot be done here").answer(&headers);
+        return Message::new(StatusCode::METHOD_NOT_ALLOWED, "This request method is not allowed").answer(&headers);
     }
     let query = query.unwrap_or_default();
     if let Some(name) = path.strip_prefix("/pkg:").filter(|name| is_name(name)) {

@@ -83,7 +83,7 @@ impl<'a> PackagePage<'a> {
             counts: known.filter(|known| !known.daily.is_empty()).map(Counts::from),
             missing: match (known, failure(state, &Key::Downloads(package.name.clone()))) {
                 (Some(_), _) => "No downloads are counted for this package.".into(),
-                (None, "") => "The downloads are not there yet: reload in a moment.".into(),
+                (None, "") => "The download counts are still loading: reload in a moment.".into(),
                 (None, why) => format!("The downloads are missing: {why}."),
             },
             readme: package

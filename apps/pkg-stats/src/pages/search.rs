@@ -122,20 +122,20 @@ pub(super) async fn search(
     asked: Result<Query<Asked>, QueryRejection>,
 ) -> Response {
     let Ok(Query(asked)) = asked else {
-        return Message::new(StatusCode::BAD_REQUEST, "This address has a mistake in it").answer(&headers);
+        return Message::new(StatusCode::BAD_REQUEST, "This address is invalid").answer(&headers);
     };
     let text = match Meant::of(&asked.q) {
         Meant::Text("") => return moved("/"),
         Meant::Text(text) if text.len() == 1 && is_name(text) => return moved(&address(text)),
         Meant::Text(text) if !(2..=TEXT_LENGTH_MAX).contains(&text.to_lowercase().encode_utf16().count()) => {
-            let message = Message::new(StatusCode::BAD_REQUEST, "The registry searches only for 2 to 64 characters");
+            let message = Message::new(StatusCode::BAD_REQUEST, "A search must have 2 to 64 characters");
             return message.more(text).answer(&headers);
         }
         Meant::Text(text) => text,
         Meant::Package(name) if is_name(name) => return moved(&address(name)),
         Meant::User(name) if is_name(name) => return moved(&format!("/@{}", encoded(name))),
         Meant::Package(name) | Meant::User(name) => {
-            return Message::new(StatusCode::BAD_REQUEST, "Nothing can have this name").more(name).answer(&headers);
+            return Message::new(StatusCode::BAD_REQUEST, "This is not a valid name").more(name).answer(&headers);
         }
     };
     app.counter.search();

@@ -9,8 +9,7 @@ use crate::key::Key;
 use crate::site::State;
 
 /// The message for visitors when the cluster has no quorum.
-pub(super) const NO_QUORUM: &str =
-    "Too few servers of this site are up. Pages that somebody looked at before are there.";
+pub(super) const NO_QUORUM: &str = "Too few servers of this site are up. Cached pages are still available.";
 
 /// Returns why the last fetch of `key` failed, or an empty string.
 pub(super) fn failure<'a>(state: &'a State, key: &Key) -> &'a str {
@@ -25,9 +24,9 @@ impl App {
             return Message::new(StatusCode::SERVICE_UNAVAILABLE, message).more(NO_QUORUM).answer(headers);
         }
         let why = match (state.cache.pause_left(key, self.fetcher.now()), failure(state, key)) {
-            (0, "") => "The registry takes long to answer. Try again in a moment.".into(),
+            (0, "") => "The registry is slow to respond. Try again in a moment.".into(),
             (0, why) => format!("The registry cannot be used: {why}."),
-            (seconds, _) => format!("The registry asked to be left alone for {seconds} s."),
+            (seconds, _) => format!("The registry is limiting requests. Try again in {seconds} s."),
         };
         Message::new(StatusCode::SERVICE_UNAVAILABLE, message).more(&why).answer(headers)
     }

@@ -49,7 +49,7 @@ pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, name: &str, query:
     let state = app.fetcher.get_soon(&keys).await;
     // The results may have been refreshed meanwhile.
     let Some((entry, results)) = found(&state, &key).filter(|(_, results)| !results.packages.is_empty()) else {
-        return Message::new(StatusCode::NOT_FOUND, "Nobody of this name has packages")
+        return Message::new(StatusCode::NOT_FOUND, "No packages were found for this user")
             .more(name)
             .search(name)
             .answer(headers);

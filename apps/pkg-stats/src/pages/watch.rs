@@ -38,7 +38,7 @@ pub(super) struct Change {
 type Sent = Result<Form<Change>, FormRejection>;
 
 fn incomplete(headers: &HeaderMap) -> Response {
-    Message::new(StatusCode::BAD_REQUEST, "This form came without a package").answer(headers)
+    Message::new(StatusCode::BAD_REQUEST, "The form does not name a package").answer(headers)
 }
 
 fn is_list(name: &str) -> bool {
@@ -79,7 +79,7 @@ pub(super) async fn own(headers: HeaderMap) -> Response {
 pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, change: Sent) -> Response {
     let Ok(Form(change)) = change else { return incomplete(&headers) };
     let (Meant::Package(package) | Meant::Text(package)) = Meant::of(&change.package) else {
-        return Message::new(StatusCode::BAD_REQUEST, "Packages can be watched, and not users").answer(&headers);
+        return Message::new(StatusCode::BAD_REQUEST, "Only packages can be watched, not users").answer(&headers);
     };
     if is_name(package) && !is_foreign(&headers) {
         let key = Key::Package(package.into());
@@ -118,7 +118,7 @@ async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, meth
             .answer(headers);
     }
     if !is_name(package) {
-        return Message::new(StatusCode::BAD_REQUEST, "No package can have this name").more(package).answer(headers);
+        return Message::new(StatusCode::BAD_REQUEST, "This is not a valid package name").more(package).answer(headers);
     }
     if !is_list(list) {
         return Message::new(StatusCode::BAD_REQUEST, "There is no such list").answer(headers);
@@ -126,7 +126,7 @@ async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, meth
     match app.node.perform(method).await {
         Ok(_) => moved(&format!("/watch/{list}")),
         Err(PerformError::Rejected { rejection, .. }) => {
-            Message::new(StatusCode::CONFLICT, "The list stays as it is").more(&rejection.message).answer(headers)
+            Message::new(StatusCode::CONFLICT, "The list was not changed").more(&rejection.message).answer(headers)
         }
         Err(error) => {
             eprintln!("pkg-stats: a list could not be changed: {error}");

@@ -120,7 +120,7 @@ impl Registry {
         }
         let waiting = async {
             let done = tokio::task::spawn_blocking(move || read(request.call())).await;
-            done.unwrap_or_else(|error| Err(format!("its answer could not be read: {error}").into()))
+            done.unwrap_or_else(|error| Err(format!("its response could not be read: {error}").into()))
         };
         server.ask(waiting).await
     }
@@ -133,7 +133,7 @@ impl Registry {
             Fetched::Found(document) if document.is_package() => {
                 Fetched::Found(Found::Package(Arc::new(document.package(name.to_owned(), etag))))
             }
-            Fetched::Found(_) => return Err("its answer tells of no package".to_owned().into()),
+            Fetched::Found(_) => return Err("its response does not describe a package".to_owned().into()),
             Fetched::Nothing => Fetched::Nothing,
             Fetched::Unchanged => Fetched::Unchanged,
         })
@@ -145,7 +145,7 @@ impl Registry {
         let path = format!("-/v1/search?text={text}&size={}&from={from}", search::SIZE);
         match self.ask::<search::Answer>(&self.search, &path, None).await?.0 {
             Fetched::Found(answer) => Ok(answer.into()),
-            Fetched::Nothing | Fetched::Unchanged => Err("it has no search".to_owned().into()),
+            Fetched::Nothing | Fetched::Unchanged => Err("it does not support search".to_owned().into()),
         }
     }
 
@@ -183,7 +183,7 @@ impl Registry {
         }
         let server = self.downloads.as_ref();
         let server =
-            server.ok_or_else(|| "no server is known that counts them: start with --downloads URL".to_owned())?;
+            server.ok_or_else(|| "no downloads server is configured: start with --downloads URL".to_owned())?;
         let list: Vec<String> = names.iter().map(|name| utf8_percent_encode(name, PLAIN).to_string()).collect();
         let path = format!("downloads/range/last-year/{}", list.join(",").replace("%2F", "/"));
         let mut counted = match self.ask::<downloads::Answer>(server, &path, None).await?.0 {
@@ -219,7 +219,7 @@ fn read<T: DeserializeOwned>(
         }
         status => {
             let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-            let hint = if is_denied { ": .npmrc may have no token for it, or an old one" } else { "" };
+            let hint = if is_denied { ": .npmrc may have no token for it, or an expired one" } else { "" };
             return Err(Trouble {
                 is_refusal: status.is_client_error(),
                 ..format!("it answered {status}{hint}").into()
@@ -228,8 +228,8 @@ fn read<T: DeserializeOwned>(
     }
     let mut text = Vec::new();
     let body = answer.into_body().into_with_config().limit(BODY_BYTES_MAX).reader().read_to_end(&mut text);
-    body.map_err(|error| format!("its answer broke off ({error})"))?;
+    body.map_err(|error| format!("its response was cut off ({error})"))?;
     repair_surrogates(&mut text);
-    let read = serde_json::from_slice(&text).map_err(|_| "its answer cannot be read".to_owned())?;
+    let read = serde_json::from_slice(&text).map_err(|_| "its response cannot be parsed".to_owned())?;
     Ok((Fetched::Found(read), etag))
 }

@@ -22,7 +22,7 @@ pub(crate) const DURABLE: &str = "3: durable";
 pub(crate) const EXACTLY_ONCE: &str = "4: exactly once, in order";
 pub(crate) const HONEST_REJECTIONS: &str = "5: honest rejections";
 pub(crate) const PROVISIONAL: &str = "8: provisional state is what it says";
-pub(crate) const TESTED_UPGRADES: &str = "an upgrade meets the edition that it was tested on";
+pub(crate) const TESTED_UPGRADES: &str = "an upgrade runs on the edition that it was tested on";
 pub(crate) const NOTHING_CONTRADICTS: &str = "no batch contradicts the table";
 
 /// Returns the invariants, and the reachability properties for `bounds`.

@@ -12,15 +12,17 @@ type Reached = fn(&Model, &World) -> bool;
 pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
     let several = bounds.in_flight > 1;
     let all: [(&str, bool, Reached); 14] = [
-        ("reached: a success is told", true, |_, world| told(world, |answer| matches!(answer, Answer::Done { .. }))),
-        ("reached: a rejection is told", true, |_, world| {
+        ("reached: a success is reported", true, |_, world| {
+            told(world, |answer| matches!(answer, Answer::Done { .. }))
+        }),
+        ("reached: a rejection is reported", true, |_, world| {
             told(world, |answer| matches!(answer, Answer::Rejected { .. }))
         }),
-        ("reached: everything is told", true, everything_is_told),
+        ("reached: every call is answered", true, everything_is_told),
         ("reached: batches are in flight", several, |_, world| in_flight(world).any(|count| count > 1)),
         ("reached: a batch is skipped", bounds.refusals + bounds.losses > 0 && several, |_, world| skips(world)),
         ("reached: a tail is inherited", bounds.terms > 1, |_, world| inherits(world)),
-        ("reached: two lead, with batches in flight", bounds.terms > 1, |_, world| {
+        ("reached: two leaders, with batches in flight", bounds.terms > 1, |_, world| {
             world.nodes.iter().filter(|node| node.leading.is_some()).count() > 1
                 && in_flight(world).any(|count| count > 0)
         }),
@@ -33,10 +35,10 @@ pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
         ("reached: a call is unknown, and then void", bounds.give_ups > 0, |_, world| {
             told(world, |answer| answer == Answer::Void)
         }),
-        ("reached: a session is renewed and goes on", bounds.sweeps > 0, |_, world| {
+        ("reached: a session is renewed and reopened", bounds.sweeps > 0, |_, world| {
             world.lines.iter().any(|line| line.session > 1 && line.opened)
         }),
-        ("reached: a call is decided behind an upgrade", bounds.upgrades > 0, |_, world| {
+        ("reached: a call is decided after an upgrade", bounds.upgrades > 0, |_, world| {
             world.nodes.iter().flat_map(|node| &node.store.decided).any(|decision| decision.seen.edition() > 0)
         }),
         ("reached: one upgrade is logged, and another takes effect", bounds.upgrades > 1, |_, world| {
