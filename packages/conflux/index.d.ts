@@ -1,12 +1,12 @@
 type Functions = Record<string, (...args: any[]) => unknown>
 
-/** The action that a method makes. */
+/** The action that a method returns. */
 type ActionOf<Method> = 0 extends 1 & Method ? any : Method extends (...args: any[]) => infer Said ? Exclude<Said, null | undefined | void | Error> : never
 
-/** A type that is given elsewhere, and not found out here. */
+/** Prevents inference of `Type` from this position. */
 type Same<Type> = [Type][Type extends any ? 0 : never]
 
-/** The methods as they are performed: without the context. */
+/** The methods' signatures for callers, without the context parameter. */
 type Performed<Methods extends Functions, HasContext> = {
   [Name in keyof Methods]: HasContext extends true
     ? Methods[Name] extends (context: any, ...args: infer Args) => infer Said ? (...args: Args) => Said : never
@@ -14,98 +14,98 @@ type Performed<Methods extends Functions, HasContext> = {
 }
 
 declare namespace conflux {
-  /** A value as JSON has it. */
+  /** A JSON value. */
   type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
 
   /** The context of a method or a reducer, the same on every node. */
   interface World {
-    /** The place of the action. */
+    /** The index of the action. */
     readonly index: number
     /** Milliseconds since 1970. */
     readonly time: number
-    /** For how many milliseconds the cluster has served. Never goes back: leases use this. */
+    /** Milliseconds for which the cluster has served. It never decreases, so use it for leases. */
     readonly elapsed: number
-    /** The node that was asked. */
+    /** The node at which the call was made. */
     readonly origin: string
-    /** A number from 0 to 1, without 1. */
+    /** Returns a random number in [0, 1). */
     random(): number
-    /** A UUID of version 4, from the same random numbers. */
+    /** Returns a version 4 UUID, from the same source as `random`. */
     uuid(): string
   }
 
-  /** The first argument of methods, where `initialState` is given. */
+  /** The first argument of methods, if `initialState` is given. */
   interface Context<State> extends World {
-    /** The provisional state, on which the call is judged. */
+    /** The provisional state, against which the call is validated. */
     readonly state: Readonly<State>
-    /** Refuses the call. */
+    /** Rejects the call. */
     reject(message?: string, data?: Json): never
   }
 
   /** `this` in methods, if there is no `initialState`. */
   interface Judging<State> extends World {
-    /** The state on which the call is judged. */
+    /** Returns the state against which the call is validated. */
     getProvisionalState(): State
     reject(message?: string, data?: Json): never
   }
 
   type Channel =
-    /** Between nodes of this process. */
+    /** Connects nodes within this process. */
     | { name: 'memory', channelName?: string }
-    /** By a Redis server: that of `REDIS_URL`, or this machine's. `cert` and `key` are the files of a client certificate. */
+    /** Connects through a Redis server, by default `REDIS_URL` or else localhost. `cert` and `key` are the files of a client certificate. */
     | ({ name: 'redis', connectionString?: string, channelName?: string, cert?: string, key?: string } & Signed)
-    /** By a relay, such as `attachRelay` makes of a server: `ws://HOST:PORT/ROOM`. */
+    /** Connects through a relay, such as a server with `attachRelay`: `ws://HOST:PORT/ROOM`. */
     | ({ name: 'relay', url: string, token?: string } & Signed)
-    /** The same, as it was written for conflux 1. */
+    /** The relay channel in the syntax of conflux 1. */
     | ({ name: 'socket.io', host: string, channel?: string, token?: string } & Signed)
-    /** Directly: each node listens, and knows at least one other. */
+    /** Connects nodes directly. Each node listens, and knows at least one peer. */
     | {
       name: 'tcp', listen: string, peers?: Record<string, string>, advertise?: string
-      /** Files in PEM. */
+      /** Paths of PEM files. */
       tls?: { cert: string, key: string, ca: string }
-      /** Go without certificates although other machines can reach it. */
+      /** Allows running without certificates even if other machines can reach the node. */
       insecure?: boolean
     }
 
   interface Signed {
-    /** The key with which nodes sign: at least 16 bytes, the same on each node. Needed if the server is on another machine. */
+    /** The key that signs messages: at least 16 bytes, the same on each node. Required if the server is on another machine. */
     clusterKey?: string
-    /** The authorities that sign the server's certificate, a file in PEM. */
+    /** The path of a PEM file with the authorities that sign the server's certificate. */
     ca?: string
-    /** Go without a key although the server is on another machine. */
+    /** Allows running without a key even if the server is on another machine. */
     insecure?: boolean
   }
 
   interface NodeOptions {
-    /** The name of this node: another one for each. */
+    /** The name of this node, unique within the cluster. */
     id: string
-    /** How many nodes found the cluster. */
+    /** The number of founding nodes. */
     clusterSize?: number
-    /** Or which ones do. */
+    /** The ids of the founding nodes, as an alternative to `clusterSize`. */
     founders?: string[]
     channel: Channel
-    /** A directory, in which the node keeps what it must not forget. Without it, that is in memory. */
+    /** The node's data directory. Without it, the node keeps its data in memory. */
     disk?: string
     /** The directory was copied or moved, and the original is gone for good. The node joins as a new one, with its data. */
     moved?: boolean
-    /** A name for this machine, if its own id changes, as that of a container does. */
+    /** A name for this machine, if its machine id is not stable, as in a Docker container. */
     machine?: string
-    /** How long a leader must be silent before another node takes over, in milliseconds: 300 to 500. */
+    /** How long a leader must be silent before another node takes over, in milliseconds. Default: 300 to 500. */
     electionTimeout?: { min: number, max: number }
-    /** How often the leader is heard when nothing happens, in milliseconds: 50. */
+    /** The interval between an idle leader's heartbeats, in milliseconds. Default: 50. */
     heartbeatInterval?: number
-    /** How long a perform may take unless it says so itself, in milliseconds: 10,000. */
+    /** The timeout of a perform that does not set its own, in milliseconds. Default: 10,000. */
     timeout?: number
-    /** How long the cluster remembers a request id, or the last call of a client, in milliseconds: 300,000. */
+    /** How long the cluster remembers a request id, or the last call of a client, in milliseconds. Default: 300,000. */
     requestIdTime?: number
-    /** How many of those it remembers at most: 1,048,576. */
+    /** The maximum number of request ids and clients that the cluster remembers. Default: 1,048,576. */
     requestIdsMax?: number
-    /** The version of the container: 1. It must be higher than that of `previous`. */
+    /** The version of the container. It must be higher than that of `previous`. Default: 1. */
     version?: number
-    /** A text that is the same where the functions do the same. Their source, unless given. */
+    /** Identifies the code when nodes compare their containers. Default: the source text of the functions. */
     code?: string
     /** The container that the cluster has run so far, unedited. The cluster upgrades once all voters run this program. */
     previous?: Container
-    /** Whether the development check runs. Unless NODE_ENV is "production". */
+    /** Whether the development check runs. Default: true, unless NODE_ENV is "production". */
     check?: boolean
   }
 
@@ -116,16 +116,16 @@ declare namespace conflux {
     args?: readonly unknown[]
   }
 
-  /** The same for a `time` in milliseconds since 1970, which also passes while the cluster is down. */
+  /** Like `Wake`, but for a wall-clock `time` in milliseconds since 1970, which also advances while the cluster is down. */
   interface WakeAtTime extends Omit<Wake, 'at'> {
     time: number
   }
 
   /** The optional functions of a container. */
   interface Hooks<State> {
-    /** Returns the call that a state waits for. */
+    /** Returns the next scheduled call for a state. */
     wake?: (state: State) => Wake | WakeAtTime | null | undefined
-    /** Returns `false`, a reason or an `Error` for an invalid state. The development check and upgrades ask it. */
+    /** Returns `false`, a reason or an `Error` for an invalid state. The development check and upgrades call it. */
     invariant?: (state: State) => boolean | string | Error | null | undefined | void
     /** Converts a state of an earlier version. */
     migrate?: (state: any, version: number) => unknown
@@ -144,13 +144,13 @@ declare namespace conflux {
   interface RecoveryOptions extends Container, Partial<Omit<NodeOptions, 'version' | 'code' | 'previous'>> {
     id: string
     disk: string
-    /** Continue with data that other code made. The stored actions are reduced by this code. */
+    /** Continue with data written by different code. The stored actions are reduced by this code. */
     changed?: boolean
   }
 
   /** The start of a new cluster. */
   interface Recovered {
-    /** The index up to which it has everything. */
+    /** The last index in the recovered history. */
     index: number
     /** The term of the last entry. Recover from the node with the highest term, and among those the highest index. */
     term: number
@@ -166,23 +166,23 @@ declare namespace conflux {
   /** Starts a new cluster of one node from its directory, after the majority is lost for good. Open the node afterwards. */
   function recover(options: RecoveryOptions & { dryRun?: boolean, ignoreActions?: boolean }): Promise<Recovered>
 
-  /** An error's `code` is the word for programs. */
+  /** An error with a machine-readable `code`. */
   interface ConfluxError extends Error {
     code: 'rejected' | 'failed' | 'unknown_method' | 'never_proposed' | 'unknown' | 'not_visible' | 'conflict' | 'closed' | 'undecided'
       | 'forgotten' | 'not_possible' | 'invalid'
-    /** Of a rejection: the place of the state that it was judged on. */
+    /** For a rejection: the index of the state that the method saw. */
     index?: number
-    /** Of a rejection: what the method said beside the message. */
+    /** For a rejection: the data that the method passed with the message. */
     data?: Json
-    /** Pass it to `outcome` to ask again. */
+    /** Pass it to `outcome` to query the result. */
     requestId?: string
-    /** Of `unknown_method`: the names of the methods. */
+    /** For `unknown_method`: the names of the methods. */
     methods?: string[]
   }
 
   type Change<State, Action> =
     | { index: number, action: Action, state: State, reset?: undefined }
-    /** Actions were missed: this is the state to go on from. */
+    /** Actions were missed: continue from this state. */
     | { index: number, action?: undefined, state: State, reset: true }
 
   interface Status {
@@ -192,13 +192,13 @@ declare namespace conflux {
     leader: string | null
     quorum: boolean
     index: number
-    /** The last place at which most voters had the same state, as far as this node knows. */
+    /** The last index at which a majority of voters had the same state, as far as this node knows. */
     agreed: number | null
-    /** How often this node's state differed from that of most voters, and was replaced by theirs. */
+    /** The number of times that this node's state diverged and was replaced by the majority's. */
     parted: number
-    /** This node's state is being replaced. */
+    /** Whether this node's diverged state is being replaced. */
     mending: boolean
-    /** Another history begins when a backup is restored. */
+    /** Changes when the cluster is restored or recovered, which starts a new history. */
     generation: number
     cluster: string | null
     incarnation: string | null
@@ -222,22 +222,22 @@ declare namespace conflux {
     silent_ms: number | null
   }
 
-  /** The time that a perform has, in milliseconds, or more. */
+  /** A timeout in milliseconds, or an object of options. */
   type PerformOptions = number | { timeout?: number, requestId?: string }
 
   type Callback<Value> = (error: ConfluxError | null, value?: Value) => void
 
   interface Node<State, Methods extends Functions> {
     readonly id: string
-    /** Resolves once the node has opened: its disk is read, and its channel has taken it. */
+    /** Resolves once the node has opened: its disk is read, and it has joined its channel. */
     ready(): Promise<void>
-    /** The committed state on this node. */
+    /** Returns the committed state on this node. */
     getState(): State
-    /** The committed state with every action on top that this node knows and that is not committed. */
+    /** Returns the committed state plus all uncommitted actions that this node knows. */
     getProvisionalState(): State
-    /** A committed state at least as new as any that a caller saw before this call. */
+    /** Resolves with a committed state at least as new as any that a caller saw before this call. */
     linearizableState(): Promise<State>
-    /** Has a method performed on the leader. Resolves with its action, or `null`, once that is committed and this node's state has it. */
+    /** Performs a method on the leader. Resolves with its action, or `null`, once that is committed and applied on this node. */
     perform<Name extends keyof Methods & string>(
       name: Name, args: Parameters<Methods[Name]>, callback: Callback<ActionOf<Methods[Name]> | null>,
     ): Promise<ActionOf<Methods[Name]> | null>
@@ -246,11 +246,11 @@ declare namespace conflux {
         ? [args?: Parameters<Methods[Name]>, options?: PerformOptions, callback?: Callback<ActionOf<Methods[Name]> | null>]
         : [args: Parameters<Methods[Name]>, options?: PerformOptions, callback?: Callback<ActionOf<Methods[Name]> | null>]
     ): Promise<ActionOf<Methods[Name]> | null>
-    /** The outcome of a perform, by its request id. */
+    /** Resolves with the outcome of the perform with this request id. */
     outcome(requestId: string): Promise<ActionOf<Methods[keyof Methods]> | null>
-    /** Calls back with every action that is committed from now on. Returns a function that ends it. */
+    /** Calls back with every action that is committed from now on. Returns a function that unsubscribes. */
     subscribe(callback: (change: Change<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
-    /** Every action that is committed after the place `from`, or from now on, each with its state. */
+    /** Yields every action that is committed after the index `from`, or from now on, each with its state. */
     changes(options?: { from?: number }): AsyncGenerator<Change<State, ActionOf<Methods[keyof Methods]>>, void, void>
     status(): Promise<Status>
     /** Writes everything that is committed to a new file, for `conflux.restore`. */
@@ -258,31 +258,31 @@ declare namespace conflux {
     /** Raises the format level now, and resolves with it. Earlier releases cannot run the cluster after that. */
     raiseFormatLevel(): Promise<number>
     members(): Promise<Member[]>
-    /** Gives a node its vote, once it has joined and caught up. */
+    /** Makes a node a voter, once it has joined and caught up. */
     addMember(id: string): Promise<void>
-    /** Takes a node's vote. */
+    /** Turns a voter into a learner. */
     demoteMember(id: string): Promise<void>
-    /** Removes a node for good. */
+    /** Removes a node permanently. */
     removeMember(id: string): Promise<void>
-    /** Has another node lead; resolves with its id. */
+    /** Transfers leadership to another node, and resolves with its id. */
     transferLeadership(id?: string): Promise<string>
     /** Serves the node over HTTP until it is closed. */
     listen(options?: { host?: string, port?: number, tokens?: string, cors?: string | string[], www?: string }): Promise<{ host: string, port: number }>
-    /** Resolves with the reason when the node stops by itself. End the process then, and have it started again. */
+    /** Resolves with the reason when the node stops by itself. The process should then exit and be restarted. */
     stopped(): Promise<string>
-    /** Ends the node. The process can end then. */
+    /** Closes the node, so that the process can exit. */
     close(callback?: Callback<void>): Promise<void>
   }
 
-  /** An `http.Server` of Node, as far as a relay needs it. */
+  /** The part of Node's `http.Server` that a relay needs. */
   interface HttpServer {
     on(event: 'upgrade', listener: (...args: any[]) => void): unknown
     listen(...args: any[]): unknown
   }
 
-  /** Lets nodes meet at a server of the application: they get the channel `{ name: 'relay', url: 'ws://HOST:PORT/ROOM' }`. */
+  /** Adds a relay to the application's server. Nodes connect to it with the channel `{ name: 'relay', url: 'ws://HOST:PORT/ROOM' }`. */
   function attachRelay<Server extends HttpServer>(server: Server, options?: { rooms?: Record<string, string> }): Server
-  /** As for the first conflux: gives a function that closes the server. */
+  /** Adds a relay, as in conflux 1. Returns a function that closes the server. */
   function enhanceServerForSocketIOChannel(server: HttpServer): (callback?: (error?: Error) => void) => void
 }
 
@@ -296,8 +296,8 @@ declare function conflux<
 }): conflux.Node<State, Performed<Methods, true>>
 
 /**
- * Opens a node. Without `initialState`, `reduce(undefined, null)` gives it, and methods have `this.getProvisionalState()`. Its type is that of
- * the reducer, whose arguments need types for that.
+ * Opens a node. Without `initialState`, `reduce(undefined, null)` returns the initial state, and methods use `this.getProvisionalState()`.
+ * The state's type is inferred from the reducer, so annotate its parameters.
  */
 declare function conflux<State, Methods extends Functions>(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
   initialState?: undefined

@@ -12,11 +12,11 @@ export interface Context {
   readonly index: number
   /** Milliseconds since 1970, the same on every node. It may jump. */
   readonly time: number
-  /** Milliseconds for which the cluster has served. It never goes back: use it for leases. */
+  /** Milliseconds for which the cluster has served. It never decreases, so use it for leases. */
   readonly elapsed: number
   /** The node at which the method was performed. */
   readonly origin: string
-  /** A number from 0 up to 1, the same on every node. */
+  /** A random number in [0, 1), the same on every node. */
   random(): number
   /** A random UUID, the same on every node. */
   uuid(): string

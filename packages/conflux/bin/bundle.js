@@ -21,7 +21,7 @@ const unsupported = {
       }
       // A package may have the name of a module of Node.
       if (pluginData || !isBuiltin(name) || (await build.resolve(name, { resolveDir, kind, pluginData: true })).errors.length === 0) return null
-      return { errors: [{ text: `"${name}" is a module of Node, which scripts do not have` }] }
+      return { errors: [{ text: `"${name}" is a Node module, which scripts cannot import` }] }
     })
   },
 }

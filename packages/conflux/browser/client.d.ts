@@ -1,4 +1,4 @@
-/** Why something was not done. `code` is the word for programs. */
+/** An error with a machine-readable `code`. */
 export class ConfluxError extends Error {
   constructor(message: string, code: string, more?: object)
   code: string
@@ -38,11 +38,11 @@ export class CallNumbers {
   next(): string
 }
 
-/** Freezes a value of JSON, with all that is in it. */
+/** Deeply freezes a JSON value. */
 export function frozen<Value>(value: Value): Value
 
 /** Returns a frozen value equal to `next` that reuses every equal part of `last`. */
 export function reusing<Value>(last: unknown, next: Value): Value
 
-/** A client of one cluster. */
+/** Creates a client for one cluster. */
 export default function conflux(addresses?: string | URL | (string | URL)[], options?: ClientOptions): Client

@@ -87,7 +87,7 @@ class Check {
     this.#checkCost(ms)
     const [old, kind] = [kindOf(before), kindOf(next)]
     if (old !== kind && old !== 'null' && kind !== 'null') {
-      this.#report('kind', `the state of node ${this.#id} was ${old}, and reduce made ${kind} of it. Does it return a part of the state?`)
+      this.#report('kind', `the state of node ${this.#id} was ${old}, and reduce turned it into ${kind}. Does it return a part of the state?`)
     }
     this.#within(() => {
       this.#checkPurity(run, next)
@@ -108,8 +108,8 @@ class Check {
     if (elsewhere === null) return
     const found = Check.rerun(run, next)
     if (found !== null) {
-      throw new Broken(`reduce came to another state when it was run again (${found}): it may depend on nothing but the state, the action, `
-        + 'and the time and chance in its third argument')
+      throw new Broken(`reduce returned a different state when it was run again (${found}): it may depend only on the state, the action, `
+        + 'and the time and randomness in its third argument')
     }
     // Only a warning: the call is correct as long as all machines have the same settings.
     this.#report('place', `reduce depends on the time zone or the locale (${elsewhere}), so nodes on other machines would diverge. `
@@ -120,7 +120,7 @@ class Check {
   #checkCost(ms) {
     if (copies.largest < COPY_SIZE || ms < COPY_MS || (this.#costlyCopies += 1) < COPY_COUNT) return
     this.#report('cost', `reduce took ${ms.toFixed(0)} ms, because Node copies all ${copies.largest} entries of ${copies.path} to change one. `
-      + 'Change it in place and split it into groups, as in state.groups[id % 256][id], or run the container by `conflux node`, '
+      + 'Change it in place and split it into groups, as in state.groups[id % 256][id], or run the container with `conflux node`, '
       + 'where the cost does not grow')
   }
 

@@ -73,7 +73,7 @@ function thrownText(error) {
   } catch {
     // An object that cannot be a text.
   }
-  return `threw ${said}, which is no Error; throw an Error instead`
+  return `threw ${said}, which is not an Error; throw an Error instead`
 }
 
 /** The file and line that threw, but for those of Immer and of drafts. @param {unknown} error */
@@ -117,7 +117,7 @@ const isRecord = (value) => isObject(value) && !Array.isArray(value)
 function broken(name, error) {
   if (error instanceof Unfit) return new Broken(`${name} returned ${error.message}`)
   if (error instanceof ChangeIsLost || /^\[Immer\].*(?:modified its draft|error nr: 4\b)/.test(textOf(error, 'message'))) {
-    return new Broken(`${name} changed the state and returned another value: write braces around what changes it, as in => { state.list.push(1) }`)
+    return new Broken(`${name} changed the state and returned another value: put braces around the change, as in => { state.list.push(1) }`)
   }
   const place = placeOf(error)
   return new Broken(`${name}: ${thrownText(error)}${place === undefined ? '' : ` at ${place}`}`)
@@ -191,9 +191,9 @@ class Container {
       }
     }
     if (error !== undefined) {
-      throw new TypeError(`conflux: reduce(undefined, null) must give the first state, and failed with ${thrownText(error)}. Or give "initialState"`)
+      throw new TypeError(`conflux: reduce(undefined, null) must return the initial state, but failed with ${thrownText(error)}. Fix it, or pass "initialState"`)
     }
-    process.emitWarning('conflux: reduce(undefined, null) gives no initial state, so it is null')
+    process.emitWarning('conflux: reduce(undefined, null) returns no initial state, so it is null')
     return null
   }
 
@@ -367,7 +367,7 @@ class Container {
       const { at, time, method, args = [] } = Object(wake)
       const due = at === undefined ? time : at
       if (!(Number.isFinite(due) && due <= ELAPSED_MAX && typeof method === 'string' && Array.isArray(args))) {
-        const expected = 'it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` names milliseconds since 1970'
+        const expected = 'it must return null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` is in milliseconds since 1970'
         return failed(`wake returned ${JSON.stringify(wake) ?? String(wake)}; ${expected}`).line
       }
       if (!this.has(method)) return failed(`wake names the unknown method "${method}"; the methods are ${this.names.join(', ')}`).line

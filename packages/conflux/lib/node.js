@@ -136,7 +136,7 @@ class ConfluxNode {
 
   /** @param {string} why */
   waits(why) {
-    if (why !== this.#waitsFor) report(`conflux: node ${this.id} cannot open yet, and tries again: ${why}`)
+    if (why !== this.#waitsFor) report(`conflux: node ${this.id} cannot open yet, and is retrying: ${why}`)
     this.#waitsFor = why
   }
 
@@ -153,7 +153,7 @@ class ConfluxNode {
       throw failure('invalid', `the timeout is ${String(timeout)}; it must be a number of milliseconds above 0`)
     }
     if (requestId !== undefined && !(typeof requestId === 'string' && requestId.isWellFormed())) {
-      throw failure('invalid', `the requestId is ${String(requestId)}; it must be a string of whole characters`)
+      throw failure('invalid', `the requestId is ${String(requestId)}; it must be a string without lone surrogates`)
     }
     let call
     try {
@@ -346,7 +346,7 @@ class ConfluxNode {
       try {
         subscriber(event)
       } catch (error) {
-        console.error('conflux: a subscriber threw, and the node goes on:', error)
+        console.error('conflux: a subscriber threw, and the node continues:', error)
       }
     }
   }
@@ -358,7 +358,7 @@ class ConfluxNode {
       const waiting = this.#calls.get(call)
       this.#calls.delete(call)
       if (typeof index === 'number' && this.#failure !== null) {
-        waiting?.reject(failure('not_visible', 'it is committed, and this node has stopped before it came so far', { index }))
+        waiting?.reject(failure('not_visible', 'the call is committed, but this node stopped before applying it', { index }))
       } else if (typeof index === 'number') waiting?.resolve(answers[i + 2])
       else {
         const { code, message, ...more } = index

@@ -38,7 +38,7 @@ const spoken = (name) => name.replace(/[_-]/g, '').toLowerCase()
  */
 function checkNames(what, given, known) {
   for (const name of Object.keys(given)) {
-    if (!known.includes(name)) wrong(name, `is no option of ${what}; the options are ${known.join(', ')}`)
+    if (!known.includes(name)) wrong(name, `is not an option of ${what}; the options are ${known.join(', ')}`)
   }
 }
 
@@ -65,9 +65,9 @@ function checkUnknown(options, known, prefix) {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === '__esModule') continue
     const meant = known.find((other) => spoken(other) === spoken(name))
-    if (meant !== undefined) wrong(prefix + name, `is no option; did you mean "${meant}"?`)
+    if (meant !== undefined) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
     const near = known.find((other) => isNear(other, name))
-    warnOnce(`"${prefix}${name}" is no option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
+    warnOnce(`"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
   }
 }
 
@@ -102,7 +102,7 @@ function checkContainer(options, others, prefix = '') {
 
 /** @param {any} options */
 function checkId({ id }) {
-  if (id === undefined) wrong('id', 'is required: the name of this node, another one for each')
+  if (id === undefined) wrong('id', 'is required: a unique name for this node')
   if (typeof id !== 'string') wrong('id', `must be a string, not ${shown('id', id)}`)
 }
 
@@ -114,12 +114,12 @@ function checked(options) {
   const { clusterSize, founders, channel, disk } = options
   checkUnknown(options, [...OF_CONTAINER, ...OF_NODE], '')
   checkId(options)
-  if (clusterSize === undefined && founders === undefined) wrong('clusterSize', 'is required: how many nodes the cluster has')
+  if (clusterSize === undefined && founders === undefined) wrong('clusterSize', 'is required: the number of nodes in the cluster')
   if (clusterSize !== undefined && !Number.isSafeInteger(clusterSize)) {
     wrong('clusterSize', `must be a whole number, not ${shown('clusterSize', clusterSize)}`)
   }
-  if (channel === undefined) wrong('channel', "is required: how the nodes talk, { name: 'memory' } for instance")
-  for (const name of ['moved', 'machine']) if (options[name] && disk === undefined) wrong(name, 'is about a data directory: pass "disk", too')
+  if (channel === undefined) wrong('channel', "is required: the transport between nodes, such as { name: 'memory' }")
+  for (const name of ['moved', 'machine']) if (options[name] && disk === undefined) wrong(name, 'needs a data directory: pass "disk", too')
   checkContainer(options, OF_NODE)
   checkTimes(options)
   return options
@@ -148,7 +148,7 @@ const CHANNELS = {
     return { ...CHANNELS.relay({ url: url.href, ...more }), name: 'relay' }
   },
   tcp({ listen, peers, advertise, tls, insecure }) {
-    if (typeof listen !== 'string') wrong('channel.listen', "is required: where other nodes reach this one, as in '127.0.0.1:7001'")
+    if (typeof listen !== 'string') wrong('channel.listen', "is required: the address for other nodes, such as '127.0.0.1:7001'")
     return { listen, peers, advertise, tls, insecure }
   },
 }
@@ -156,7 +156,7 @@ const CHANNELS = {
 /** @param {string} name @param {any} text */
 function address(name, text) {
   if (text === undefined) wrong(name, 'is required')
-  return URL.canParse(text) ? new URL(text) : wrong(name, `is no address: ${shown(name, text)}`)
+  return URL.canParse(text) ? new URL(text) : wrong(name, `is not a valid URL: ${shown(name, text)}`)
 }
 
 /** @param {any} channel */

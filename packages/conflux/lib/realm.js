@@ -124,7 +124,7 @@ class Realm {
         const jobs = this.native.wait()
         if (jobs === null) {
           this.#provisional.delete(ticket)
-          throw new Error('conflux: the provisional state did not come')
+          throw new Error('conflux: the provisional state was not received')
         }
         this.#jobs = JSON.parse(jobs)
         this.#at = 0
@@ -191,7 +191,7 @@ class Realm {
       const moments = numbers.map((number) => this.#moment(number))
       if (!moments.some(({ isBroken }) => isBroken)) text = write(...moments)
     } catch (error) {
-      console.error('conflux: a state cannot be written:', error)
+      console.error('conflux: cannot serialize a state:', error)
     }
     this.native.answer(ticket, text)
   }

@@ -114,7 +114,7 @@ class Replica {
       const next = convert()
       if (isTrial && version !== to.container.version) {
         const found = Check.rerun(convert, next)
-        if (found !== null) throw new Broken(`migrate gave another state when it was run again (${found}): it may depend on its arguments only`)
+        if (found !== null) throw new Broken(`migrate returned a different state when it was run again (${found}): it may depend on its arguments only`)
         const violation = to.container.violation(next)
         if (violation !== '') throw new Broken(`the invariant would not hold: ${violation}`)
       }
@@ -144,7 +144,7 @@ class Replica {
       return this.editions.converted(state, { version: container.version, initial })
     } catch (error) {
       if (!(error instanceof Broken)) throw error
-      warnOnce(`the state is shown as version ${container.version} has it: ${error.message}`)
+      warnOnce(`the state is shown in the format of version ${container.version}: ${error.message}`)
       return state
     }
   }
@@ -233,7 +233,7 @@ class Replica {
    */
   #verify({ line }, effect, recorded, action, index, batch) {
     if (effect === recorded) return
-    const how = effect === 0 ? 'has no effect with this code, and had one' : 'has another effect with this code than it had'
+    const how = effect === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
     const why = `the action${typeOf(action)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
     if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || effect === 0)) throw new Broken(why)
@@ -289,6 +289,6 @@ class Replica {
 }
 
 const CAUSES = `Either the reducer was changed, or it depends on more than its arguments. ${WAY_FORWARD}. If it reads the clock, for example, `
-  + 'correct it and reduce the stored actions again by conflux.recover({ ...options, changed: true })'
+  + 'correct it and reduce the stored actions again with conflux.recover({ ...options, changed: true })'
 
 module.exports = { Replica }

@@ -52,8 +52,8 @@ test('calls with wrong options or ids say so', async () => {
   const [node] = cluster(words, ['a'])
   await assert.rejects(node.addMember(), invalid(/^addMember takes the id of a node, which is a string, not undefined/))
   await assert.rejects(node.outcome(7), invalid(/^outcome takes a requestId/))
-  await assert.rejects(node.listen({ prot: 1 }), invalid(/"prot" is no option of listen/))
-  await assert.rejects(node.perform('append', ['x'], { timeOut: 5 }), invalid(/"timeOut" is no option of perform/))
+  await assert.rejects(node.listen({ prot: 1 }), invalid(/"prot" is not an option of listen/))
+  await assert.rejects(node.perform('append', ['x'], { timeOut: 5 }), invalid(/"timeOut" is not an option of perform/))
   assert.throws(() => cluster({ ...words, timeout: '5s' }, ['a']), invalid(/"timeout" must be a number of milliseconds above 0, not "5s"/))
   assert.throws(() => opened({ ...words, id: 'a', clusterSize: 1, channel: { name: 'tcp', port: 1 } }), invalid(/"channel.listen" is required/))
 })
@@ -62,7 +62,7 @@ test('a reducer that returns a part of the state is noticed', async () => {
   const warned = once(process, 'warning')
   const [node] = cluster({ initialState: { list: [] }, methods: { go: () => 1 }, reduce: (/** @type {any} */ state) => state.list }, ['a'])
   await node.perform('go')
-  assert.match((await warned)[0].message, /was an object, and reduce made an array of it/)
+  assert.match((await warned)[0].message, /was an object, and reduce turned it into an array/)
 })
 
 test('a node whose server is away tells its status', async () => {
@@ -263,7 +263,7 @@ test('a reducer that is not pure is found while one develops', async () => {
       reduce: (/** @type {any} */ state = {}, /** @type {any} */ action) => (action == null ? state : reduce(state)),
       check: true,
     }, ['a'])
-    const what = /^reduce came to another state when it was run again \(state\.at is /
+    const what = /^reduce returned a different state when it was run again \(state\.at is /
     await assert.rejects(node.perform('go'), { code: 'failed', message: what }, name)
     assert.deepEqual(node.getState(), {})
   }
@@ -283,12 +283,12 @@ test('options that cannot be are refused by name', async () => {
     assert.throws(() => opened({ ...good, [name]: undefined }), { message: new RegExp(`^conflux: "${name}" is required`) })
   }
   assert.throws(() => opened(), { message: /is required/ })
-  assert.throws(() => opened({ ...good, cluster_size: 3 }), { message: /"cluster_size" is no option; did you mean "clusterSize"\?/ })
+  assert.throws(() => opened({ ...good, cluster_size: 3 }), { message: /"cluster_size" is not an option; did you mean "clusterSize"\?/ })
   assert.throws(() => opened({ ...good, channel: { name: 'pigeon' } }), { message: /the channels are memory, redis, relay/ })
   assert.throws(() => opened({ ...good, channel: 'memory' }), { message: /"channel" must be an object, as in \{ name: 'memory' \}/ })
   const warning = once(process, 'warning')
   const misspelt = opened({ ...good, id: 'b', channel: { name: 'memory', channelName: 'misspelt' }, disc: '/tmp/x' })
-  assert.match((await warning)[0].message, /"disc" is no option; did you mean "disk"\?/)
+  assert.match((await warning)[0].message, /"disc" is not an option; did you mean "disk"\?/)
   await assert.rejects(misspelt.perform({ type: 'APPEND' }), { code: 'invalid' })
   const node = opened({ ...good, heartbeatInterval: 700 })
   await assert.rejects(node.ready(), { code: 'invalid', message: /^the node cannot open: heartbeatInterval is 700ms/ })

@@ -3,7 +3,7 @@ type Functions = Record<string, (...args: any[]) => unknown>
 /** The methods of a store that was given none: any name, with any arguments. Only `any` lets a typed store pass as a plain `Store`. */
 type AnyMethods = any
 
-/** The methods as they are performed: without the context. */
+/** The methods' signatures for callers, without the context parameter. */
 type WithoutContext<Methods extends Functions> = {
   [Name in keyof Methods]: Methods[Name] extends (context: any, ...args: infer Args) => infer Result ? (...args: Args) => Result : never
 }
@@ -25,10 +25,10 @@ export class ConfluxError extends Error {
   code: string
   status?: number
   index?: number
-  /** Of an `unknown` outcome: pass it to `perform` to repeat the call safely. */
+  /** For an `unknown` outcome: pass it to `perform` to repeat the call safely. */
   requestId?: string
   rejection?: { message: string, data?: unknown }
-  /** Of a rejection: the method's data. */
+  /** For a rejection: the method's data. */
   data?: unknown
 }
 
@@ -37,14 +37,14 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   reduce?: (state: any, action: any, world: any) => State | void
   /** The container's methods. They also give `perform` its types. */
   methods?: Methods
-  /** The container's initial state. It is shown until the cluster's is there. Required if the methods take a context. */
+  /** The container's initial state. It is shown until the cluster's state arrives. Required if the methods take a context. */
   initialState?: State
   /** A bearer token. */
   token?: string
-  /** The time for performs and reads, in milliseconds: 10,000. */
+  /** The timeout of performs and reads, in milliseconds. Default: 10,000. */
   timeout?: number
   onError?: (error: Error) => void
-  /** The name of the store in the Redux DevTools extension; `false` keeps it out. */
+  /** The name of the store in the Redux DevTools extension; `false` disables the integration. */
   devTools?: string | false
   /** Connects at the first `subscribe`, `perform` or `ready`, so that rendering on a server opens no connection. */
   lazy?: boolean
@@ -52,7 +52,7 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   background?: boolean
 }
 
-/** A timeout in milliseconds, or more. */
+/** A timeout in milliseconds, or an object of options. */
 export type PerformOptions = number | { timeout?: number, requestId?: string }
 
 /** A call in the form of a Redux action: `type` is the method, and `payload` its only argument. */
@@ -67,11 +67,11 @@ export interface Observable<State> {
 
 /** A Redux store with the state of a cluster. */
 export interface Store<State = any, Methods extends Functions = AnyMethods> {
-  /** Resolves once the state of the cluster is there. */
+  /** Resolves once the cluster's state has arrived. */
   ready(): Promise<void>
-  /** Returns the committed state, with the predicted effects of this store's open calls. */
+  /** Returns the committed state, with the predicted effects of this store's pending calls. */
   getState: () => State
-  /** Returns the first state of this store, which a server renders, too. */
+  /** Returns the initial state of this store, which server-side rendering also uses. */
   getInitialState: () => State
   /** Calls `listener` whenever the state has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
@@ -89,7 +89,7 @@ export interface Store<State = any, Methods extends Functions = AnyMethods> {
   /** Uses another reducer for predictions. */
   replaceReducer: (reduce: (state: any, action: any, world: any) => any) => void
   [Symbol.observable](): Observable<State>
-  /** Ends the connection, once the open calls are answered. */
+  /** Closes the connection once the pending calls are answered. */
   close(): Promise<void>
 }
 
