@@ -4,12 +4,12 @@
 default:
     @just --list
 
-# Everything that CI checks.
+# Runs all CI checks.
 verify:
     cargo xtask test
     cargo xtask check
 
-# Format, lints and unit tests.
+# Checks formatting, and runs lints and unit tests.
 quick:
     cargo xtask test --quick
 
@@ -18,19 +18,19 @@ fix:
     cargo clippy --fix --workspace --all-targets --allow-dirty --allow-staged
     cargo fmt --all
 
-# Writes what the examples print as what is expected of them.
+# Saves the examples' current output as their expected output.
 bless:
     cargo xtask bless
 
-# A prompt on three nodes.
+# Opens a prompt on a three-node cluster.
 dev app="examples/words.js":
     cargo run -- dev {{app}}
 
-# Breaks real nodes for so many minutes, and checks every answer.
+# Injects faults into real nodes for the given minutes, and checks every answer.
 chaos minutes="1":
     cargo xtask chaos --minutes {{minutes}}
 
-# Performs a second, latency and memory on this machine.
+# Measures throughput, latency and memory on this machine.
 bench:
     cargo run --release -- bench
     cargo bench --package conflux-core
