@@ -83,7 +83,7 @@ pub(crate) struct Programs<'a> {
 }
 
 /// A row as `conflux bench --json` has it, and the limits of the machine where they were asked for.
-pub(crate) type Told = (Value, Option<Value>);
+pub(crate) type RowOutput = (Value, Option<Value>);
 
 /// Measures one row.
 pub(crate) fn measure(
@@ -91,7 +91,7 @@ pub(crate) fn measure(
     callers: usize,
     seconds: Duration,
     programs: &Programs<'_>,
-) -> Result<Told, String> {
+) -> Result<RowOutput, String> {
     let mut command = match subject {
         Subject::ConfluxMemory | Subject::ConfluxTcp | Subject::ConfluxRedis => Command::new(programs.conflux),
         _ => Command::new(std::env::current_exe().map_err(|error| error.to_string())?),
@@ -114,7 +114,7 @@ pub(crate) fn measure(
 }
 
 /// Runs a process that measures one row, and says it in its last line.
-pub(crate) fn row_of(mut command: Command) -> Result<Told, String> {
+pub(crate) fn row_of(mut command: Command) -> Result<RowOutput, String> {
     let output = command.stdin(Stdio::null()).stderr(Stdio::piped()).output();
     let output = output.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     let said = String::from_utf8_lossy(&output.stdout);

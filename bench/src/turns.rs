@@ -7,14 +7,14 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::figures::Figures;
-use crate::subject::Told;
+use crate::subject::RowOutput;
 
 /// Measures each subject with each number of callers, round after round.
 pub(crate) fn in_turns<S: Copy + Ord + Display>(
     subjects: &[S],
     rounds: u32,
     callers: &[usize],
-    measure: impl Fn(S, usize) -> Result<Told, String>,
+    measure: impl Fn(S, usize) -> Result<RowOutput, String>,
 ) -> Result<Figures<S>, String> {
     let mut figures = Figures::default();
     let begun = Instant::now();

@@ -80,7 +80,7 @@ fn sources(folder: &Path) -> Result<Vec<std::path::PathBuf>, Failure> {
 }
 
 /// A path from the crate root.
-type Place = Vec<String>;
+type CratePath = Vec<String>;
 
 /// The declarations and imports of one file.
 #[derive(Default)]
@@ -90,16 +90,16 @@ struct Module {
     children: BTreeSet<String>,
     defined: BTreeSet<String>,
     /// Names imported from elsewhere in the crate, with their paths.
-    brought: BTreeMap<String, Place>,
+    brought: BTreeMap<String, CratePath>,
     /// Modules imported with a glob.
-    brought_whole: Vec<Place>,
+    brought_whole: Vec<CratePath>,
     /// Re-exported names. They only count as imports if this file also uses them.
     passed_on: BTreeSet<String>,
     mentioned: BTreeSet<String>,
-    used: BTreeSet<Place>,
+    used: BTreeSet<CratePath>,
 }
 
-struct Modules(BTreeMap<Place, Module>);
+struct Modules(BTreeMap<CratePath, Module>);
 
 impl Modules {
     fn read(source: &Path) -> Result<Modules, Failure> {
@@ -113,7 +113,7 @@ impl Modules {
         Ok(modules)
     }
 
-    fn add(&mut self, source: &Path, file: String, place: Place) -> Result<(), Failure> {
+    fn add(&mut self, source: &Path, file: String, place: CratePath) -> Result<(), Failure> {
         let text = read(&source.join(&file))?;
         let tokens: TokenStream = text.parse().map_err(|error| format!("{file}: {error}"))?;
         let module = Module::of(file, tokens, &place);
@@ -129,7 +129,7 @@ impl Modules {
     }
 
     /// Resolves a path to the file that defines the item, and its name there.
-    fn definition(&self, path: &[String], seen: &mut BTreeSet<Place>) -> Option<(&str, String)> {
+    fn definition(&self, path: &[String], seen: &mut BTreeSet<CratePath>) -> Option<(&str, String)> {
         if !seen.insert(path.to_vec()) {
             return None;
         }
@@ -284,7 +284,7 @@ impl Module {
     }
 
     /// Like `absolute`, but also resolves paths that start with a child module.
-    fn own(&self, path: &[String], place: &[String]) -> Option<Place> {
+    fn own(&self, path: &[String], place: &[String]) -> Option<CratePath> {
         absolute(path, place).or_else(|| self.children.contains(path.first()?).then(|| [place, path].concat()))
     }
 
@@ -299,7 +299,7 @@ impl Module {
 }
 
 /// Resolves a path that starts with `crate`, `self` or `super` from the crate root. Returns `None` for other paths.
-fn absolute(path: &[String], place: &[String]) -> Option<Place> {
+fn absolute(path: &[String], place: &[String]) -> Option<CratePath> {
     let (mut from, mut path) = (place.to_vec(), path);
     match path.first()?.as_str() {
         "crate" => return Some(path[1..].to_vec()),
@@ -411,7 +411,7 @@ mod tests {
     fn imports(files: &[(&str, &str)]) -> Imports {
         let mut modules = Modules(BTreeMap::new());
         for (place, text) in files {
-            let place: Place = place.split("::").filter(|name| !name.is_empty()).map(str::to_owned).collect();
+            let place: CratePath = place.split("::").filter(|name| !name.is_empty()).map(str::to_owned).collect();
             let module = Module::of(format!("{}.rs", place.join("/")), text.parse().expect("it is Rust"), &place);
             modules.0.insert(place, module);
         }

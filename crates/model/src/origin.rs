@@ -5,7 +5,7 @@ use crate::batch::Verdict;
 use crate::ledger::Outcome;
 use crate::mutant::Mutant;
 use crate::store::{SessionId, Store};
-use crate::world::{Answer, Line, Pending, Sent, Told, World};
+use crate::world::{Answer, AnsweredCall, Line, Pending, Sent, World};
 
 impl World {
     fn session(&self, origin: usize) -> SessionId {
@@ -58,7 +58,7 @@ impl World {
             asked.calls[number as usize - 1].void = true;
         }
         let is_known = has_left && mutant != Mutant::NeverProposedToldLate;
-        self.told.push(Told { call, answer: if is_known { Answer::Unknown } else { Answer::NeverProposed } });
+        self.told.push(AnsweredCall { call, answer: if is_known { Answer::Unknown } else { Answer::NeverProposed } });
     }
 
     /// Delivers the outcome of a call of the current session from the log.
@@ -75,7 +75,7 @@ impl World {
             Outcome::Judged { place, .. } => Answer::Rejected { place, seen: seen() },
             Outcome::Void | Outcome::Conflict => Answer::Void,
         };
-        let told = Told { call, answer };
+        let told = AnsweredCall { call, answer };
         if !self.told.contains(&told) {
             self.told.push(told);
         }
@@ -114,7 +114,7 @@ impl World {
             if undecided || number > sent {
                 kept.push(pending);
             } else {
-                self.told.push(Told { call: pending.call, answer: Answer::Unknown });
+                self.told.push(AnsweredCall { call: pending.call, answer: Answer::Unknown });
             }
         }
         *line = Line { session: line.session + 1, opened: false, asked: None, first: 1, pending: kept };

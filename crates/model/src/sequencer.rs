@@ -8,7 +8,7 @@ use crate::container::Call;
 use crate::model::Model;
 use crate::mutant::Mutant;
 use crate::store::{BatchId, Made, SessionId};
-use crate::world::{Answer, Sent, Stage, Ticket, Told, World};
+use crate::world::{Answer, AnsweredCall, Sent, Stage, Ticket, World};
 
 /// The input for a new batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -153,7 +153,7 @@ impl World {
                 _ => Answer::Done { place },
             };
             if *verdict == kind && !self.told.iter().any(|told| told.call == call) {
-                self.told.push(Told { call, answer });
+                self.told.push(AnsweredCall { call, answer });
             }
         }
     }

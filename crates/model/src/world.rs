@@ -18,10 +18,10 @@ pub struct World {
     pub lines: Vec<Line>,
     /// Every message that origins have sent. Messages are never removed, so a leader may receive them late,
     /// repeatedly and out of order.
-    pub network: BTreeMap<SessionId, Asked>,
+    pub network: BTreeMap<SessionId, SessionMessages>,
     /// All committed entries, in order. This is global knowledge that no node has; the promises use it.
     pub committed: Vec<Entry>,
-    pub told: Vec<Told>,
+    pub told: Vec<AnsweredCall>,
     pub spent: Spent,
 }
 
@@ -46,7 +46,7 @@ pub struct Node {
 
 /// The answer that a caller received for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Told {
+pub struct AnsweredCall {
     pub call: Call,
     pub answer: Answer,
 }
@@ -95,7 +95,7 @@ impl World {
             let made = Made::new(Batch { id, prev: ROOT, base: 0, elapsed: 0, records }, judged);
             store.apply(&made, Mutant::None).expect("it is the first batch");
             log.push(Entry { term: 1, batch: Some(Arc::new(made)) });
-            network.extend(sessions().map(|session| (session, Asked { as_of: Some(0), calls: Vec::new() })));
+            network.extend(sessions().map(|session| (session, SessionMessages { as_of: Some(0), calls: Vec::new() })));
         }
         let store = Arc::new(store);
         let node = |at| Node {
@@ -163,7 +163,7 @@ pub struct Pending {
 
 /// The messages that an origin has sent for a session, at least once each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Asked {
+pub struct SessionMessages {
     /// The replicated clock in the latest request to open the session.
     pub as_of: Option<u64>,
     /// Its calls, from number 1.

@@ -24,12 +24,12 @@ pub(crate) struct Locks;
 pub(crate) struct Table {
     /// The last token that was given out.
     pub(crate) last_token: u64,
-    pub(crate) held: BTreeMap<String, Held>,
+    pub(crate) held: BTreeMap<String, Lease>,
 }
 
 /// A lock in someone's hands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct Lease {
     pub(crate) holder: String,
     /// Greater than the token of every holder before.
     pub(crate) token: u64,
@@ -37,11 +37,11 @@ pub(crate) struct Held {
     pub(crate) until: Duration,
     /// Who gets it next, in this order.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
-    pub(crate) waiting: VecDeque<Waiting>,
+    pub(crate) waiting: VecDeque<Waiter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Waiting {
+pub(crate) struct Waiter {
     pub(crate) holder: String,
     pub(crate) lease_ms: u64,
 }
@@ -70,7 +70,7 @@ pub(crate) enum Action {
     },
     Queued {
         lock: String,
-        waiting: Waiting,
+        waiting: Waiter,
     },
     Renewed {
         lock: String,
@@ -138,7 +138,7 @@ impl Container for Locks {
                 let until = end_of_lease(now, lease_ms)?;
                 match table.held.get(&lock) {
                     Some(held) if held.waiting.len() >= WAITING_MAX => Err(Refusal::Full(WAITING_MAX)),
-                    Some(_) => Ok(Some(Action::Queued { lock, waiting: Waiting { holder, lease_ms } })),
+                    Some(_) => Ok(Some(Action::Queued { lock, waiting: Waiter { holder, lease_ms } })),
                     None if table.held.len() >= LOCKS_MAX => Err(Refusal::Full(LOCKS_MAX)),
                     None => Ok(Some(Action::Acquired { lock, holder, token: table.last_token + 1, until })),
                 }
@@ -163,7 +163,7 @@ impl Container for Locks {
     fn reduce(&self, table: &mut Table, action: &Action, _: &Context<'_>) {
         match action {
             Action::Acquired { lock, holder, token, until } => {
-                let held = Held { holder: holder.clone(), token: *token, until: *until, waiting: VecDeque::new() };
+                let held = Lease { holder: holder.clone(), token: *token, until: *until, waiting: VecDeque::new() };
                 table.held.insert(lock.clone(), held);
                 table.last_token = *token;
             }
@@ -178,10 +178,10 @@ impl Container for Locks {
                 }
             }
             Action::Released { lock, until, .. } => {
-                let Some(Held { mut waiting, .. }) = table.held.remove(lock) else { return };
-                if let (Some(Waiting { holder, .. }), Some(until)) = (waiting.pop_front(), *until) {
+                let Some(Lease { mut waiting, .. }) = table.held.remove(lock) else { return };
+                if let (Some(Waiter { holder, .. }), Some(until)) = (waiting.pop_front(), *until) {
                     table.last_token += 1;
-                    table.held.insert(lock.clone(), Held { holder, token: table.last_token, until, waiting });
+                    table.held.insert(lock.clone(), Lease { holder, token: table.last_token, until, waiting });
                 }
             }
         }

@@ -35,7 +35,7 @@ const PAGES_MAX: usize = 40;
 const TEXT_LENGTH_MAX: usize = 64;
 
 #[derive(Deserialize)]
-pub(super) struct Asked {
+pub(super) struct SearchQuery {
     #[serde(default)]
     q: String,
     #[serde(default)]
@@ -65,14 +65,14 @@ impl Sort {
 
 /// A search and the current page of its results.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct SearchPosition<'a> {
     text: &'a str,
     sort: Sort,
     /// Starts at 1.
     page: usize,
 }
 
-impl Place<'_> {
+impl SearchPosition<'_> {
     fn link(self) -> String {
         let sorted = if self.sort == Sort::Relevance { String::new() } else { format!("&sort={}", self.sort.name()) };
         let paged = if self.page == 1 { String::new() } else { format!("&page={}", self.page) };
@@ -119,7 +119,7 @@ struct SearchPage<'a> {
 pub(super) async fn search(
     State(app): State<Arc<App>>,
     headers: HeaderMap,
-    asked: Result<Query<Asked>, QueryRejection>,
+    asked: Result<Query<SearchQuery>, QueryRejection>,
 ) -> Response {
     let Ok(Query(asked)) = asked else {
         return Message::new(StatusCode::BAD_REQUEST, "This address is invalid").answer(&headers);
@@ -141,7 +141,7 @@ pub(super) async fn search(
     app.counter.search();
     let sort = Sort::ALL.into_iter().find(|sort| sort.name() == asked.sort).unwrap_or(Sort::Relevance);
     let page = asked.page.parse().unwrap_or(1).clamp(1, PAGES_MAX);
-    results(&app, &headers, Place { text, sort, page }).await
+    results(&app, &headers, SearchPosition { text, sort, page }).await
 }
 
 fn sorted<'a>(state: &crate::site::State, packages: &'a [Summary], sort: Sort) -> Vec<&'a Summary> {
@@ -154,7 +154,7 @@ fn sorted<'a>(state: &crate::site::State, packages: &'a [Summary], sort: Sort) -
     packages
 }
 
-async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Response {
+async fn results(app: &Arc<App>, headers: &HeaderMap, place: SearchPosition<'_>) -> Response {
     let first = place.first();
     let from = if place.sort == Sort::Relevance { first / FETCHED * FETCHED } else { 0 };
     let key = Key::Search { text: place.text.to_lowercase(), from: u32::try_from(from).unwrap_or(u32::MAX) };
@@ -164,7 +164,7 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Respo
     };
     let last = place.last(results.total);
     if place.page > last {
-        return moved(&Place { page: last, ..place }.link());
+        return moved(&SearchPosition { page: last, ..place }.link());
     }
     // One request covers the charts of all unscoped packages on a page. Each scoped package needs its own, so fetch
     // those only if the search gave no count.
@@ -184,7 +184,7 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Respo
         let packages = sorted(&state, &results.packages, place.sort);
         let other = |sort| Choice {
             name: Sort::name(sort),
-            address: Place { sort, page: 1, ..place }.link(),
+            address: SearchPosition { sort, page: 1, ..place }.link(),
             is_present: sort == place.sort,
         };
         rendered(&SearchPage {
@@ -193,8 +193,8 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: Place<'_>) -> Respo
             rows: packages.iter().skip(first - from).take(PAGE).map(|summary| Row::new(&state, summary)).collect(),
             sorts: Sort::ALL.map(other).into(),
             is_part: place.sort != Sort::Relevance && results.total > FETCHED as u64,
-            previous: (place.page > 1).then(|| Place { page: place.page - 1, ..place }.link()),
-            next: (place.page < last).then(|| Place { page: place.page + 1, ..place }.link()),
+            previous: (place.page > 1).then(|| SearchPosition { page: place.page - 1, ..place }.link()),
+            next: (place.page < last).then(|| SearchPosition { page: place.page + 1, ..place }.link()),
             page: place.page,
             as_of: moment_name(entry.fetched_ms),
             failure: failure(&state, &key),
