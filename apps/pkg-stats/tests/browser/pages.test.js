@@ -22,6 +22,7 @@ const AXE = fs.readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8')
 const PAGES = {
   home: '/', package: '/pkg:redux', scoped: '/pkg:@reduxjs/toolkit', evil: '/pkg:evil', bare: '/pkg:no-readme', gone: '/pkg:all-unpublished',
   missing: '/pkg:nothing', results: '/search?q=redux', nothing: '/search?q=nothing-fits-this', user: '/@many', about: '/about',
+  invented: '/pkg:@example/invented',
 }
 
 /** @type {import('node:child_process').ChildProcess[]} */

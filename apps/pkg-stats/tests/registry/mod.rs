@@ -43,6 +43,10 @@ impl Registry {
     pub fn new() -> Registry {
         let real: Vec<Value> = serde_json::from_str(include_str!("packages.json")).expect("they are JSON");
         let odd = [
+            // The README's picture shows this one, so that no real package appears with invented figures.
+            json!({"name": "@example/invented", "version": "1.2.0", "description": "An invented package, with invented downloads", "license": "MIT",
+                "maintainers": ["example"], "time": {"1.0.0": "2024-03-01T00:00:00.000Z", "1.2.0": "2025-06-01T00:00:00.000Z"},
+                "readme": "# Invented\n\nIt exists only in the mock registry.\n\n## Installing\n\n```\nnpm install @example/invented\n```\n"}),
             json!({"name": "no-readme", "version": "1.0.0", "time": {"1.0.0": "2020-01-01T00:00:00.000Z"}, "readme": ""}),
             json!({"name": "all-unpublished", "time": {"unpublished": {"time": "2021-01-01T00:00:00.000Z"}}}),
             json!({"name": "evil", "version": "6.6.6", "description": ATTACK, "license": ATTACK, "deprecated": ATTACK, "maintainers": [ATTACK],
