@@ -1,9 +1,9 @@
 //! The HTTP interface of a conflux node.
 //!
-//! [`router`] builds an axum router for a node with any container. Its JSON API performs methods, reads the state and
-//! streams committed actions as server-sent events. An application can mount it next to its own routes, or run it
-//! standalone, with limits, through [`serve`]. [`client`] is the Rust client, and `/client.js` is the client for
-//! browsers and Node.
+//! [`router`] builds an axum router for a node with any container (the application's state, methods and reducer). Its
+//! JSON API calls methods, reads the state and streams committed actions as server-sent events. An application can
+//! mount it next to its own routes, or run it standalone, with limits, through [`serve`]. [`client`] is the Rust
+//! client, and `/client.js` is the client for browsers and Node.
 //!
 //! ```
 //! use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Serves requests while the node is still opening.
+//! Answers HTTP requests while the node is still starting up.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -23,7 +23,7 @@ use crate::protocol::response::{self, Refused};
 use crate::router::{is_route, router};
 use crate::server::Ending;
 
-/// A placeholder for a node that is still opening.
+/// Answers HTTP requests in place of a node that is still starting up (opening).
 ///
 /// Opening may be slow: the node reads its data, and the server that connects the nodes may be down. Meanwhile,
 /// [`Opening::router`] answers `/healthz` so that the process is not restarted. It keeps subscribers waiting, because a
@@ -137,7 +137,7 @@ impl Shared {
         }
     }
 
-    /// The reason may name servers and files, so it requires read access.
+    /// Returns why the node is not ready. The reason may name servers and files, so it requires read access.
     fn reason(&self, headers: &HeaderMap) -> String {
         if may_read(&self.options, headers) {
             return self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -157,7 +157,7 @@ struct EarlySubscriber {
 
 enum Stage {
     Waiting(Box<Request>, OwnedSemaphorePermit),
-    /// Forwards the node's response.
+    /// The node is open, and its event stream is forwarded to the subscriber.
     Following(BodyDataStream),
     Over,
 }

@@ -21,7 +21,7 @@ use crate::context::Front;
 use crate::context::permits::PermitKind;
 use crate::protocol::response::Refused;
 
-/// The requirements of a route.
+/// The role and the concurrency permit that a request to a route needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Need {
     /// The minimum role; `None` for public routes.
@@ -31,10 +31,10 @@ pub(crate) struct Need {
 }
 
 impl Need {
-    /// Health probes and public files.
+    /// No token and no permit: for health probes and public files.
     pub(crate) const NOTHING: Need = Need { role: None, place: None };
     pub(crate) const READ: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Reads) };
-    /// Reading the status of the node and the cluster.
+    /// For status requests. They use the operators' permits, so that blocked calls and reads cannot lock them out.
     pub(crate) const LOOK: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Operating) };
     /// Streaming reads. Subscribers have their own limit.
     pub(crate) const FOLLOW: Need = Need { role: Some(Role::Read), place: None };
@@ -42,7 +42,7 @@ impl Need {
     pub(crate) const PERFORM: Need = Need { role: Some(Role::Perform), place: Some(PermitKind::Performs) };
 }
 
-/// The checks that apply to every path, including unknown ones.
+/// The state of the `door` middleware, which checks the peer and the web origin on every path, even unknown ones.
 #[derive(Clone)]
 pub(crate) struct Door {
     loopback: bool,

@@ -9,7 +9,7 @@ use super::{ClientError, Performed};
 use crate::client::cluster_clock::Watch;
 use crate::client::is_outcome;
 
-/// The client's knowledge of one call.
+/// Tracks whether any attempt of one call may have taken effect, and how much time is left for retries.
 ///
 /// A refused attempt says nothing about earlier ones. A call that may have arrived, or is committed, keeps that state
 /// until a node reports the outcome.
@@ -19,7 +19,7 @@ pub(super) struct Fate {
     deadline: Instant,
     /// Time since the first attempt that may have arrived.
     since: Watch,
-    /// The retry window after that attempt, for nodes that do not check the cluster time.
+    /// How long after the first attempt that may have arrived a retry is safe, if the request has no `first_try`.
     under_way_max: Duration,
 }
 
@@ -45,7 +45,8 @@ impl Fate {
         !matches!(self.known, Known::Nothing)
     }
 
-    /// Returns the time left for an attempt. `is_judged` means that the request carries `first_try`.
+    /// Returns the time left for an attempt. `is_judged` means that the request has a `first_try` time, with which
+    /// nodes refuse a retry that is too late; only the deadline then applies.
     pub(super) fn left(&self, is_judged: bool) -> Duration {
         let left = self.deadline.saturating_duration_since(Instant::now());
         match self.known {
@@ -55,7 +56,7 @@ impl Fate {
         }
     }
 
-    /// Records the start of an attempt.
+    /// Records the start of an attempt. Restarts the retry window, unless an earlier attempt may have arrived.
     pub(super) fn begin(&mut self) {
         if !self.may_have_arrived() {
             self.since = Watch::start();
@@ -69,9 +70,11 @@ impl Fate {
         }
     }
 
-    /// Processes a node's response. Returns `Continue` with the error if this attempt had no effect.
+    /// Records a node's response. Returns `Break` with the call's final result, or `Continue` if it may be retried.
+    /// `Continue` holds the error if this attempt certainly had no effect.
     ///
-    /// `is_spoiled` means that a malformed response may hide a success, or that the call was forwarded.
+    /// `is_spoiled` means that the HTTP status was 2xx or 5xx, so the call may have taken effect even if the body is
+    /// not a conflux response.
     pub(super) fn hear(
         &mut self,
         said: Result<Performed, ClientError>,

@@ -1,4 +1,4 @@
-//! A cache of the cluster time that a node last reported.
+//! Caches the last reading of the cluster's own clock (`GET /time`), so that not every call has to fetch one.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -25,12 +25,13 @@ impl Watch {
     }
 }
 
-/// The starting point of a call.
+/// A reading of the cluster's clock from before a call's first attempt. Nodes use it to refuse a retry that is too late
+/// to be recognized as a duplicate.
 #[derive(Clone, Debug)]
 pub(super) struct FirstTry {
     /// The cluster time, or why it is unavailable.
     pub(super) time: Result<String, ClientError>,
-    /// The position of the address that responded.
+    /// The position in the client's address list of the node that responded. The call is sent there first.
     pub(super) turn: usize,
 }
 

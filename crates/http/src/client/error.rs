@@ -38,7 +38,7 @@ pub enum ClientError {
         /// Why the outcome is unknown.
         why: String,
     },
-    /// A cluster change was requested, but no response arrived.
+    /// A request to change the cluster, such as its members or leader, got no response. It may have taken effect.
     #[error("{address}: {why}; it may have been done, or may still: check the status before retrying")]
     Lost {
         /// The address that the request was sent to.
@@ -51,7 +51,7 @@ pub enum ClientError {
     NotVisible {
         /// The request id with which to look up the outcome.
         request_id: String,
-        /// The index at which the call was decided.
+        /// The call's position in the history of actions.
         index: Index,
     },
     /// The response is not a valid conflux response.
@@ -77,7 +77,7 @@ pub struct Refusal {
     pub code: String,
     /// The human-readable message.
     pub message: String,
-    /// The remaining fields, such as `rejection`, `near` and `request_id`.
+    /// The other fields of the JSON error, such as `request_id`, or `near` with similar method names.
     pub details: Map<String, Value>,
 }
 

@@ -23,17 +23,17 @@ const HEAD_TIME: Duration = Duration::from_secs(10);
 ///
 /// When a connection breaks, the iterator resumes from the last event at the next address. It ends after an error,
 /// which occurs when a node refuses the subscription or none of several nodes has served it for a minute. With a single
-/// address, it keeps waiting while that node is opening.
+/// address, it keeps waiting while that node is starting up.
 pub struct Events {
     client: Client,
     /// The last event id received; empty before the first.
     last_id: String,
-    /// The index in `last_id`.
+    /// The action index that is part of `last_id`.
     last: Option<Index>,
     source: Option<Source>,
     /// The position of the address to try next.
     turn: usize,
-    /// The current outage, if any.
+    /// The current period in which no node serves the subscription, if any.
     silence: Option<Silence>,
     /// The longest tolerated outage. Tests override it.
     pub(super) patience: Duration,
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Events {
     }
 }
 
-/// One connection.
+/// An open event stream from one node.
 struct Source {
     address: String,
     lines: BufReader<BodyReader<'static>>,

@@ -1,7 +1,7 @@
-//! Fetches the cluster time that marks a call's first attempt.
+//! Reads the cluster's own clock before a call's first attempt. Every attempt sends that time as `first_try`.
 //!
-//! Nodes use it to decide whether they may have forgotten the call. Local clocks are unsuitable: they may stop during
-//! sleep or be set back.
+//! Nodes remember request ids for a limited time, and use `first_try` to refuse a retry that they might not recognize
+//! as a duplicate. Local clocks are unsuitable: they may stop during sleep or be set back.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ struct Time {
 }
 
 impl Client {
-    /// Returns the cluster time to send as `first_try`. Nothing has been performed yet, so retries are safe.
+    /// Returns a recent reading of the cluster's clock for a new call, from the cache or from the first node that
+    /// responds.
     pub(super) fn first_try(&self, deadline: Instant) -> Result<FirstTry, ClientError> {
         if let Some(first_try) = self.told_time.fresh() {
             return Ok(first_try);
@@ -70,7 +71,8 @@ impl Client {
     }
 }
 
-/// Returns the error for a caller that needs the cluster time and cannot get it.
+/// Rewrites an error that shows a lack of support for `first_try`, to explain that a retry would be unsafe. Returns
+/// other errors unchanged.
 pub(super) fn untold(address: &Address, error: ClientError) -> ClientError {
     let why = match error {
         ClientError::BadAnswer { problem, .. } => problem,

@@ -68,15 +68,15 @@ const TRY_MIN: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_millis(2_500);
 /// The timeout for a quick request when there is only one address.
 const AWAKE_TIME: Duration = Duration::from_secs(10);
-/// The limit for all attempts of one call on nodes too old to check the cluster time. They remember a request id for
-/// 300 s after the decision, so an attempt decided later would take effect again.
+/// The time limit for all attempts of one call on nodes too old to support `first_try`. They remember a request id for
+/// 300 s, so a later attempt could apply the call twice.
 const UNDER_WAY_TIME: Duration = Duration::from_secs(240);
 /// The maximum response size in bytes, so that a server that is not a node cannot exhaust memory.
 const ANSWER_BYTES_MAX: u64 = 1 << 30;
 /// The maximum size of an error response, in bytes.
 const ERROR_BYTES_MAX: u64 = 16 << 20;
 
-/// A client of one cluster.
+/// A blocking HTTP client for one cluster. It fails over between the nodes' addresses.
 #[derive(Clone, Debug)]
 pub struct Client {
     agent: Agent,
@@ -85,10 +85,11 @@ pub struct Client {
     authorization: Option<String>,
     /// The timeout for a read, across all addresses.
     read_time: Duration,
-    /// `UNDER_WAY_TIME`, except in tests.
+    /// The time limit for all attempts of a call without `first_try`: `UNDER_WAY_TIME`, except in tests.
     under_way: Duration,
     told_time: ToldTime,
-    /// The last call of each idle series of numbered calls. Shared between clones.
+    /// Generated request ids that new calls may continue with the next number. Nodes remember only the last call of
+    /// each such series, which saves memory. Shared between clones.
     last_calls: Arc<Mutex<Vec<NumberedCall>>>,
 }
 
@@ -104,38 +105,40 @@ pub struct PerformOptions {
 /// The result of a committed call.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Performed {
-    /// The index of the action. If there was nothing to do, the index at which that was decided.
+    /// The action's position in the history. If the method returned no action, the index of the state that it saw.
     pub index: Index,
-    /// The action; `None` when there was nothing to do.
+    /// The action that the method returned; `None` if it had nothing to do.
     pub action: Option<Value>,
 }
 
-/// The request for [`Client::upgrade`].
+/// A request to switch the cluster to another version of its code (an edition). See [`Client::upgrade`].
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Upgrade {
-    /// The files as JSON: `{"entry": "app.js", "files": {"app.js": "..."}}`. `None` selects the code that the node was
-    /// started with.
+    /// The new script as JSON: `{"entry": "app.js", "files": {"app.js": "..."}}`. `None` selects the code that the node
+    /// was started with.
     pub edition: Option<Value>,
-    /// Whether to roll back to the previous edition.
+    /// Whether to roll back to the code that ran before the last upgrade.
     pub back: bool,
-    /// The code digest of the edition that the upgrade was tested on. The upgrade is refused if another edition runs.
+    /// The digest of the code that the cluster ran when the upgrade was tested. The upgrade is refused if it now runs
+    /// other code.
     pub tested_on: Option<String>,
-    /// The index of that edition. If set, a repeated request does nothing, even after the upgrade was rolled back.
+    /// The index from which the code to be replaced has run. If set, a repeated request does nothing, even after the
+    /// upgrade was rolled back.
     pub since: Option<Index>,
-    /// Who requests the upgrade.
+    /// The name of the user who requests the upgrade, recorded in the list of upgrades.
     pub by: String,
     /// The reason for the upgrade.
     pub note: String,
-    /// Members that the upgrade does not wait for.
+    /// The names of members that the upgrade does not wait for, for example because they are down.
     pub without: Vec<String>,
 }
 
-/// A state and its index.
+/// The application's state at one position in the history of actions.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct State {
-    /// The index of the state.
+    /// The index of the last action that the state includes.
     pub index: Index,
-    /// The state.
+    /// The state as JSON.
     pub state: Value,
 }
 
@@ -143,7 +146,7 @@ pub struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberChange {
-    /// Gives the node a seat: it votes once it has joined and caught up.
+    /// Makes the node a voter, once it has joined and caught up.
     Add,
     /// Like `Add`, for an existing non-voting member.
     Promote,
@@ -229,7 +232,7 @@ impl Client {
         })
     }
 
-    /// Sends this bearer token with every request.
+    /// Makes the client send this bearer token with every request.
     #[must_use]
     pub fn token(mut self, token: &str) -> Client {
         self.authorization = Some(format!("Bearer {token}"));
@@ -308,7 +311,7 @@ impl Client {
         self.get("/status")
     }
 
-    /// Like [`status`](Self::status), with the fields of later releases.
+    /// Like [`status`](Self::status), and includes the fields added in newer releases, such as the format level.
     ///
     /// # Errors
     /// Fails if no node responds successfully.
@@ -328,7 +331,8 @@ impl Client {
         self.get(&format!("/digest?index={index}")).map(|Digest { digest }| digest)
     }
 
-    /// Returns the editions that the cluster has run, with the current one last, and whether it supports upgrades.
+    /// Returns the versions of the code that the cluster has run, with the current one last, and whether the cluster
+    /// supports upgrades.
     ///
     /// # Errors
     /// Fails if no node responds successfully.
@@ -341,7 +345,7 @@ impl Client {
         self.get("/editions").map(|Editions { editions, can_upgrade }| (editions, can_upgrade))
     }
 
-    /// Upgrades the cluster to another edition, and waits until the responding node runs it.
+    /// Switches the running cluster to another version of its code, and waits until the responding node runs it.
     ///
     /// # Errors
     /// Fails if the upgrade is refused or no node responds.
@@ -372,7 +376,7 @@ impl Client {
         self.post_upgrade(upgrade, true).map(|Trial { report, warnings }| (report, warnings))
     }
 
-    /// Raises the format level to the highest that the nodes support, and returns it.
+    /// Switches the cluster to the newest disk and wire formats that its nodes support. Returns that format level.
     ///
     /// # Errors
     /// Fails if a member is down or runs an earlier release, or if no node responds.
@@ -385,8 +389,8 @@ impl Client {
         self.change(ask, READ_TIME, read_good).map(|Raised { format_level }| format_level)
     }
 
-    /// Requests an idempotent change. If a request was lost and no node confirms the change, the error is
-    /// [`ClientError::Lost`].
+    /// Requests an idempotent change to the cluster, trying each address in turn. If a request was lost and no node
+    /// confirms the change, the error is [`ClientError::Lost`].
     fn change<T>(
         &self,
         ask: impl Fn(&Address, Turn) -> Result<Response<Body>, ureq::Error>,
@@ -430,7 +434,8 @@ impl Client {
         self.get("/members").map(|Members { members }| members)
     }
 
-    /// Changes a member and returns the resulting members, or `None` if the change is recorded but still pending.
+    /// Adds, promotes, demotes or removes the member `name`. Returns the resulting members, or `None` if the change is
+    /// recorded but not complete yet.
     ///
     /// # Errors
     /// Fails with the code `refused` if the leader refuses, or `not_taken` if no leader was found in time.
@@ -480,7 +485,8 @@ impl Client {
         self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
     }
 
-    /// Returns all data of the first node that responds, in the format that `conflux::Incident::decode` reads.
+    /// Downloads the snapshot, log and status of the first node that responds, so that a failure can be replayed.
+    /// `conflux::Incident::decode` reads the bytes.
     ///
     /// # Errors
     /// Fails if no node responds or its snapshot cannot be read.
@@ -617,7 +623,7 @@ fn may_be_asked_again(_: &Address, why: String) -> Result<String, ClientError> {
     Ok(why)
 }
 
-/// Whether the next address may succeed.
+/// Whether the request should be tried at the next address after this error.
 fn may_go_on(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { refusal, .. } => refusal.is_of_the_node(),

@@ -1,4 +1,4 @@
-//! Performs a call, with retries and failover between nodes.
+//! Sends a method call to the cluster, with retries and failover between nodes.
 
 use std::ops::ControlFlow;
 use std::sync::PoisonError;
@@ -29,14 +29,14 @@ const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// The largest timeout sent to a node. Nodes refuse more than an hour, and each has its own limit too.
 const TOLD_MAX: Duration = Duration::from_secs(240);
 
-/// How this run of attempts relates to other runs of the same call.
+/// Whether the caller may submit the same call more than once, through `perform_again`. Each submission is one run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Run {
-    /// There are no other runs.
+    /// The call is submitted only once.
     Only,
-    /// Later runs may follow.
+    /// The first submission; the caller may submit the call again.
     First,
-    /// An earlier run may have reached a node.
+    /// A repeated submission; an earlier one may have reached a node.
     Later,
 }
 
@@ -64,7 +64,7 @@ impl Try {
 }
 
 impl Client {
-    /// Performs a method, and waits until it is committed and visible on the responding node.
+    /// Calls a method through the cluster, and waits until the result is committed and applied on the responding node.
     ///
     /// Unreachable nodes are skipped. With several addresses, so is a node that exceeds its share of the timeout. If a
     /// response is lost or a node does not know the outcome, the call is resent with the same request id until the
@@ -176,7 +176,8 @@ impl Client {
         Fate::new(request_id, Instant::now() + time, self.under_way)
     }
 
-    /// Runs the attempts. Also returns the `FirstTry` that was finally used.
+    /// Sends the call to each address in turn, with retries, until it has a result or time runs out. Also returns the
+    /// `FirstTry` last used, which replaces `begun` if the nodes found that too old or unsupported.
     fn perform_from(
         &self,
         mut begun: FirstTry,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::config::tokens::Tokens;
 
-/// Appends metrics to a page, in Prometheus' text format.
+/// A callback that appends the application's own metrics to the `/metrics` response, in Prometheus' text format.
 pub type MoreMetrics = Arc<dyn Fn(&mut String) + Send + Sync>;
 
 /// Options of [`router`](crate::router) and [`serve`](crate::serve).

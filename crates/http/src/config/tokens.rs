@@ -8,7 +8,7 @@ use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
 /// The minimum token length. Shorter tokens can be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// The longest token.
+/// The maximum token length.
 const TOKEN_BYTES_MAX: usize = 512;
 /// The maximum number of tokens in a file. Every request is compared with all of them.
 const TOKENS_MAX: usize = 1_024;
@@ -21,9 +21,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub enum Role {
     /// Read and follow the state, and query the node's status.
     Read = 1,
-    /// Perform methods.
+    /// Call methods, which may change the state.
     Perform = 2,
-    /// Change the cluster.
+    /// Administer the cluster: members, leadership, upgrades, backups, snapshots and incident files.
     Admin = 3,
 }
 

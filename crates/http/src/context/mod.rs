@@ -25,11 +25,11 @@ pub(crate) struct Front {
     pub(crate) counters: Counters,
     /// A permit for each request that has not been answered.
     pub(crate) in_flight: Places,
-    /// Serializes work that occupies the container: a script has one heap, and deciding calls must wait for it.
+    /// Allows one request at a time to run the reducer. A script has one heap, which the leader also needs for calls.
     pub(crate) heavy: Arc<Semaphore>,
     /// Serialized states for readers and subscribers.
     pub(crate) states: States,
-    /// State shared by `/follow` clients.
+    /// The latest state and its recent patches, shared by `/follow` clients.
     pub(crate) follows: Follows,
     /// A permit for each subscriber.
     pub(crate) subscribers: Arc<Semaphore>,

@@ -24,21 +24,22 @@ const PATCHES_MAX: usize = 256;
 
 const PATCHES_BYTES_MAX: usize = 4 * PATCH_BYTES_MAX;
 
-/// The ratio of pause to time spent reading and diffing the state, which may be large.
+/// After computing a patch, the task pauses this many times as long as that took, to limit its CPU use.
 const PAUSES: u32 = 3;
 
-/// The longest pause. A longer diff mostly waited for the thread that owns the state.
+/// The longest pause between patches. A diff that took longer mostly waited for the thread that owns the state.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How long patches are still computed without clients, so that a briefly hidden page can resume.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// State shared by `/follow` clients; empty without clients.
+/// A weak handle to the patches that all `/follow` clients share. It expires `LINGER` after the last client leaves.
 #[derive(Default)]
 pub(crate) struct Follows(Mutex<Weak<Followed>>);
 
 impl Follows {
-    /// Returns the shared state, creating it if needed. Returns `None` if the node's state cannot be read.
+    /// Returns the shared patches, and starts the task that computes them if needed. Returns `None` if the node's state
+    /// cannot be read.
     pub(crate) async fn get(&self, node: &Arc<dyn JsonNode>) -> Option<Arc<Followed>> {
         let mut present = self.0.lock().await;
         if let Some(followed) = present.upgrade().filter(|followed| followed.state.has_changed().is_ok()) {
@@ -52,7 +53,8 @@ impl Follows {
 
 /// A node's state and the recent patches that led to it.
 pub(crate) struct Followed {
-    /// A random id that replaces the history in event ids, because the state numbers are only valid here.
+    /// A random id that prefixes the `/follow` event ids. State numbers are valid only for this instance, so a client
+    /// that resumes with another prefix gets the full state.
     pub(crate) series: History,
     pub(crate) state: watch::Receiver<FollowEvent>,
     /// The serialized full state that patches apply to, kept while it is being sent to any client.
@@ -60,7 +62,7 @@ pub(crate) struct Followed {
 }
 
 pub(crate) struct FollowEvent {
-    /// How many states were read before this one.
+    /// The sequence number of `state`: how many states were read before it. Event ids use it, not the action index.
     pub(crate) number: u64,
     history: History,
     index: Index,
@@ -102,7 +104,7 @@ impl FollowEvent {
 
 type Read = (History, Index, Arc<dyn JsonState>);
 
-/// Reads the node's state with its history and index.
+/// Reads the node's state, its index and the id of the history that the index refers to, consistently.
 fn read(node: &dyn JsonNode) -> Read {
     loop {
         let history = History::of(&node.status());
@@ -114,7 +116,8 @@ fn read(node: &dyn JsonNode) -> Read {
 }
 
 impl Followed {
-    /// `None` when the node closes before it has a state.
+    /// Reads the first state and starts the task that computes patches. Returns `None` if the node closes before it has
+    /// a state.
     async fn begin(node: Arc<dyn JsonNode>) -> Option<Arc<Followed>> {
         // The node has no meaningful state until it has joined a cluster.
         let mut statuses = node.watch_status();
@@ -213,7 +216,7 @@ async fn keep(
 pub(crate) struct Whole {
     pub(crate) number: u64,
     pub(crate) history: History,
-    /// `{"index", "state"}`.
+    /// The JSON object `{"index", "state"}`.
     text: Bytes,
 }
 
@@ -227,7 +230,8 @@ impl AsRef<[u8]> for Shared {
 }
 
 impl Whole {
-    /// Returns the text without its opening brace. It stays shared while it is being sent to any client.
+    /// Returns the JSON without its opening brace, so that the caller can prepend fields. The buffer stays shared while
+    /// it is being sent to any client.
     pub(crate) fn members(self: Arc<Whole>) -> Bytes {
         Bytes::from_owner(Shared(self)).slice(1..)
     }

@@ -2,8 +2,8 @@
 
 use tokio::sync::Semaphore;
 
-/// A pool of permits. Calls and linearizable reads block without a leader, and must not lock out the operator who
-/// investigates.
+/// Selects a pool of request permits. The pools are separate because calls and linearizable reads block without a
+/// leader, and must not lock out the operator who investigates.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PermitKind {
     Performs,
@@ -11,7 +11,7 @@ pub(crate) enum PermitKind {
     Operating,
 }
 
-/// The requests in flight: a permit for each that has not been answered.
+/// The pools of permits that limit concurrent requests. A request holds its permits until it is answered.
 #[derive(Debug)]
 pub(crate) struct Places {
     performs: Semaphore,

@@ -19,7 +19,7 @@ use crate::protocol::response::Refused;
 /// Bytes per permit. A semaphore has too few permits to count single bytes.
 const UNIT: usize = 1 << 10;
 
-/// The serialized states of one node.
+/// Serializes a node's state for readers, shares the newest result among them, and limits the bytes in transit.
 pub(crate) struct States {
     /// The newest shared state. The lock allows one serialization at a time.
     newest: Mutex<Weak<Shown>>,
@@ -35,11 +35,11 @@ pub(crate) struct States {
     patience: Duration,
 }
 
-/// While this value is unchanged, each index identifies exactly one state.
+/// Tells whether a cached state is still valid: while this value is unchanged, each index identifies exactly one state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Era {
     history: History,
-    /// A node that diverged continues with the majority's state at the same index.
+    /// How often the node's state diverged and was replaced by the majority's, which can happen at the same index.
     parted: u64,
     is_mending: bool,
 }
@@ -50,7 +50,7 @@ impl Era {
     }
 }
 
-/// A serialized `{"index", "state"}`. Its permits are released when the last reader is done.
+/// A state serialized as `{"index", "state"}`. It counts against the limit of bytes in transit until it is dropped.
 pub(crate) struct Shown {
     pub(crate) index: Index,
     pub(crate) history: History,

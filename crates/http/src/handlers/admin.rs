@@ -1,4 +1,4 @@
-//! Handlers for cluster administration: membership, leadership, backups, snapshots and incidents.
+//! Handlers for cluster administration: membership, leadership, backups, snapshots and incident files.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ struct MemberRequest {
     name: String,
 }
 
-/// `POST /members`.
+/// `POST /members`: adds, promotes, demotes or removes a member.
 pub(crate) async fn change(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "change (add, promote, demote or remove) and name (a node's id)";
     let MemberRequest { change, name } = body::read(request, &front.options.limits, form).await?;
@@ -61,7 +61,7 @@ struct Transfer {
     to: Option<String>,
 }
 
-/// `POST /transfer`.
+/// `POST /transfer`: makes another voter the leader.
 pub(crate) async fn transfer(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "the optional field `to` (a node's id; by default, the most up-to-date node)";
     let Transfer { to } = body::read(request, &front.options.limits, form).await?;
@@ -124,7 +124,7 @@ pub(crate) async fn snapshot(State(front): State<Arc<Front>>, request: Request) 
     }
 }
 
-/// `GET /incident`.
+/// `GET /incident`: downloads the node's snapshot, log and status as one file, for replaying a failure.
 pub(crate) async fn incident(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     let incident = front.node.incident().await.map_err(|error| {
         tracing::error!("an incident could not be recorded: {error}");

@@ -1,4 +1,5 @@
-//! Handlers that list editions, upgrade the cluster and raise the format level.
+//! Handlers that list the versions of the cluster's code (editions), upgrade that code, and switch the cluster to newer
+//! disk and wire formats.
 
 use std::sync::Arc;
 
@@ -16,10 +17,10 @@ use crate::context::body;
 use crate::protocol::response::{self, Refused};
 use crate::protocol::status::{EditionReport, TrialReport};
 
-/// Extra bytes allowed for the JSON around the files and for escapes within them.
+/// Extra body bytes allowed in an upgrade request beyond the size limit of a script, for JSON syntax and escapes.
 const AROUND_BYTES: usize = 2 << 20;
 
-/// `GET /editions`.
+/// `GET /editions`: lists the versions of the code that the cluster has run.
 pub(crate) async fn editions(State(front): State<Arc<Front>>) -> Response<Body> {
     let editions: Vec<EditionReport> = front.node.editions().into_iter().map(EditionReport::from).collect();
     response::value(StatusCode::OK, &json!({"editions": editions, "can_upgrade": front.node.edition().is_some()}))
@@ -29,10 +30,10 @@ pub(crate) async fn editions(State(front): State<Arc<Front>>) -> Response<Body> 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object")]
 struct UpgradeRequest {
-    /// `{"entry", "files"}`. Defaults to the code that the node was started with.
+    /// The new script as `{"entry", "files"}`. Defaults to the code that the node was started with.
     #[serde(default)]
     edition: Option<Value>,
-    /// Whether to roll back to the previous edition.
+    /// Whether to roll back to the code that ran before the last upgrade.
     #[serde(default)]
     back: bool,
     #[serde(default)]
@@ -49,7 +50,7 @@ struct UpgradeRequest {
     dry_run: bool,
 }
 
-/// `POST /editions`.
+/// `POST /editions`: switches the cluster to other code or, with `dry_run`, reports what that would change.
 pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "edition (an object with entry and files; by default, the edition that the node was started with) or \
         back, and optionally tested_on, since, by, note, without, dry_run";
@@ -92,7 +93,7 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
     Ok(response::value(StatusCode::OK, &report.expect("it is made of texts and numbers")))
 }
 
-/// `POST /format-level`.
+/// `POST /format-level`: switches the cluster to the newest disk and wire formats of this release.
 pub(crate) async fn raise_level(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     front.node.raise_format_level().await.map_err(refused)?;
     Ok(response::value(StatusCode::OK, &json!({"format_level": conflux::FORMAT_LEVEL})))

@@ -212,7 +212,7 @@ impl Page {
         self.sample(name, &[], value);
     }
 
-    /// `per_unit` is the number of measured units in one unit of the metric.
+    /// Writes a histogram. Bounds and sum are divided by `per_unit`, for example to turn microseconds into seconds.
     #[expect(clippy::cast_precision_loss, reason = "only sums beyond 2^53 microseconds lose any")]
     fn histogram(&mut self, name: &str, help: &str, values: &Distribution, per_unit: f64) {
         self.family(name, "histogram", help);

@@ -1,4 +1,4 @@
-//! Handlers that perform a call and look up its outcome.
+//! Handlers that call a method through the cluster, and look up the outcome of an earlier call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::protocol::response::{self, Refused};
 /// The largest timeout that a request may specify.
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 
-/// How long a call waits for the edition that may have its method.
+/// How long a call of an unknown method waits for this node to catch up, in case an upgrade has added the method.
 const EDITION_TIME: Duration = Duration::from_secs(1);
 
 /// The body of `POST /perform`.
@@ -27,7 +27,7 @@ const EDITION_TIME: Duration = Duration::from_secs(1);
 #[serde(deny_unknown_fields, expecting = "an object")]
 struct PerformRequest {
     method: String,
-    /// Clients may send `null` for omitted fields.
+    /// The method's arguments. Like the other optional fields, it may be `null` or omitted.
     #[serde(default)]
     args: Option<Vec<Value>>,
     #[serde(default)]
@@ -90,7 +90,7 @@ fn check_chosen(id: &str) -> Result<(), Refused> {
     Err(Refused::bad("bad_request_id", message))
 }
 
-/// `POST /perform`.
+/// `POST /perform`: calls a method through the cluster, and responds with the outcome.
 pub(crate) async fn perform(State(front): State<Arc<Front>>, request: Request) -> Response<Body> {
     let (code, response) = match try_perform(&front, request).await {
         Ok(answer) => answer,
@@ -100,7 +100,8 @@ pub(crate) async fn perform(State(front): State<Arc<Front>>, request: Request) -
     response
 }
 
-/// An unknown method may belong to a new edition that this node has not applied yet, so briefly wait to catch up.
+/// If `method` is unknown here, briefly waits for this node to catch up: an upgrade that it has not applied yet may add
+/// the method.
 async fn await_edition(front: &Front, method: &str) {
     if front.node.edition().is_some() && !front.node.methods().iter().any(|known| known == method) {
         // Without a leader, fall back to the methods known locally.
@@ -129,7 +130,7 @@ async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, R
     Ok(response::outcome(performed.await))
 }
 
-/// `GET /outcome/{request_id}`.
+/// `GET /outcome/{request_id}`: looks up the outcome of an earlier call.
 pub(crate) async fn outcome(
     State(front): State<Arc<Front>>,
     path: Result<Path<String>, axum::extract::rejection::PathRejection>,

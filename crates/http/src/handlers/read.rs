@@ -62,7 +62,7 @@ pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
     Ok(response::written(StatusCode::OK, shown.bytes()))
 }
 
-/// `GET /provisional`.
+/// `GET /provisional`: returns the committed state with the node's uncommitted actions applied.
 pub(crate) async fn provisional(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     let node = front.node.clone();
     let bytes = front.states.unshared(heavy(&front, move || node.writable_state(true))).await?;
@@ -81,7 +81,7 @@ async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send
     .await
 }
 
-/// `GET /digest`.
+/// `GET /digest`: returns the hash of the state at an index, for comparing nodes.
 pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [index] = parameters(&uri, ["index"])?;
     let index = index.and_then(|text| text.parse().ok()).map(Index).ok_or_else(|| {
@@ -98,7 +98,7 @@ pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<
     }
 }
 
-/// `GET /time`.
+/// `GET /time`: returns the time on the cluster's own clock, which clients send with a call as `first_try`.
 pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
     let (Some(time), Some(elapsed)) = (front.node.time(), front.node.elapsed()) else {
         return Err(Refused::new(

@@ -28,8 +28,8 @@ pub(crate) struct NoSuchPath;
 /// Serves the files of a directory at paths that [`router`](crate::router) does not handle, such as `index.html` at
 /// `/`. The same connection checks apply, but no token is required, because a browser has none when it opens a page.
 ///
-/// These are never served: links that lead out of the directory, names that start with a dot (except `.well-known`), `conflux.toml`, private
-/// keys in PEM, files of tokens, and the data, backups and incidents of nodes.
+/// These are never served: links that lead out of the directory, names that start with a dot (except `.well-known`),
+/// `conflux.toml`, private keys in PEM, token files, and the data, backups and incident files of nodes.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -98,7 +98,8 @@ impl Folder {
         )
     }
 
-    /// Recognizes secrets by their contents. They may be copies, or belong to another node.
+    /// Returns whether the file looks like a private key, a token or a node's data, or `None` if it cannot be read.
+    /// Contents are checked because a secret may be a copy, or belong to another node.
     fn is_secret(&self, file: &Path, is_well_known: bool) -> Option<bool> {
         let head = head_of(file)?;
         let text = text_of(&head);

@@ -4,7 +4,7 @@ use std::fmt;
 
 use conflux::{Index, Status};
 
-/// Identifies the history that an index belongs to. Formatted as `3f9a.0`.
+/// Identifies the sequence of actions that an index refers to: a cluster id and a generation, formatted as `3f9a.0`.
 ///
 /// The cluster id distinguishes clusters. The generation distinguishes a cluster that was recovered from another's data
 /// or restored from a backup.
@@ -15,7 +15,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Returns the node's history. The cluster id is 0 until the node has joined a cluster.
+    /// Returns the node's cluster id and generation. The cluster id is 0 until the node has joined a cluster.
     pub(crate) fn of(status: &Status) -> History {
         History { cluster: status.cluster.unwrap_or(0), generation: status.generation }
     }
@@ -34,7 +34,7 @@ impl fmt::Display for History {
     }
 }
 
-/// An event id: a history and an index in it.
+/// The id of a server-sent event: an action's index, and the history (cluster id and generation) that it belongs to.
 ///
 /// It is formatted as `3f9a.0-17`, as in `/subscribe`. Parsing also accepts a bare `17`, which refers to the current
 /// history.

@@ -4,8 +4,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Deserializer;
 use serde_json::de::{Read, StrRead};
 
-/// The maximum depth of a response. A container value has at most 256 levels, the last one empty, and the response adds
-/// three.
+/// The maximum nesting depth of a response. A state or action has at most 256 levels, the last one empty, and the
+/// response adds three.
 const NESTING_MAX: usize = 264;
 
 /// The maximum depth of a call argument. No script accepts a deeper one.
@@ -27,8 +27,8 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     whole(Deserializer::from_slice(bytes)).map_err(|error| error.to_string())
 }
 
-/// Returns a deserializer for call arguments from any source. `around` is the number of levels that enclose each
-/// argument in `text`.
+/// Checks the nesting depth of JSON text that holds call arguments, and returns a deserializer without a recursion
+/// limit. `around` is the number of levels that enclose each argument in `text`.
 ///
 /// # Errors
 /// Fails if an argument nests too deeply.

@@ -37,12 +37,12 @@ impl Refused {
         Refused { status, code, message: message.into(), more: Map::new() }
     }
 
-    /// An invalid request (422).
+    /// Creates the error for an invalid request (422).
     pub(crate) fn bad(code: &'static str, message: impl Into<String>) -> Refused {
         Refused::new(StatusCode::UNPROCESSABLE_ENTITY, code, message)
     }
 
-    /// The server is overloaded (503).
+    /// Creates the error for an overloaded server (503).
     pub(crate) fn busy(message: impl Into<String>) -> Refused {
         Refused::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message)
     }
@@ -90,7 +90,7 @@ impl From<CallError> for Refused {
     }
 }
 
-/// Returns the code and the response for the outcome of a call.
+/// Returns the HTTP response for the outcome of a call, and a short code such as `committed` for the metrics.
 pub(crate) fn outcome(outcome: JsonOutcome) -> (&'static str, Response<Body>) {
     let refused = match outcome {
         JsonOutcome::Committed { index, action } => {

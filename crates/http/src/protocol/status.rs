@@ -1,16 +1,17 @@
-//! The JSON bodies of status, snapshot, edition and member responses.
+//! The JSON bodies of the responses about a node's status, snapshots, code upgrades and members.
 
 use std::time::Duration;
 
 use conflux::{Compacted, Edition, Index, MemberStatus, Status, UpgradeTrial};
 use serde::{Deserialize, Serialize};
 
-/// The response of `GET /status`.
+/// The fields of the `GET /status` response that every release reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReport {
     /// The node's id.
     pub id: String,
-    /// The node's incarnation, in hexadecimal because a JavaScript number cannot hold 64 bits.
+    /// The id of this life of the node's data; it changes if the data is lost. It is in hexadecimal because a
+    /// JavaScript number cannot hold 64 bits.
     pub incarnation: String,
     /// The node's role: waiting, leader, follower, candidate, learner or stopped.
     pub role: String,
@@ -28,7 +29,8 @@ pub struct StatusReport {
     pub parted: u64,
     /// Whether a diverged state is being replaced now. Meanwhile, reads return a state that is known to be wrong.
     pub mending: bool,
-    /// The generation of the history that indexes refer to. Restoring a backup starts a new one.
+    /// A number that changes when the cluster is restored or recovered. An index identifies an action only within one
+    /// generation.
     pub generation: u64,
     /// The cluster id in hexadecimal, once the node has joined.
     pub cluster: Option<String>,
@@ -36,9 +38,9 @@ pub struct StatusReport {
     pub voters: Vec<String>,
     /// The names of the learners.
     pub learners: Vec<String>,
-    /// What the node is waiting for, or why it was refused, if applicable.
+    /// A message for the operator, if any: what the node is waiting for, or why the cluster refused it.
     pub notice: Option<String>,
-    /// Why it stopped, if it did.
+    /// Why the node stopped, if it did.
     pub stopped: Option<String>,
 }
 
@@ -49,10 +51,12 @@ pub struct NodeReport {
     /// The fields that all releases report.
     #[serde(flatten)]
     pub status: StatusReport,
-    /// The format level of the history. `None` before its first batch, and from earlier releases.
+    /// The version of the disk and wire formats that the cluster uses. `None` before any call is in the log, and from
+    /// earlier releases.
     #[serde(default)]
     pub format_level: Option<u8>,
-    /// Whether the node is the leader and no timer fires, because `wake` or the call that it returns fails.
+    /// Whether the node is the leader and scheduled calls do not run, because the application's `wake` function or the
+    /// call that it returns fails.
     #[serde(default)]
     pub wake_failing: bool,
 }
@@ -117,7 +121,7 @@ pub struct SnapshotReport {
     pub bytes: u64,
     /// How many entries the log has now.
     pub log_entries: usize,
-    /// How long it took, in milliseconds.
+    /// How long the snapshot and the log compaction took, in milliseconds.
     pub took_ms: u64,
 }
 
@@ -132,22 +136,22 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// An edition of the container, as returned by `GET /editions`.
+/// One version of the application's code that the cluster has run (an edition), as returned by `GET /editions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditionReport {
     /// The digest of its code, in hexadecimal digits.
     pub code: String,
-    /// The version that the edition declares.
+    /// The version number that the code declares.
     pub version: u32,
-    /// The index from which the edition applies; 0 for the initial edition.
+    /// The index from which the cluster ran this code; 0 for its initial code.
     pub index: Index,
-    /// When it took effect, in milliseconds since the Unix epoch; 0 for the initial edition.
+    /// When the upgrade took effect, in milliseconds since the Unix epoch; 0 for the initial code.
     pub time_ms: u64,
     /// Who requested the upgrade.
     pub by: String,
     /// The reason for the upgrade, if one was given.
     pub note: String,
-    /// Whether the upgrade converted the state. If so, earlier editions cannot be restored.
+    /// Whether the upgrade converted the state. If so, the cluster cannot roll back to earlier code.
     pub converted: bool,
 }
 
@@ -171,9 +175,9 @@ impl From<Edition> for EditionReport {
 pub struct TrialReport {
     /// The digest of the new code, in hexadecimal digits.
     pub code: String,
-    /// The version that the new edition declares.
+    /// The version number that the new code declares.
     pub version: u32,
-    /// An estimate of the longest time that calls would wait, in milliseconds.
+    /// An estimate of the longest time that calls would wait during the upgrade, in milliseconds.
     pub took_ms: f64,
     /// The methods that would be added.
     pub new_methods: Vec<String>,
@@ -181,17 +185,18 @@ pub struct TrialReport {
     pub gone_methods: Vec<String>,
     /// The changes to the state: the path, the old value and the new value, in human-readable form.
     pub differences: Vec<[String; 3]>,
-    /// How many recent actions were tried.
+    /// How many recent actions the new reducer was tested on.
     pub tried: u64,
-    /// The types of recent actions that would no longer have an effect, with their counts.
+    /// The types and counts of recent actions that change the state under the current code, but not under the new code.
     pub ignored: Vec<(String, u64)>,
-    /// The types of recent actions of which none could be tried, with their counts.
+    /// The types and counts of recent actions that the new reducer could not be tested on, because time ran out or
+    /// `migrate` fails on the state before them.
     pub untried: Vec<(String, u64)>,
-    /// Why the new invariant does not hold, if so.
+    /// The error of the new code's invariant, if the upgraded state would violate it.
     pub broken: Option<String>,
-    /// Why the new `wake` fails, if so.
+    /// The error of the new code's `wake` function, which schedules timed calls, if it fails on the upgraded state.
     pub wake_failure: Option<String>,
-    /// Why the members could not upgrade now, if so.
+    /// Why the upgrade would be refused now, if so: for example, a member is down.
     pub obstacle: Option<String>,
 }
 
@@ -223,11 +228,11 @@ impl From<UpgradeTrial> for TrialReport {
 pub struct MemberReport {
     /// Its name: the id of the node.
     pub name: String,
-    /// Its incarnation, in hexadecimal digits; `None` for a name that has a seat and has not joined yet.
+    /// The id of this life of the member's data, in hexadecimal; `None` for a node that was added but has not joined.
     pub incarnation: Option<String>,
     /// Whether it votes.
     pub votes: bool,
-    /// Whether it is meant to vote.
+    /// Whether it is meant to be a voter. It votes only once it has joined and caught up.
     pub seated: bool,
     /// Whether it is the leader.
     pub leads: bool,

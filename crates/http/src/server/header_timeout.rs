@@ -16,7 +16,7 @@ use hyper::rt::{Sleep, Timer};
 /// The idle timeout between requests, as a multiple of the head timeout.
 pub(crate) const IDLE_TIMES: u32 = 5;
 
-/// The timer of one connection.
+/// The timer that hyper uses for one connection's request heads. It allows a longer wait before the first byte.
 #[derive(Clone)]
 pub(crate) struct HeadTimer {
     head_time: Duration,
@@ -41,7 +41,7 @@ impl HeadTimer {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a read from the connection.
+    /// Records that bytes arrived. The first read of a request starts the timeout for its head.
     pub(crate) fn read(&self) {
         self.lock().begun.get_or_insert_with(Instant::now);
     }
@@ -52,7 +52,7 @@ impl Timer for HeadTimer {
         self.sleep_until(Instant::now() + duration)
     }
 
-    /// hyper calls this only when it starts waiting for a request head.
+    /// Starts the timeout for a new request head, ignoring the given deadline. hyper calls this for no other purpose.
     fn sleep_until(&self, _: Instant) -> Pin<Box<dyn Sleep>> {
         let mut waiting = self.lock();
         waiting.begun = None;
@@ -79,7 +79,8 @@ impl Sleep for HeadSleep {}
 impl Future for HeadSleep {
     type Output = ();
 
-    /// hyper polls this after every read that leaves the head incomplete.
+    /// Moves the deadline once the head has begun to arrive. hyper polls this after every read that leaves the head
+    /// incomplete.
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let begun = self.timer.lock().begun;
         let end = begun.map_or(self.idle_end, |begun| begun + self.timer.head_time).into();

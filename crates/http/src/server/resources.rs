@@ -25,7 +25,8 @@ pub fn raise_file_limit() {
     }
 }
 
-/// Returns how many HTTP connections the limit of open files allows. Each may also hold the file of a page.
+/// Returns how many HTTP connections the limit of open files allows. Each counts twice, as it may also hold a static
+/// file open.
 pub(crate) fn connections_allowed() -> usize {
     #[cfg(unix)]
     let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
@@ -60,12 +61,13 @@ impl Drop for Counted {
 pub struct Memory {
     /// The resident set.
     pub resident: u64,
-    /// The usage and size of the limit that is closest to being reached, from a control group or `ulimit`.
+    /// The used and the allowed bytes of the memory limit that is closest to being reached, from a control group or
+    /// `ulimit`.
     pub limited: Option<(u64, u64)>,
 }
 
 impl Memory {
-    /// Returns the present figures. `None` on systems other than Linux.
+    /// Reads the process's current memory use. Returns `None` on systems other than Linux.
     #[must_use]
     pub fn now() -> Option<Memory> {
         let status = std::fs::read_to_string("/proc/self/status").ok()?;

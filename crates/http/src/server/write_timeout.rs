@@ -10,13 +10,14 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::server::header_timeout::HeadTimer;
 
-/// Fails a write that makes no progress for `patience`. Otherwise a stalled client would hold its slot forever.
+/// A stream wrapper that fails a write that makes no progress for `patience`. Otherwise a stalled client would hold its
+/// connection forever.
 pub(crate) struct Stalling<S> {
     stream: S,
     patience: Duration,
-    /// Runs while a write waits.
+    /// The timeout of the pending write, if there is one.
     waiting: Option<Pin<Box<Sleep>>>,
-    /// Notified of every read.
+    /// The timer for request heads. It is notified of every read, so that it knows when a request has begun.
     heads: HeadTimer,
 }
 

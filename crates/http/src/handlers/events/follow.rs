@@ -22,7 +22,7 @@ use crate::protocol::event_id::EventId;
 use crate::protocol::response::Refused;
 use crate::server::Ending;
 
-/// `GET /follow`.
+/// `GET /follow`: streams the full state, then a JSON patch whenever it changes.
 pub(crate) async fn follow(
     State(front): State<Arc<Front>>,
     ending: Option<Extension<Ending>>,
@@ -39,7 +39,7 @@ struct Follower {
     front: Arc<Front>,
     followed: Arc<Followed>,
     state: watch::Receiver<FollowEvent>,
-    /// The number of the last state that the client has.
+    /// The sequence number of the last state that the client has; `None` if it needs the full state.
     seen: Option<u64>,
     /// Chunks queued for sending.
     ready: VecDeque<Bytes>,

@@ -22,13 +22,13 @@ use crate::server::Ending;
 /// The default reconnection delay sent to clients.
 pub(crate) const RETRY_MS: u32 = 1_000;
 
-/// Sent while a node is opening or has no leader. Clients that know other nodes fail over on this comment.
+/// Sent while a node is starting up or has no leader. Clients that know other nodes fail over on this comment.
 pub(crate) const NOT_READY: &str = "retry: 1000\n: not ready\n\n";
 
 /// How long a node may be without a leader before it notifies subscribers. Long enough for an election.
 const CUT_OFF_TIME: Duration = Duration::from_secs(3);
 
-/// How often an idle feed checks whether the node has a leader.
+/// How often an idle event stream checks whether the node has a leader.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A comment that keeps clients from timing out an idle stream.
@@ -61,7 +61,7 @@ pub(crate) fn stream(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Resp
     response
 }
 
-/// One subscriber.
+/// One client's event stream, with keep-alive and "not ready" comments inserted while it is idle.
 struct Feed {
     front: Arc<Front>,
     chunks: BoxStream<'static, Bytes>,
@@ -102,7 +102,7 @@ struct CutOff {
 }
 
 impl CutOff {
-    /// Whether to notify the subscriber now. True once per outage.
+    /// Returns whether to send the "not ready" comment now. Returns `true` only once per outage.
     fn is_news(&mut self, status: &Status) -> bool {
         let waits = status.role == Role::Waiting;
         if !waits && status.has_quorum && status.leader.is_some() {

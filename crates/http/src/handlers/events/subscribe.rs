@@ -31,7 +31,7 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// The delay before retrying a read that failed because there was no leader.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// `GET /subscribe`.
+/// `GET /subscribe`: streams each committed action, in order.
 pub(crate) async fn subscribe(
     State(front): State<Arc<Front>>,
     ending: Option<Extension<Ending>>,
@@ -44,7 +44,8 @@ pub(crate) async fn subscribe(
     feed(front, ending, chunks)
 }
 
-/// Determines where a subscriber resumes. Returns `None` if the node is closed or cannot serialize its state.
+/// Starts a subscriber after `start`, or with a full state if that position is not in this cluster's history. Returns
+/// `None` if the node is closed or cannot serialize its state.
 ///
 /// A position that the node has already reached is accepted immediately. Otherwise the node may be lagging, or the
 /// position may not be in this history. A linearizable read distinguishes the two.
@@ -83,7 +84,8 @@ async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
     }
 }
 
-/// Returns the current state, retrying while busy. Returns `None` if it cannot be serialized.
+/// Returns the current state as JSON, retrying while too many states are being sent. Returns `None` if it cannot be
+/// serialized.
 async fn present(front: Arc<Front>) -> Option<Arc<Shown>> {
     loop {
         match front.states.newest(&front.node).await {
@@ -126,17 +128,17 @@ fn write_event(text: &mut String, history: History, kind: &str, index: Index, da
     write!(text, "id: {history}-{index}\nevent: {kind}\ndata: {data}\n\n").expect("a string takes everything");
 }
 
-/// One subscriber.
+/// The position and the queued output of one `/subscribe` client.
 struct Following {
     front: Arc<Front>,
     /// Chunks queued for sending.
     ready: VecDeque<Bytes>,
-    /// The history that the events belong to.
+    /// The cluster id and generation that prefix the event ids.
     history: History,
     /// The index of the last full state sent. Actions up to it are skipped.
     told: Index,
     events: BoxStream<'static, JsonNews>,
-    /// The pending full state for a reset.
+    /// The serialization in progress of a full state, which the client gets in place of actions.
     resetting: Option<BoxFuture<'static, Option<Arc<Shown>>>>,
 }
 
@@ -188,7 +190,8 @@ impl Following {
         }
     }
 
-    /// Queues a full state from which the actions continue. It may belong to a restored history.
+    /// Queues a `reset` event: a full state from which the actions continue. After a restore from a backup, this also
+    /// changes the prefix of the event ids.
     fn reset(&mut self, shown: Arc<Shown>) {
         (self.history, self.told) = (shown.history, shown.index);
         let head = format!("id: {}-{}\nevent: reset\ndata: ", shown.history, shown.index);
