@@ -34,17 +34,17 @@ pub(crate) struct Program {
     pub(crate) command: ProgramCommand,
 }
 
-/// The commands for containers in JavaScript.
+/// The subcommands of `conflux`, which runs applications (containers) written in JavaScript.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProgramCommand {
-    /// Run several nodes in this process, with a prompt, or lines from standard input
+    /// Run a cluster in this process, with calls from a prompt or from standard input
     #[command(after_help = DEV_EXAMPLES)]
     Dev {
-        /// The container: a JavaScript file, or with the npm package a TypeScript file
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
-        /// Skip the development check, which repeats the first calls in a second heap, and then as many as fit into a
-        /// quarter of the time. A reducer that copies the whole state, as [...words, word] does, still gets slower with
+        /// Skip the check for nondeterminism, which runs the first calls twice, and later ones as far as a quarter of
+        /// the time allows. A reducer that copies the whole state, as [...words, word] does, still gets slower with
         /// each line
         #[arg(long)]
         no_check: bool,
@@ -57,7 +57,7 @@ pub(crate) enum ProgramCommand {
     /// Run one node of a cluster in this process
     #[command(after_help = NODE_EXAMPLES)]
     Node {
-        /// The container: a JavaScript file, or with the npm package a TypeScript file
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
         #[command(flatten)]
@@ -66,7 +66,7 @@ pub(crate) enum ProgramCommand {
     /// Start a new cluster from one node's data, after the majority is lost for good
     #[command(after_help = RECOVER_EXAMPLES)]
     Recover {
-        /// The container: a JavaScript file, or with the npm package a TypeScript file
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         #[command(flatten)]
@@ -77,40 +77,42 @@ pub(crate) enum ProgramCommand {
     Restore {
         #[command(flatten)]
         options: RestoreOptions,
-        /// The container: a JavaScript file, or with the npm package a TypeScript file [the one in the backup, which is written to DIR/script]
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file [default: the script in
+        /// the backup, which is written to DIR/script]
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },
-    /// Apply the actions of an incident again, one by one
+    /// Replay the actions in a file written by `incident`, one by one, to investigate a failure
     #[command(after_help = REPLAY_EXAMPLES)]
     Replay {
         #[command(flatten)]
         options: ReplayOptions,
-        /// The container: a JavaScript file, or with the npm package a TypeScript file [the one in the incident]
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file [default: the script in
+        /// the incident file]
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },
     /// Switch a running cluster to another script without downtime
     #[command(after_help = UPGRADE_EXAMPLES)]
     Upgrade(UpgradeOptions),
-    /// Ask running nodes
+    /// Commands that contact running nodes over HTTP
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// List a container's methods, and check it for nondeterminism
+    /// List an application's methods, and check it for nondeterminism
     #[command(after_help = CHECK_EXAMPLES)]
     Check {
-        /// The container: a JavaScript file, or with the npm package a TypeScript file
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         #[command(flatten)]
         options: CheckOptions,
     },
-    /// Write an application to start from
+    /// Create a starter application
     #[command(
         after_help = "Example:\n  conflux init todo && conflux dev todo/app.js\n\nExisting files are never overwritten."
     )]
     Init {
-        /// Where to write it
+        /// The directory to create the application in
         #[arg(value_name = "DIR", default_value = ".")]
         directory: PathBuf,
         /// Write a web application: a container in TypeScript with Redux Toolkit, and a React page on Vite
@@ -130,7 +132,7 @@ pub(crate) enum ProgramCommand {
         /// Where to listen: HOST:PORT
         #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
         listen: String,
-        /// The rooms' access tokens: a file with one ROOM TOKEN line per room
+        /// A file with the access token of each room (one cluster's channel on the relay), as ROOM TOKEN lines
         #[arg(long, value_name = "FILE")]
         token_file: Option<PathBuf>,
         /// Allow listening on a non-loopback address without tokens
@@ -138,10 +140,10 @@ pub(crate) enum ProgramCommand {
         insecure: bool,
     },
     #[cfg(feature = "sim")]
-    /// Simulate clusters under faults, one for each seed, and check every promise
+    /// Simulate a cluster under injected faults, once for each random seed, and check its consistency guarantees
     #[command(after_help = SIM_HELP)]
     Sim {
-        /// The container: a JavaScript file, or with the npm package a TypeScript file
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
         #[command(flatten)]
@@ -151,10 +153,11 @@ pub(crate) enum ProgramCommand {
     /// Measure throughput, latency and memory
     #[command(after_help = BENCH_EXAMPLES)]
     Bench {
-        /// The container: a JavaScript file, or with the npm package a TypeScript file [a counter written in Rust]
+        /// The application's code: a JavaScript file, or with the npm package a TypeScript file [default: a counter
+        /// written in Rust]
         #[arg(value_name = "APP.js", requires = "call")]
         app: Option<PathBuf>,
-        /// The line that is performed over and over, as in: 'append "foo"'
+        /// The call to measure, as a method and its JSON arguments: 'append "foo"'
         #[arg(long, value_name = "LINE", requires = "app")]
         call: Option<String>,
         #[command(flatten)]
@@ -168,7 +171,7 @@ pub(crate) enum TlsCommand {
     /// Create a certificate authority, or reuse the existing one, and sign a certificate for each node
     #[command(after_help = TLS_EXAMPLES)]
     Init {
-        /// Where to write them
+        /// The directory for the certificates and keys
         #[arg(value_name = "DIR", default_value = "tls")]
         directory: PathBuf,
         /// The ids of the nodes
@@ -180,7 +183,7 @@ pub(crate) enum TlsCommand {
     },
 }
 
-/// The command line of a program around one Rust container: see [`main`](crate::main).
+/// The command line of a program with a built-in Rust application: see [`main`](crate::main).
 #[derive(Debug, Parser)]
 #[command(version = None::<&str>, about = "A replicated state container")]
 pub(crate) struct OwnProgram {
@@ -188,10 +191,10 @@ pub(crate) struct OwnProgram {
     pub(crate) command: OwnCommand,
 }
 
-/// The commands of such a program.
+/// The subcommands of a program with a built-in Rust application. They take no script file.
 #[derive(Debug, Subcommand)]
 pub(crate) enum OwnCommand {
-    /// Run several nodes in this process, with a prompt, or lines from standard input
+    /// Run a cluster in this process, with calls from a prompt or from standard input
     Dev {
         #[command(flatten)]
         options: DevOptions,
@@ -212,7 +215,7 @@ pub(crate) enum OwnCommand {
         #[command(flatten)]
         options: RestoreOptions,
     },
-    /// Apply the actions of an incident again, one by one
+    /// Replay the actions in a file written by `incident`, one by one, to investigate a failure
     #[command(after_help = OWN_REPLAY_HELP)]
     Replay {
         #[command(flatten)]
@@ -221,16 +224,16 @@ pub(crate) enum OwnCommand {
     /// Upgrade a cluster to the new version without waiting for a member that is gone
     #[command(after_help = OWN_UPGRADE_HELP)]
     Upgrade(UpgradeFlags),
-    /// Ask running nodes
+    /// Commands that contact running nodes over HTTP
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// Check the container for nondeterminism
+    /// Check the application's methods and reducer for nondeterminism
     Check {
         #[command(flatten)]
         options: CheckOptions,
     },
     #[cfg(feature = "sim")]
-    /// Simulate clusters under faults, one for each seed, and check every promise
+    /// Simulate a cluster under injected faults, once for each random seed, and check its consistency guarantees
     #[command(after_help = OWN_SIM_HELP)]
     Sim {
         #[command(flatten)]
@@ -239,7 +242,7 @@ pub(crate) enum OwnCommand {
     #[cfg(feature = "bench")]
     /// Measure throughput, latency and memory
     Bench {
-        /// The line that is performed over and over, as in: 'append "foo"'
+        /// The call to measure, as a method and its JSON arguments: 'append "foo"'
         #[arg(long, value_name = "LINE")]
         call: String,
         #[command(flatten)]
@@ -358,7 +361,8 @@ Examples:
 /// Options of `check`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CheckOptions {
-    /// Files of `dev` input lines, each checked separately (- is standard input), or tests that `replay --test` wrote
+    /// Files of calls, one METHOD [JSON ARGUMENT]... per line (- is standard input), or tests that `replay --test`
+    /// wrote; each is checked separately
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }

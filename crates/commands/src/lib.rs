@@ -122,8 +122,8 @@ pub fn program() -> ExitCode {
     })
 }
 
-/// Runs the program for one Rust container. It has the commands of `conflux` except `init`, `tls` and `relay`, and they
-/// take no script file.
+/// Runs a command-line program for a Rust container (an application's initial state, methods and reducer). It has the
+/// commands of `conflux` except `init`, `tls` and `relay`, and they take no script file.
 #[must_use]
 pub fn main<C: Container>(container: C) -> ExitCode {
     let name = own_name(std::env::args_os().next().as_deref());

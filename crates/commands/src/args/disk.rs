@@ -1,4 +1,4 @@
-//! The disk that `--data`, `--moved` and `--machine` describe.
+//! Builds a node's file storage from the options `--data`, `--moved` and `--machine`.
 
 use std::path::Path;
 

@@ -13,7 +13,8 @@ const OF_SECRETS: [&str; 6] = ["cluster-key-file", "room-token-file", "token-fil
 /// `--data=~/a`.
 const HOME: [&str; 6] = ["~", "$HOME", "${HOME}", "%USERPROFILE%", "$env:USERPROFILE", "%HOMEPATH%"];
 
-/// Resolves the path of an option relative to `base`. `option` is the option's hyphenated name.
+/// Resolves an option's path relative to `base`, expanding the home directory. `option` is the option's hyphenated
+/// name. Fails on an unexpanded variable, or on a secret passed in place of a file name.
 pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBuf, String> {
     let plain = base.join(path);
     if OF_SECRETS.contains(&option) && !plain.exists() && secret::is_in_place_of_name(path) {
@@ -56,7 +57,7 @@ fn path_of(option: &str) -> impl TypedValueParser<Value = PathBuf> + use<> {
     PathBufValueParser::new().try_map(move |path| path_from(Path::new(""), &path, &option))
 }
 
-/// Applies this parser to every path argument of every subcommand.
+/// Makes every path argument of every subcommand go through `path_from`.
 pub(crate) fn with_paths(command: Command) -> Command {
     let of_path = ValueParser::from(PathBufValueParser::new()).type_id();
     let command = command.mut_args(|argument| {

@@ -9,25 +9,26 @@ use conflux_core::{Container, Retention};
 
 use crate::args::values::duration;
 
-/// Options of `dev` and `node`. Without a value, the library has a default.
+/// The timing options of `dev` and `node`. An option that is not given keeps the library's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Timing {
-    /// The minimum time that a leader must be silent before another node takes over [300ms]
+    /// The minimum time that a leader must be silent before another node takes over [default: 300ms]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) election_timeout_min: Option<Duration>,
-    /// The upper bound of that time [500ms]
+    /// The upper bound of the randomized election timeout [default: 500ms]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) election_timeout_max: Option<Duration>,
-    /// How often a leader contacts the others [50ms]
+    /// How often the leader sends heartbeats to the other nodes [default: 50ms]
     #[arg(long, alias = "heartbeat", value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) heartbeat_interval: Option<Duration>,
-    /// How long a perform is tried [10s]
+    /// How long a call is retried before it times out [default: 10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) deadline: Option<Duration>,
-    /// How long the cluster remembers a request id, or the last call of a client [300s]
+    /// How long the cluster remembers a request id, or a client's last call, to detect retries [default: 300s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) request_id_time: Option<Duration>,
-    /// The maximum number of those that it remembers; further ones are refused [1048576]
+    /// The maximum number of request ids that the cluster remembers; calls with further ones are refused
+    /// [default: 1048576]
     #[arg(long, value_name = "COUNT")]
     pub(crate) request_ids_max: Option<NonZeroUsize>,
 }

@@ -9,10 +9,10 @@ use conflux::text::trimmed;
 pub(crate) use crate::args::paths::path;
 use crate::ui::exit::Refusal;
 
-/// The maximum number of nodes in one process, which is also the maximum number of founders.
+/// The maximum number of nodes in one process, which is also the maximum size of a newly formed cluster.
 pub(crate) const NODES_MAX: usize = 64;
 
-/// A longer duration could overflow a clock.
+/// The upper bound for durations. A longer one could overflow a clock.
 const TIME_MAX: Duration = Duration::from_nanos(u64::MAX);
 
 pub(crate) fn number_between(text: &str, what: &str, min: usize, max: usize) -> Result<usize, String> {
@@ -30,7 +30,8 @@ pub(crate) fn node_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses a listen or dial address into `HOST:PORT`. The input may start with `scheme`.
+/// Parses the address `came` into `HOST:PORT`. It may start with `scheme`. `listens` means that it is to be bound, not
+/// dialed, and `option` names it in errors.
 pub(crate) fn socket(option: &str, came: &str, scheme: &'static str, listens: bool) -> Result<String, Refusal> {
     Address::socket(came, scheme, listens).map_err(|error| bad_address(option, came, &error))
 }

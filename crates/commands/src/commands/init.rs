@@ -19,7 +19,7 @@ macro_rules! react_files {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("../../templates/react/", $name)))),*] };
 }
 
-/// `gitignore` is written as `.gitignore`.
+/// The names and contents of the React template's files. `gitignore` is written as `.gitignore`.
 const REACT_FILES: [(&str, &str); 12] = react_files!(
     "src/app.ts",
     "src/store.ts",

@@ -1,4 +1,4 @@
-//! Factories that create a container for each node.
+//! Factories that create a container (the application's initial state, methods and reducer) for each node.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,13 +11,14 @@ use crate::ui::exit::Refusal;
 pub(crate) trait Factory: Send + Sync + 'static {
     type Container: Container;
 
-    /// Creates a container that shares nothing with earlier ones that could hide a divergence between nodes.
+    /// Creates a container for one node. It shares no state with earlier ones that could hide a divergence between
+    /// nodes.
     fn make(&self) -> Result<Self::Container, Refusal>;
 
     /// Returns the container's name for messages.
     fn name(&self) -> String;
 
-    /// Fails if the script has to come from `file`, but the file contains none.
+    /// Fails if the user named no script and the backup or incident `file` contains none (`carries_code` is false).
     fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
         if carries_code || !self.is_of_the_data() {
             return Ok(());
@@ -30,12 +31,13 @@ pub(crate) trait Factory: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether this is a placeholder for the script stored in the data.
+    /// Whether the user named no script, so that the one stored in a backup or incident file is to run.
     fn is_of_the_data(&self) -> bool {
         false
     }
 
-    /// Returns the problems that the containers have found since the last call, each only once.
+    /// Returns the problems, such as nondeterminism or a broken invariant, found since this was last called. Each is
+    /// returned only once.
     fn findings(&self) -> Vec<String> {
         Vec::new()
     }
@@ -65,7 +67,8 @@ impl<C> Made<C> {
         container
     }
 
-    /// Returns the messages not reported yet. Every node finds the same problems, so duplicates are dropped.
+    /// Collects messages from each live container with `say`, and returns those not returned before. Every node finds
+    /// the same problems, so duplicates are dropped.
     pub(crate) fn news(&self, say: impl Fn(&C) -> Vec<String>) -> Vec<String> {
         let alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
         let said = alive.iter().filter_map(Weak::upgrade).flat_map(|container| say(&container));

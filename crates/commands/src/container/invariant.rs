@@ -9,7 +9,7 @@ use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, P
 use crate::container::factory::{Factory, Made};
 use crate::ui::exit::Refusal;
 
-/// Wraps each container of another factory in `Guarded`.
+/// A factory that wraps each container of another factory in `Guarded`, to check its invariant.
 pub(crate) struct Guarding<F: Factory> {
     factory: F,
     made: Made<Guarded<F::Container>>,
@@ -28,7 +28,7 @@ struct Seen {
     broken: Vec<Broken>,
 }
 
-/// A new violation: the previous state satisfied the invariant, or violated it with another message.
+/// A new violation of the invariant: the previous state satisfied it, or violated it with another message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(crate) by: By,
@@ -37,9 +37,9 @@ pub(crate) struct Broken {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum By {
-    /// The initial state.
+    /// The initial state already violates the invariant.
     Nothing,
-    /// A state restored from saved data.
+    /// A state restored from saved data violates the invariant.
     Saving,
     Action {
         index: Index,

@@ -1,4 +1,4 @@
-//! Makes the container that a command runs.
+//! Loads and instantiates the container that a command runs: the application's initial state, methods and reducer.
 
 pub(crate) mod bundle;
 pub(crate) mod factory;

@@ -10,7 +10,7 @@ use crate::container::bundle::Bundle;
 use crate::container::factory::{Factory, Made};
 use crate::ui::exit::Refusal;
 
-/// A placeholder for a script that is not known yet.
+/// A script that does nothing. It stands in until the real one is read from a backup or an incident file.
 const OF_THE_DATA: &str = "export const initialState = null, methods = { none: () => null }, reduce = (state) => state";
 
 const OF_THE_DATA_NAME: &str = "the script in the data";
@@ -27,12 +27,12 @@ pub(crate) struct ScriptFactory {
 }
 
 impl ScriptFactory {
-    /// Loads a file. With `check`, every batch is run again in a fresh heap: the development check.
+    /// Loads a script. With `check`, every batch of calls is run again in a fresh heap to detect nondeterminism.
     pub(crate) fn load(path: &Path, check: bool) -> Result<Self, Refusal> {
         Self::load_with(path, Options { check, ..Options::default() })
     }
 
-    /// Loads a file and enables advice on its code.
+    /// Loads a script, and makes its containers report code that copies large parts of the state.
     pub(crate) fn advising(path: &Path) -> Result<Self, Refusal> {
         Ok(ScriptFactory { watches_copies: true, ..Self::load(path, false)? })
     }
@@ -60,7 +60,7 @@ impl ScriptFactory {
         Ok(ScriptFactory { first, name: path.display().to_string(), files, watches_copies: false, made: Made::new() })
     }
 
-    /// Loads a file or, without one, creates a placeholder that runs the script stored in the data.
+    /// Loads a script or, without a path, creates a placeholder for the script stored in a backup or an incident file.
     pub(crate) fn named(path: Option<&Path>) -> Result<Self, Refusal> {
         let Some(path) = path else {
             let first = ScriptContainer::from_source("the script in the data", OF_THE_DATA).map_err(Refusal::new)?;
@@ -76,12 +76,13 @@ impl ScriptFactory {
         Self::load(path, false)
     }
 
-    /// Stores the script's files in the history, so that the cluster can be upgraded while it serves.
+    /// Makes nodes store the script's files with their replicated data, so that the cluster can be upgraded while it
+    /// serves.
     pub(crate) fn with_editions(self) -> Result<Self, Refusal> {
         Ok(ScriptFactory { first: self.first.with_editions().map_err(Refusal::new)?, ..self })
     }
 
-    /// Like `with_editions`, but a script that is too large for the history runs without editions.
+    /// Like `with_editions`, but only warns if the script is too large to store. It then runs without live upgrades.
     pub(crate) fn for_nodes(self) -> Result<Self, Refusal> {
         match self.first.another().map_err(Refusal::new)?.with_editions() {
             Ok(first) => Ok(ScriptFactory { first, ..self }),
@@ -92,7 +93,7 @@ impl ScriptFactory {
         }
     }
 
-    /// Returns the files in the form stored in the history.
+    /// Returns the script's files as the JSON that nodes store, if `with_editions` has enabled that.
     pub(crate) fn edition(&self) -> Option<Arc<[u8]>> {
         self.first.edition()
     }
@@ -119,7 +120,8 @@ impl Factory for ScriptFactory {
         Ok(self.made.add(container))
     }
 
-    /// Otherwise the state would keep its shape under a lower version, and a later script would migrate it twice.
+    /// Fails if the script's `version` is below that of the saved state. Otherwise the newer state would be labeled
+    /// with the lower version, and a later script would migrate it twice.
     fn check_version(&self, saved_by: u32) -> Result<(), Refusal> {
         let (name, version) = (self.name(), self.first.version());
         if version >= saved_by {

@@ -12,7 +12,7 @@ pub(crate) struct ReplayOptions {
     /// The incident file, written by `incident` or by a node that stopped itself
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Stop after the action at this index [replay all committed actions]
+    /// Stop after the action at this index [default: replay all committed actions]
     #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = index)]
     pub(crate) to: Option<u64>,
     /// Print the actions after this index only
@@ -24,8 +24,8 @@ pub(crate) struct ReplayOptions {
     /// Also replay entries that the node did not know to be committed
     #[arg(long)]
     pub(crate) uncommitted: bool,
-    /// Write a regression test to this directory: the incident, and a file with the state after each action, which
-    /// `check` compares. Existing files are never overwritten
+    /// Write a regression test to this directory: a copy of the incident file, and the expected state after each
+    /// action, for `check` to verify. Existing files are never overwritten
     #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "state"])]
     pub(crate) test: Option<PathBuf>,
 }

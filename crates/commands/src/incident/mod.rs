@@ -1,4 +1,4 @@
-//! Replays incident files, and writes regression tests from them.
+//! Replays incident files, which hold one node's snapshot and log, and writes regression tests from them.
 
 pub(crate) mod args;
 pub(crate) mod regression;

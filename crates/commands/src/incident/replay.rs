@@ -1,4 +1,4 @@
-//! `conflux replay`: replays an incident, action by action.
+//! `conflux replay`: applies the log in an incident file (a dump of one node's data), action by action.
 
 use std::fs::File;
 use std::io::{BufWriter, Read, Write};
@@ -29,7 +29,7 @@ use crate::ui::text::shortened;
 
 const INCIDENT_BYTES_MAX: u64 = 64 << 30;
 
-/// The number of leading bytes that identify an incident of this format.
+/// The number of leading bytes that identify an incident file and its format version.
 const BEGIN_BYTES: u64 = 9;
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -210,7 +210,8 @@ struct Walk<'a, F: Factory, W: Write> {
     output: W,
     progress: Progress,
     skipped: u64,
-    /// The replayed index and digest to compare with the incident's.
+    /// The index and state hash that the replay reached where the node had stopped applying, to compare with the hash
+    /// that the node recorded.
     compared: Option<(Index, Result<Digest, String>)>,
     /// Descriptions of the first invariant violations.
     unheld: Vec<String>,
@@ -239,11 +240,11 @@ enum Why {
 }
 
 struct Broken<C: Container> {
-    /// The earlier actions of the same batch.
+    /// The actions of the same batch that were applied before the failing one.
     passed: Vec<Committed<C>>,
     action: Committed<C>,
     failure: Failure,
-    /// The state after those actions.
+    /// The state just before the failing action, if it could be rebuilt.
     before: Option<Arc<C::State>>,
 }
 
@@ -289,18 +290,19 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Ok(self.here(Why::Through))
     }
 
-    /// Ends after the last applied batch.
+    /// Returns the replay's result when it ends after the last applied batch.
     fn here(&self, why: Why) -> End<F> {
         End { index: self.store.index(), state: Some(self.store.state().clone()), why }
     }
 
-    /// Ends before a batch that was not applied. Its calls may have been counted, but the state is unchanged.
+    /// Returns the replay's result when the store refused the batch in entry `id`. The store's index may have advanced
+    /// past `before`, but the state is unchanged.
     fn halted(&self, id: EntryId, before: Index, halt: Halt) -> End<F> {
         let why = Why::Stopped(format!("stopped after index {before}: {}", ReplayError::Halt { id, halt }));
         End { index: before, state: Some(self.store.state().clone()), why }
     }
 
-    /// Replays a batch up to an index inside it.
+    /// Replays a batch up to the index `to` inside it. `known` says whether the batch is known to be committed.
     fn part(
         &mut self,
         id: EntryId,
@@ -537,7 +539,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Some(false)
     }
 
-    /// Reports the final index and digest, when that index was not the one compared.
+    /// Prints the final index and state hash, and why that hash was not compared with the recorded one.
     fn tell_place(&self, end: &End<F>, digest: Option<Result<Digest, String>>) {
         let digest = match digest {
             Some(Ok(digest)) => format!("the state has digest {digest}"),

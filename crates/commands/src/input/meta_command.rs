@@ -54,7 +54,7 @@ pub(crate) enum CommandError {
 }
 
 impl Command {
-    /// Parses the text after the colon.
+    /// Parses a command line such as `:kill b`, given without its colon.
     pub(crate) fn parse(text: &str) -> Result<Command, CommandError> {
         // `|` separates groups, with or without spaces around it.
         let spaced = text.replace('|', " | ");

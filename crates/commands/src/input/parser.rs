@@ -15,7 +15,7 @@ pub(crate) const LINE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Line {
-    /// The node named by `@`, for this line only.
+    /// The node selected by a leading `@NAME`, for this line only.
     pub(crate) at: Option<String>,
     pub(crate) body: Body,
 }
@@ -127,7 +127,8 @@ impl Line {
 }
 
 impl Request {
-    /// `body` is a suffix of `line`, which is used to compute columns.
+    /// Parses a method name and its JSON arguments from `body`. It is a suffix of `line`, which is used to compute the
+    /// columns in errors.
     fn parse(line: &str, body: &str) -> Result<Request, LineError> {
         let (method, rest) = split_word(body);
         let column = |offset: usize| line[..line.len() - rest.len() + offset].chars().count() + 1;
@@ -231,7 +232,7 @@ struct Fault {
 }
 
 impl Fault {
-    /// `start` is the offset of the argument in `text`.
+    /// Locates and explains a JSON error in the argument that begins at offset `start` of `text`.
     fn of(error: &serde_json::Error, text: &str, start: usize) -> Fault {
         let argument = &text[start..];
         let (open, what) = innermost_open(argument);
@@ -319,7 +320,8 @@ pub(crate) fn code(character: char) -> String {
     format!("U+{:04X}", u32::from(character))
 }
 
-/// Suggests a fix. The most likely mistakes are a bare word and the wrong kind of quotes.
+/// Suggests a fix for an argument that is not JSON. The most likely mistakes are a bare word and the wrong kind of
+/// quotes.
 fn hint(argument: &str) -> Option<String> {
     let (word, _) = split_word(argument);
     if let Some(character) = word.chars().next().filter(|character| is_invisible(*character)) {

@@ -21,7 +21,7 @@ pub(crate) struct InputLine {
     pub(crate) text: Result<String, LineError>,
     /// The number of input bytes consumed.
     pub(crate) bytes: u64,
-    /// Set by the prompt, which waits for the answer and then receives the default node for the next line.
+    /// Set for lines from the prompt. Once the line is answered, send the node name that the next prompt shows.
     pub(crate) answered: Option<oneshot::Sender<String>>,
 }
 

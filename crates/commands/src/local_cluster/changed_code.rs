@@ -1,4 +1,4 @@
-//! Checks and describes the loading of data with changed code.
+//! Checks and messages for loading a node's data with other application code than the code that wrote it.
 
 use conflux::{Changed, Recovered};
 use conflux_core::{Digest, Index};
@@ -6,13 +6,14 @@ use conflux_core::{Digest, Index};
 use crate::container::factory::Factory;
 use crate::ui::exit::Refusal;
 
-/// Refuses code that is older than the saved state. Without a saved state, the code rebuilds everything from the log.
+/// Fails if the code's version is below that of the saved state. Without a saved state, any version may rebuild the
+/// state from the log.
 pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Result<(), Refusal> {
     let saved = planned.changed.as_ref().filter(|made| made.saved > Index(0));
     saved.map_or(Ok(()), |made| factory.check_version(made.version))
 }
 
-/// Refuses code in which whole kinds of old actions have no effect.
+/// Fails if `ignored` is not empty. It lists the types and counts of old actions that have no effect in the new code.
 pub(crate) fn refuse_loss(ignored: &[(String, u64)]) -> Result<(), Refusal> {
     let Some(lost) = lost(ignored) else { return Ok(()) };
     Err(Refusal::new(format!(
@@ -33,7 +34,8 @@ pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
     (!all.is_empty()).then(|| format!("{} no longer {do_} anything in the current code", all.join(" and ")))
 }
 
-/// Describes the action types of which only some actions have no effect, if there are any.
+/// Returns a warning about action types that only partly have an effect in the new code, if there are any. Each tuple
+/// holds the type, the number without effect and the total.
 pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
     let named = |(name, idle, all): &(String, u64, u64)| {
         let (space, do_) = (if name.is_empty() { "" } else { " " }, if *idle == 1 { "does" } else { "do" });

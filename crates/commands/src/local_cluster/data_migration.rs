@@ -18,7 +18,7 @@ use crate::local_cluster::names::name_of;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
-/// The changes that the user has allowed.
+/// How far the user allows the code to differ from the code that wrote the data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Allowed {
     SameCode,
@@ -32,7 +32,7 @@ pub(crate) struct TakenUp {
     /// The node whose data was migrated and that continues with it.
     pub(crate) node: NodeName,
     pub(crate) index: Index,
-    /// How the state was derived, if other code produced part of it.
+    /// A message on which part of the state was kept as saved and which the new code recomputed, if the code changed.
     how: Option<String>,
     /// Further notes for the user.
     pub(crate) notes: Vec<String>,
@@ -52,7 +52,7 @@ impl TakenUp {
         TakenUp { node: name.clone(), index: planned.index, how, notes }
     }
 
-    /// Reports how `app` continues.
+    /// Prints which node's data the application `app` continues with, and any notes.
     pub(crate) fn tell(&self, app: &str) {
         if let Some(how) = &self.how {
             tell!("{app} continues with the data of node {} up to index {}; {how}", self.node, self.index);
@@ -118,7 +118,8 @@ pub(crate) fn settle<F: Factory>(
     Ok(Some(taken))
 }
 
-/// Like `settle`, for in-memory disks, which keep no backup. Returns the migrated disk and the name of its node.
+/// Like `settle`, for in-memory disks. Returns the most up-to-date node's name, its migrated disk and a report, or
+/// `None` if all disks are empty.
 pub(crate) fn begin_in_memory<F: Factory>(
     factory: &F,
     disks: &[(NodeName, MemoryDisk)],
@@ -133,8 +134,8 @@ pub(crate) fn begin_in_memory<F: Factory>(
     Ok(Some((name, fresh, taken)))
 }
 
-/// Fails if `size` nodes are not a majority of those in the directory. They would wait forever for a quorum, or found a
-/// new cluster next to the old data.
+/// Fails if the `size` nodes to be started are not a majority of those with data in `data`. They would wait forever for
+/// a quorum, or form a new cluster next to the old data.
 pub(crate) fn enough(data: &Path, size: usize) -> Result<(), Refusal> {
     let names = Directory { path: data }.names();
     let run: Vec<NodeName> = (0..size).map(name_of).collect();

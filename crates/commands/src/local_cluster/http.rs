@@ -22,18 +22,19 @@ const GRACE: Duration = Duration::from_millis(200);
 /// The HTTP options of `dev`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevHttpOptions {
-    /// Serve HTTP to this machine: node a at this address, b at the next port, and so on. The nodes keep running when piped input ends
+    /// Serve HTTP to this machine: node a at this address, b at the next port, and so on. The nodes keep running when
+    /// piped input ends
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
     /// Origins whose pages may call the nodes, such as http://localhost:5173; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     cors: Vec<String>,
-    /// A directory of pages that each node serves: `index.html` at `/`
+    /// A directory of static files that each node serves, with `index.html` at `/`
     #[arg(long, value_name = "DIR")]
     www: Option<PathBuf>,
 }
 
-/// The servers of a cluster. A node that is down does not listen.
+/// The HTTP servers of the nodes of `dev`. A node that is down does not listen.
 #[derive(Default)]
 pub(crate) struct DevHttp {
     addresses: Vec<(NodeName, SocketAddr)>,
@@ -80,7 +81,7 @@ impl DevHttp {
         &self.addresses
     }
 
-    /// Serves a node that has opened.
+    /// Routes a node's port to the newly started `node`, binding the port again after a restart.
     pub(crate) async fn serve(&mut self, node: &Arc<dyn JsonNode>) -> Result<(), Refusal> {
         let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) else { return Ok(()) };
         if !self.servers.contains_key(name) {

@@ -27,7 +27,7 @@ use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 use crate::ui::text::shortened;
 
-/// How long founding may take before a message is printed.
+/// How long forming the cluster and electing a leader may take before a message is printed.
 const FOUNDING_QUIET: Duration = Duration::from_secs(3);
 
 const FOUNDING_WAIT: Duration = Duration::from_secs(30);
@@ -35,17 +35,17 @@ const FOUNDING_WAIT: Duration = Duration::from_secs(30);
 /// How long to wait for nodes to catch up before the status table is built anyway.
 const SETTLE_WAIT: Duration = Duration::from_secs(5);
 
-/// The same during a partition, when catching up is unlikely.
+/// Replaces `SETTLE_WAIT` during a partition, when nodes are unlikely to catch up.
 const SETTLE_WAIT_PARTED: Duration = Duration::from_millis(500);
 
-/// A cluster's nodes in the order of their names.
+/// The in-process cluster of `dev`, whose nodes can be killed, restarted and partitioned.
 pub(crate) struct Cluster {
     factory: Box<dyn AnyFactory>,
     ground: Ground,
     seats: Vec<Seat>,
     http: DevHttp,
     parted: bool,
-    /// Whether the development check found a problem.
+    /// Whether any nondeterminism or invariant violation has been reported.
     found: AtomicBool,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Seat {
 }
 
 impl Cluster {
-    /// Opens `size` nodes concurrently, because founding a cluster needs all of them.
+    /// Starts `size` nodes concurrently, because forming a cluster needs all of them.
     pub(crate) async fn open(factory: Box<dyn AnyFactory>, ground: Ground, size: usize) -> Result<Self, Refusal> {
         let names: Vec<NodeName> = (0..size).map(name_of).collect();
         let opened = future::join_all(names.iter().map(|name| factory.open(name, &ground))).await;
@@ -141,7 +141,7 @@ impl Cluster {
         self.living().max_by_key(|node| node.status().index)
     }
 
-    /// The methods that can be performed.
+    /// Returns the names of the container's methods. Empty if no node is running.
     pub(crate) fn methods(&self) -> Vec<String> {
         self.living().next().map(|node| node.methods()).unwrap_or_default()
     }
@@ -268,7 +268,7 @@ impl Cluster {
         self.living().map(|node| node.status().index).min().unwrap_or_default()
     }
 
-    /// Prints the containers' findings and advice to standard error, each only once.
+    /// Prints new reports of nondeterminism or invariant violations, and advice on the code, to standard error.
     pub(crate) fn tell_findings(&self) {
         for finding in self.factory.findings() {
             tell!("{finding}");

@@ -2,7 +2,7 @@
 
 use conflux_core::NodeName;
 
-/// Returns a, b, … z, aa, ab, …, like spreadsheet columns.
+/// Returns the name of the `nth` node, counting from 0: a, b, … z, aa, ab, …, like spreadsheet columns.
 pub(crate) fn name_of(nth: usize) -> NodeName {
     let mut name = Vec::new();
     let mut rest = nth + 1;

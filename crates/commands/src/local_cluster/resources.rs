@@ -34,7 +34,7 @@ pub(crate) struct Ground {
     options: NodeOptions,
 }
 
-/// A node's disk, and how often the node was opened.
+/// A node's in-memory disk, and how often the node was started. The count gives each start its own seed.
 #[derive(Default)]
 struct Standing {
     disk: MemoryDisk,
@@ -51,7 +51,7 @@ impl Ground {
         self.options.data.as_ref().map(|data| data.join(&**name))
     }
 
-    /// Returns the builder for a node on its disk.
+    /// Returns a builder for the node `name`, set up with its disk, the shared channel and the cluster's options.
     pub(crate) fn describe<C: Container>(&self, name: &NodeName, container: C) -> NodeBuilder<C> {
         let (disk, opened) = {
             let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);

@@ -21,7 +21,7 @@ pub(crate) struct Interrupt {
     patience: Patience,
 }
 
-/// While the prompt waits for an answer, Ctrl-C cancels the wait instead of ending the program.
+/// A handle for waits that Ctrl-C cancels instead of ending the program. The prompt uses it to wait for answers.
 #[derive(Clone, Default)]
 pub(crate) struct Patience(Arc<InterruptibleWait>);
 
@@ -81,7 +81,7 @@ impl Interrupt {
         Interrupt { end, patience }
     }
 
-    /// Returns the handle that the prompt uses to wait for answers.
+    /// Returns a handle for waits that Ctrl-C cancels instead of ending the program.
     pub(crate) fn patience(&self) -> Patience {
         self.patience.clone()
     }

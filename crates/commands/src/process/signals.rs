@@ -12,7 +12,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::ui::exit::Exit;
 
-/// Termination signals exit immediately until a listener is installed.
+/// Whether the handlers that `prepare` installs for PID 1 exit at once. Cleared when a listener is installed.
 #[cfg(unix)]
 static END_AT_ONCE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
 

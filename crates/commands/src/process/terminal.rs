@@ -7,7 +7,8 @@ pub(crate) fn hang_up_is_ignored() -> bool {
     std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores_hang_up(&status))
 }
 
-/// Other platforms need unsafe code to query this, so infer it: `nohup` redirects both outputs away from the terminal.
+/// Guesses whether the program runs under `nohup`, which redirects both outputs away from the terminal. Outside Linux,
+/// querying SIGHUP directly needs unsafe code.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn hang_up_is_ignored() -> bool {
     use std::io::{IsTerminal, stderr, stdout};
@@ -26,7 +27,8 @@ pub(crate) fn is_there() -> bool {
     std::fs::File::open("/dev/tty").is_ok()
 }
 
-/// Exits as soon as the reader closes standard output, because the next write may never happen.
+/// Starts a thread that exits the process once the reader closes standard output. Otherwise only the next write would
+/// notice, and that may never happen.
 #[cfg(unix)]
 pub(crate) fn end_with_the_reader() {
     use rustix::event::{PollFd, PollFlags, poll};

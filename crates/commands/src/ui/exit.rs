@@ -35,13 +35,13 @@ const SHOWN_CHARS: usize = 200;
 /// A fatal error: a one-line message and an exit status.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// `None` if the reader has closed the output.
+    /// The message to print; `None` to exit silently because the reader closed standard output.
     message: Option<String>,
     exit: Exit,
 }
 
 impl Refusal {
-    /// A usage error.
+    /// Creates an error with the exit status of a usage error.
     pub(crate) fn new(message: impl fmt::Display) -> Refusal {
         Refusal { message: Some(message.to_string()), exit: Exit::Usage }
     }

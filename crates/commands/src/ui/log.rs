@@ -14,7 +14,8 @@ use crate::ui::output::{is_log, tell};
 
 const CONSOLE: &str = "conflux_script::console";
 
-/// Findings of the development check are reported separately, once instead of once per node.
+/// The log target of the scripts' nondeterminism check. It is not logged: its findings are printed separately, once
+/// instead of once per node.
 const CHECK: &str = "conflux_script::check";
 
 /// The log target of upgrades. Only a server's log shows them; other commands report upgrades themselves.
@@ -24,10 +25,10 @@ const UPGRADES: &str = "conflux::upgrades";
 const NOTICES: [&str; 5] =
     ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
 
-/// Whether status changes are already being printed.
+/// Whether the command prints the node's status changes itself, so that `NOTICES` events would be duplicates.
 static STATUS_IS_TOLD: AtomicBool = AtomicBool::new(false);
 
-/// Suppresses log events that duplicate the status from now on.
+/// Declares that the caller prints the node's status changes, and suppresses log events that would repeat them.
 pub(crate) fn status_is_told() {
     STATUS_IS_TOLD.store(true, Ordering::Relaxed);
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 
-/// The bar appears after this many items. Less work finishes before a bar could be read.
+/// The bar appears after this many items. Shorter work finishes before a bar could be read.
 const COUNT_BEFORE: u64 = 2_000;
 
 /// The bar also appears after this much time.

@@ -21,39 +21,39 @@ Examples:
 /// Options of `bench`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchOptions {
-    /// How many nodes
+    /// The number of nodes in the cluster
     #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
     pub(crate) nodes: usize,
     /// How the nodes communicate: `memory` (all in this process); `tcp` (over loopback, each with its own process and
     /// disk, with the callers in the first); redis://HOST/?channel=NAME (the same through a Redis server)
     #[arg(long, value_name = "CHANNEL", default_value = "memory", value_parser = bench_channel)]
     pub(crate) channel: BenchChannel,
-    /// A line that fills the state before each row: it is performed until its method returns null, and not measured
+    /// A call that builds up the state before each measurement: it is repeated until its method returns null
     #[arg(long, value_name = "LINE", requires = "call")]
     pub(crate) fill: Option<String>,
-    /// How many callers perform at once, each awaiting its answer; a row for each number
+    /// The numbers of concurrent callers to measure, one result row for each; a caller makes one call at a time
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 64, 256, 1024], allow_negative_numbers = true, value_parser = callers)]
     pub(crate) callers: Vec<usize>,
-    /// How long each row is measured
+    /// How long to measure each number of callers
     #[arg(long, value_name = "SECONDS", default_value = "5", allow_negative_numbers = true, value_parser = seconds)]
     pub(crate) seconds: Duration,
-    /// Instead of a time: how many performs each row makes. Memory is shown along the way
+    /// Measure this many calls for each row instead of a fixed time, and show memory use along the way
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = performs, conflicts_with = "seconds")]
     pub(crate) performs: Option<u64>,
-    /// The node that callers perform at
+    /// The node that receives the calls
     #[arg(long, value_enum, default_value_t = BenchAt::Leader)]
     pub(crate) at: BenchAt,
-    /// Where the nodes keep their data during the benchmark [a new temporary directory; with the memory channel, in
-    /// memory]
+    /// Where the nodes keep their data during the benchmark [default: a new temporary directory; with the memory
+    /// channel, in memory]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Also measure the machine's limits with each row: a synced write, a round trip
+    /// Also measure the hardware for comparison, such as a synced disk write and a loopback round trip
     #[arg(long)]
     pub(crate) limits: bool,
-    /// How many threads run the nodes and the callers [one for each core]
+    /// How many threads run the nodes and the callers [default: one for each core]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = threads)]
     pub(crate) threads: Option<usize>,
-    /// One JSON object instead of a table
+    /// Print one JSON object instead of a table
     #[arg(long)]
     pub(crate) json: bool,
     /// Internal, for child processes of `bench`: which node to run, and where its disk is
@@ -95,15 +95,15 @@ fn bench_channel(word: &str) -> Result<BenchChannel, String> {
     }
 }
 
-/// Where the callers of a benchmark perform.
+/// The node or nodes that receive a benchmark's calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum BenchAt {
-    /// All at the leader
+    /// Send all calls to the leader
     Leader,
-    /// All at a node that passes them on to the leader
+    /// Send all calls to one follower, which forwards them to the leader
     Follower,
-    /// Spread over the nodes, which are all in this process
+    /// Spread the calls over all nodes; requires the memory channel
     All,
 }
 

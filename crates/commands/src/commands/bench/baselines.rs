@@ -23,7 +23,7 @@ const COPIED: usize = 64 << 20;
 /// The duration of each measurement.
 const TIME: Duration = Duration::from_millis(300);
 
-/// The duration of each operation in nanoseconds, accumulated over all measurements.
+/// Hardware baselines: the durations of basic operations in nanoseconds, accumulated over all measurements.
 #[derive(Debug)]
 pub(crate) struct Limits {
     /// A 4 KiB overwrite followed by `fdatasync`.
@@ -34,7 +34,7 @@ pub(crate) struct Limits {
     pub(crate) round_trip: Histogram<u64>,
     /// A memory copy of [`COPIED`] bytes.
     pub(crate) copy: Histogram<u64>,
-    /// Encoding the method [`TIMES`](Self::TIMES) times. `decode` is the same for decoding.
+    /// The time to serialize the benchmark's call [`TIMES`](Self::TIMES) times. `decode` is the same for deserializing.
     pub(crate) encode: Histogram<u64>,
     pub(crate) decode: Histogram<u64>,
 }

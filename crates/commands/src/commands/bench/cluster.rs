@@ -1,4 +1,4 @@
-//! The cluster on which one benchmark row is measured.
+//! Starts and stops the cluster for one benchmark measurement.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +37,8 @@ pub(super) struct Bed<C: Container> {
 }
 
 impl<C: Container> Bed<C> {
-    /// Starts the nodes with their disks under `data`, and waits for the required leader.
+    /// Starts the nodes with their disks under `data`, and waits until a node in this process has the role that `--at`
+    /// asks for.
     pub(super) async fn make<F>(
         factory: Arc<F>,
         callers: usize,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// Few machines run more worker threads than this. Further threads share a shard.
+/// The number of histograms. Few machines run more worker threads than this; further threads share one.
 const SHARDS: usize = 16;
 
 /// The largest recordable latency in nanoseconds: ten minutes.
@@ -16,7 +16,7 @@ pub(crate) fn empty() -> Histogram<u64> {
     Histogram::new_with_bounds(1, NANOS_MAX, 3).expect("the bounds are in order")
 }
 
-/// One histogram per thread.
+/// Records call latencies in one histogram per thread.
 ///
 /// One per caller would use more memory than the system being measured. A shared one would move between cores on every
 /// call, which takes half of the time at a million calls per second.

@@ -46,7 +46,7 @@ fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Metho
     }
 }
 
-/// Measures one row per number of callers. Each row gets a new cluster, so it inherits no state from earlier rows.
+/// Runs the benchmark once for each number of callers. Each run gets a new cluster, so it inherits no state.
 pub(crate) async fn run<F: Factory>(factory: F, call: &str, options: BenchOptions) -> Result<Exit, Refusal> {
     let method = parse(&factory.make()?, "--call", call)?;
     if let (Some(name), Some(data)) = (&options.member, &options.member_data) {
@@ -133,7 +133,8 @@ fn directory(options: &BenchOptions) -> Result<Option<TempDir>, Refusal> {
     made.map(Some).map_err(|error| Refusal::of_file(&parent, &error))
 }
 
-/// Measures the baselines again, in the disks' directory or else in the temporary directory.
+/// Adds one round of hardware measurements to `limits`, if given. Synced writes go to `directory`, or else to the
+/// temporary directory.
 async fn measure<C: Container>(
     limits: Option<Limits>,
     directory: Option<&Path>,

@@ -1,4 +1,4 @@
-//! Runs one benchmark row: a number of callers, for a fixed time or number of calls.
+//! Runs one benchmark measurement (a row of the results): a number of callers, for a fixed time or number of calls.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -38,7 +38,7 @@ pub(crate) struct Row {
     /// The CPU time that the processes used during the row.
     pub(crate) busy: Option<Duration>,
     pub(crate) memory: Option<u64>,
-    /// Samples of the number of calls and the resident memory.
+    /// Memory samples: the number of calls answered so far, and the resident bytes at that point.
     pub(crate) points: Vec<(u64, Option<u64>)>,
 }
 

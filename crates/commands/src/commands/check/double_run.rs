@@ -1,4 +1,5 @@
-//! Runs each call twice: once in sequence, and again in a new container on a restored state.
+//! Detects nondeterminism by running each call twice: in sequence, and again in a new instance of the application, on a
+//! deserialized copy of the state.
 
 use std::fmt;
 
@@ -14,10 +15,11 @@ use crate::container::factory::Factory;
 use crate::ui::exit::Refusal;
 use crate::ui::text::shortened;
 
-/// The number of initial calls that are each repeated in a new heap. State leaked by one call shows in the next.
+/// The number of initial calls that are each repeated in a new container instance, which exposes hidden state that one
+/// call leaves for the next.
 const ALONE: u64 = 128;
 
-/// The number of later calls that are repeated together, because a new heap is expensive.
+/// After the first `ALONE` calls, this many are repeated in one new instance, because creating one is expensive.
 const STEPS_MAX: usize = 64;
 
 /// The number of throwaway calls that a new container runs before the checked ones. Without them, its hidden state
@@ -32,7 +34,7 @@ type State<F> = <<F as Factory>::Container as Container>::State;
 type Method<F> = <<F as Factory>::Container as Container>::Method;
 type Action<F> = <<F as Factory>::Container as Container>::Action;
 
-/// A container without a cluster, and the calls that have not been repeated yet.
+/// Runs calls on a container without a cluster, and repeats them in a new instance to compare the results.
 pub(crate) struct Trial<'a, F: Factory> {
     factory: &'a F,
     container: F::Container,
@@ -47,7 +49,7 @@ pub(crate) struct Trial<'a, F: Factory> {
     differences: Vec<Difference>,
     /// The invariant's last error, kept so that it is reported only once.
     broken: Option<String>,
-    /// The same for `wake`.
+    /// The last error of the container's `wake` function, kept so that it is reported only once.
     wake_failure: Option<Failure>,
 }
 
@@ -70,7 +72,8 @@ struct Step<F: Factory> {
     digest: Digest,
 }
 
-/// A call that gave a different result when repeated, or that broke the invariant or `wake`.
+/// A problem found by the check: a call gave a different result when repeated, or left a state on which the container's
+/// invariant or `wake` function fails.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
     /// The line number, or 0 for the initial state.
@@ -92,7 +95,7 @@ enum Parted {
     Failed(Failure),
     /// The resulting state violates the invariant, with this message.
     Broken(String),
-    /// `wake` fails on the resulting state.
+    /// The container's `wake` function, which schedules timed calls, fails on the resulting state.
     Wake(Failure),
 }
 
@@ -192,12 +195,12 @@ impl<'a, F: Factory> Trial<'a, F> {
         Ok(Ok(answered))
     }
 
-    /// Repeats the remaining calls.
+    /// Runs the second pass for the calls that have not been repeated yet.
     pub(crate) fn finish(&mut self) -> Result<(), Refusal> {
         self.again()
     }
 
-    /// Returns the differences found since the last call.
+    /// Removes and returns the problems found so far.
     pub(crate) fn take_differences(&mut self) -> Vec<Difference> {
         std::mem::take(&mut self.differences)
     }

@@ -113,7 +113,7 @@ struct Counts {
     rejections: usize,
     failed: usize,
     bad: usize,
-    /// Lines skipped because they are commands.
+    /// The number of lines skipped because they are `dev` commands, such as `:kill`, and not calls.
     commands: usize,
     differences: usize,
     /// How often the invariant started to fail, or failed with a new message.

@@ -1,4 +1,4 @@
-//! Backpressure: limits the lines in flight to as many as the container can answer promptly.
+//! Backpressure for `dev`: limits the input lines in flight to as many calls as the cluster can answer promptly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const IN_FLIGHT_FIRST: usize = 8;
 /// An answer slower than this means that too many lines are in flight.
 const SLOW: Duration = Duration::from_millis(500);
 
-/// A call may spend at most its deadline divided by this number behind other calls.
+/// An answer also counts as slow if it takes longer than the call's deadline divided by this number.
 const DEADLINE_SHARE: u32 = 8;
 
 /// Hands out permits for lines in flight.
@@ -42,7 +42,7 @@ pub(crate) struct Pace {
     places: Arc<Semaphore>,
     slow: Duration,
     limit: usize,
-    /// The number of permits to remove as they are released.
+    /// The number of permits still to be discarded as they are released, after the limit was lowered.
     surplus: usize,
     /// The number of outstanding answers that were in flight at the last halving. They will be slow too, so they are
     /// ignored.
@@ -50,7 +50,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// `deadline` is the deadline of each call.
+    /// Starts at the initial limit. `deadline` is each call's timeout, and a short one lowers what counts as slow.
     pub(crate) fn new(deadline: Duration) -> Pace {
         Pace {
             places: Arc::new(Semaphore::new(IN_FLIGHT_FIRST)),

@@ -30,13 +30,13 @@ const QUIET: Duration = Duration::from_millis(100);
 /// The minimum delay before retrying a script that failed to load. The fix may be in a file that is not watched yet.
 const PAUSE_REFUSED: Duration = Duration::from_secs(1);
 
-/// The same delay as a multiple of the time that the failed load took, to limit CPU use.
+/// A failed load is also retried no sooner than this multiple of the time that it took, to limit CPU use.
 const PAUSE_OF_TRIAL: u32 = 10;
 
 /// The maximum number of state differences shown.
 const SHOWN_MAX: usize = 5;
 
-/// An edited script that has loaded.
+/// An edited script that loaded without errors, and that the nodes do not run yet.
 pub(crate) struct Edited {
     name: String,
     code: Digest,
@@ -48,7 +48,7 @@ type Edit = Result<Edited, Refusal>;
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<Edit>,
     running: Digest,
-    /// Set if there is an interactive prompt.
+    /// Prints reload messages above the interactive prompt, if there is one.
     news: Option<News>,
     /// An edit that is deferred until all nodes are up and connected.
     waiting: Option<Edited>,
@@ -157,7 +157,7 @@ struct Watcher {
     path: PathBuf,
     check: bool,
     files: Vec<PathBuf>,
-    /// The stamps of the files when they were loaded, if known.
+    /// The modification times and lengths of `files` at the last load, if known.
     seen: Option<Vec<Stamp>>,
     code: Digest,
 }

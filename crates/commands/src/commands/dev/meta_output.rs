@@ -1,4 +1,4 @@
-//! The output of meta commands, as JSON or as human-readable text.
+//! The output of `dev` commands such as `:state` and `:kill`, as JSON or as human-readable text.
 
 use std::fmt;
 

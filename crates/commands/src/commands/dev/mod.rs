@@ -38,18 +38,20 @@ use crate::ui::progress::Progress;
 /// Options of `dev`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevOptions {
-    /// How many nodes: a, b, c and so on
+    /// The number of nodes, which are named a, b, c and so on
     #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
     pub(crate) nodes: usize,
-    /// The seed for election timeouts, incarnations and the random values of methods. Nodes still use real threads and
-    /// clocks, so with several nodes the leader, and which call gets which random value, may differ between runs
+    /// The seed for election timeouts, nodes' internal ids and the random values of methods. Nodes still use real
+    /// threads and clocks, so with several nodes the leader, and which call gets which random value, may differ between
+    /// runs
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = seed)]
     pub(crate) seed: Option<u64>,
-    /// Keep the nodes' data here, one directory per node, and resume from existing data [in memory]
+    /// Keep the nodes' data here, one directory per node, and resume from existing data [default: in memory]
     // The seed also determines incarnations, which must never repeat for nodes with a persistent disk.
     #[arg(long, value_name = "DIR", conflicts_with = "seed")]
     pub(crate) data: Option<PathBuf>,
-    /// Continue with the existing data although the container has changed. The old data are set aside
+    /// Continue with the existing data although the application's code has changed. The old directories are renamed and
+    /// kept
     #[arg(long, requires = "data")]
     pub(crate) changed: bool,
     /// With --changed: continue even if old actions no longer have an effect in the new code
@@ -119,7 +121,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     Ok(serve(session, lines, progress, edits, &interrupt).await)
 }
 
-/// Processes all lines, waits for their answers, and compares the nodes.
+/// Processes all input lines, waits for their answers, and checks that the nodes ended with the same state.
 async fn serve(
     mut session: Session,
     mut lines: mpsc::Receiver<InputLine>,

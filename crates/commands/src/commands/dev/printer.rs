@@ -17,7 +17,7 @@ use crate::ui::output::tell;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The sending side of the answer queue. A background task awaits each answer and writes it.
+/// Prints the answers to input lines in input order. A background task awaits each queued answer and writes it.
 pub(crate) struct Printer {
     queue: mpsc::Sender<Item>,
     entrance: Entrance,
@@ -29,7 +29,7 @@ pub(crate) struct Printer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) answers: u64,
-    /// Answers that were invalid lines or failed calls.
+    /// The number of answers that reported an invalid line or a failed call.
     pub(crate) bad: u64,
     /// Answers lost because the output was closed or failed.
     pub(crate) unread: u64,
@@ -43,7 +43,8 @@ enum Item {
 }
 
 impl Printer {
-    /// `deadline` is the deadline of each call.
+    /// Starts the task that writes to `output`. `deadline` is each call's timeout, and `prompted` means that the input
+    /// comes from an interactive prompt.
     pub(crate) fn new(output: impl AsyncWrite + Send + Unpin + 'static, deadline: Duration, prompted: bool) -> Printer {
         let (queue, items) = mpsc::channel(IN_FLIGHT_MAX);
         let tally = Tally::default();
@@ -123,7 +124,8 @@ struct Writer<W> {
     tally: Tally,
     written: watch::Sender<Tally>,
     pace: Pace,
-    /// At a prompt, the `:outcome` hint follows every unknown outcome. Otherwise it is shown only once.
+    /// Whether there is an interactive prompt. If so, the `:outcome` hint follows every call whose outcome is unknown;
+    /// otherwise only the first.
     prompted: bool,
     has_hinted: bool,
 }

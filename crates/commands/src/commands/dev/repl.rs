@@ -29,10 +29,11 @@ const WAIT_QUIET: Duration = Duration::from_secs(1);
 pub(crate) struct Session {
     pub(crate) cluster: Cluster,
     pub(crate) printer: Printer,
-    /// The node used by the last call. A node preserves the order of its own calls only.
+    /// The node that received the last call. Calls stay ordered only within one node, so a switch of nodes waits for
+    /// earlier answers.
     last: Option<NodeName>,
-    /// Set at an interactive prompt. Commands then print text instead of JSON, and a line does not wait for earlier
-    /// answers that the prompt has stopped waiting for.
+    /// Set at an interactive prompt, where it lets Ctrl-C cancel the wait for an answer. Commands then print text
+    /// instead of JSON, and a line does not wait for overdue answers to earlier ones.
     prompt: Option<Patience>,
 }
 
@@ -215,8 +216,8 @@ impl Session {
     }
 }
 
-/// Corrects the outcome of a call at a wiped node, as the status table does. The node knows no cluster, so it would
-/// report that it is waiting to found one instead of to rejoin.
+/// Rewords the timeout of a call at a node whose disk was wiped. The node knows no cluster, so it would report that it
+/// is waiting to form one instead of to rejoin.
 async fn told_by_us(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
     match outcome.await {
         JsonOutcome::NeverProposed(reason)

@@ -63,7 +63,7 @@ impl Answer {
     }
 }
 
-/// Formats an outcome as JSON. `key` and `of` identify the call.
+/// Formats a call's outcome as a JSON object. The field `key` has the value `of`: the method's name or the request id.
 fn outcome_value(key: &str, of: &str, outcome: JsonOutcome) -> Value {
     match outcome {
         JsonOutcome::Committed { index, action } => json!({key: of, "index": index, "action": action}),

@@ -28,7 +28,7 @@ pub(crate) struct Up {
     pub(crate) role: String,
     pub(crate) term: u64,
     pub(crate) index: Index,
-    /// `None` if the node no longer holds a state that old.
+    /// The hash of the node's state at `Table::at`; `None` if it was not computed, or the node no longer holds it.
     pub(crate) digest: Option<Digest>,
     pub(crate) notice: Option<String>,
     /// Whether it is a voter. A stopped node is not.
@@ -131,7 +131,7 @@ fn votes(role: Role) -> bool {
     matches!(role, Role::Leader | Role::Follower | Role::Candidate)
 }
 
-/// Describes what a wiped node is waiting for.
+/// The end of the message "waits ..." for a node that was restarted with an empty disk.
 pub(crate) const LET_IN: &str = "to rejoin as a new node, which requires a majority of the cluster to be up";
 
 /// Returns the note printed below the table for a node.

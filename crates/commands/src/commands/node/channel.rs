@@ -1,4 +1,4 @@
-//! Opens the channel configured for a node.
+//! Opens the configured transport to the other nodes: TCP, Redis or a relay.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -23,7 +23,7 @@ const FILE: &str = "conflux.toml";
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Options of `node`, as they stand on the command line.
+/// The command-line options of `node`, before they are merged with the configuration file.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArguments {
     /// The node's id: any name that no other node of the cluster has
@@ -32,13 +32,13 @@ pub(crate) struct NodeArguments {
     /// The directory for the log, the snapshots and the identity; without one, a restart begins as a new node
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Where other nodes reach this one: HOST:PORT, or tcp://HOST:PORT
+    /// The address to listen on for other nodes: HOST:PORT, or tcp://HOST:PORT
     #[arg(long, value_name = "URL")]
     pub(crate) listen: Option<String>,
     /// The address that other nodes should dial, if it differs from the listen address
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
-    /// Nodes to dial; this one may be among them
+    /// The ids and addresses of the cluster's nodes; the list may include this node
     #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = peers)]
     pub(crate) peers: Vec<Peers>,
     /// Communicate through a shared server: redis://HOST/?channel=NAME, or ws://HOST:PORT/ROOM of `conflux relay`
@@ -47,13 +47,13 @@ pub(crate) struct NodeArguments {
     /// A file with the secret that authenticates nodes on --channel: `openssl rand -hex 32` generates one
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster_key_file: Option<PathBuf>,
-    /// A file with the token that the relay requires for the room
+    /// A file with the token that the relay requires for the ROOM in --channel
     #[arg(long, value_name = "FILE")]
     pub(crate) room_token_file: Option<PathBuf>,
-    /// How many nodes found the cluster [those named by --peers, and this one]
+    /// How many nodes form the initial cluster [default: those named by --peers, and this one]
     #[arg(long, value_name = "N")]
     pub(crate) cluster_size: Option<usize>,
-    /// The HTTP address for commands and browsers [none]
+    /// The address at which to serve HTTP, for commands and browsers [default: no HTTP]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http: Option<String>,
     /// HTTP access tokens: a file of ROLE TOKEN lines
@@ -62,17 +62,17 @@ pub(crate) struct NodeArguments {
     /// Origins whose pages may call this node over HTTP, such as https://app.example; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     pub(crate) cors: Vec<String>,
-    /// A directory of pages to serve beside the node's own paths: `index.html` at `/`
+    /// A directory of static files to serve next to the HTTP API, with `index.html` at `/`
     #[arg(long, value_name = "DIR")]
     pub(crate) www: Option<PathBuf>,
-    /// This node's certificate, whose name is its id
+    /// This node's TLS certificate, issued for its id
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// The key of that certificate
+    /// The private key for --tls-cert
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// The authority that signs the certificates of all nodes; with wss:// or rediss://, the server's [public web
-    /// roots]
+    /// The certificate of the authority that signs all nodes' certificates, or with wss:// or rediss:// the server's
+    /// [default for a server: public web roots]
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
     /// Allow non-loopback addresses without certificates or a cluster key: anyone who can connect then controls the
@@ -82,12 +82,13 @@ pub(crate) struct NodeArguments {
     /// The data directory was moved or copied here on purpose: join as a new node with its data
     #[arg(long)]
     pub(crate) moved: bool,
-    /// The name of the machine that the data directory belongs to, where /etc/machine-id changes with each container
+    /// A name that ties the data directory to this machine, in place of /etc/machine-id, which may change with each
+    /// Docker container
     #[arg(long, value_name = "NAME")]
     pub(crate) machine: Option<String>,
     #[command(flatten)]
     pub(crate) timing: Timing,
-    /// A file with the same options, as in: id = "a" [conflux.toml, if it exists]
+    /// A TOML file with the same options, as in: id = "a" [default: conflux.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Check and print the configuration without starting the node
@@ -156,7 +157,7 @@ pub(crate) struct Settings {
     pub(crate) insecure: bool,
     pub(crate) moved: bool,
     pub(crate) check: bool,
-    /// A name that replaces the machine's id.
+    /// The name that ties the data directory to this machine, in place of `/etc/machine-id`.
     pub(crate) machine: Option<String>,
     pub(crate) timing: Timing,
 }
@@ -183,7 +184,7 @@ pub(crate) enum Medium {
     Tcp {
         listen: String,
         advertise: Option<String>,
-        /// Excludes this node.
+        /// The other nodes' addresses, by name.
         peers: BTreeMap<String, String>,
         tls: Option<Tls>,
     },

@@ -49,7 +49,8 @@ const MOMENT: Duration = Duration::from_millis(500);
 /// The delay between attempts to reach the channel at startup.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Prints what would run. Takes the same steps as a start, but stops before other nodes could notice.
+/// Implements `--check`: validates and prints the configuration. Takes the same steps as a start, but stops before
+/// other nodes could notice.
 async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refusal> {
     // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
@@ -156,7 +157,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     Ok(if is_told { Exit::Good } else { Exit::BadLines })
 }
 
-/// Shuts down as cleanly as time allows, or immediately on a second signal. Answered calls are on disk either way.
+/// Awaits `closing`, but gives up after `END_MAX` or on a second signal. Answered calls are on disk either way.
 async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals) {
     let again = async { while signals.next().await != NodeSignal::End {} };
     tokio::select! {

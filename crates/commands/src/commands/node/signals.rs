@@ -41,7 +41,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// `reloads` says whether there are certificates to reload.
+    /// Installs the signal handlers. `reloads` says whether there are certificates for SIGHUP to reload.
     pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
         // Check this before installing any handler.
         let (is_ignored, had_terminal) = (terminal::hang_up_is_ignored(), terminal::is_there());

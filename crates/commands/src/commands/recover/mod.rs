@@ -25,10 +25,10 @@ pub(crate) struct NodeDirectory {
     /// The node's id
     #[arg(long, value_name = "ID")]
     pub(crate) id: String,
-    /// Its data directory
+    /// The node's data directory
     #[arg(long, value_name = "DIR")]
     pub(crate) data: PathBuf,
-    /// The name of the machine that the directory belongs to, as for `conflux node`
+    /// A name that ties the data directory to this machine, as for `conflux node`
     #[arg(long, value_name = "NAME")]
     pub(crate) machine: Option<String>,
 }
@@ -41,7 +41,7 @@ pub(crate) struct RestoreOptions {
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) place: NodeDirectory,
-    /// Continue with the existing data although the container has changed
+    /// Restore the backup although the application's code has changed since it was made
     #[arg(long)]
     pub(crate) changed: bool,
 }
@@ -54,14 +54,14 @@ pub(crate) struct RecoverArguments {
     /// The data directory was moved or copied here on purpose, and the original is gone for good
     #[arg(long)]
     pub(crate) moved: bool,
-    /// Continue with the existing data although the container has changed: with the saved state, and the actions after it,
-    /// which the new code reduces
+    /// Recover although the application's code has changed: keep the saved state, and apply the actions after it with
+    /// the new reducer
     #[arg(long)]
     pub(crate) changed: bool,
     /// Only show what would happen, and what may be lost
     #[arg(long, conflicts_with = "yes")]
     pub(crate) dry_run: bool,
-    /// Do it without asking
+    /// Recover without asking for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
     /// With --yes: continue even if old actions no longer have an effect in the new code

@@ -18,7 +18,7 @@ Exit status: 0 done, 1 failed, 2 usage or file, 3 rejected, 4 unknown, 5 unreach
 /// Commands that ask running nodes over HTTP.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RemoteCommand {
-    /// Perform a method, and wait until it is committed
+    /// Call a method through the cluster, and wait until the result is committed
     #[command(after_help = format!("\
 Examples:
   conflux perform append '\"foo\"'
@@ -40,7 +40,7 @@ Examples:
 {AT_HELP}
 {STATUS_HELP}"))]
     State {
-        /// Read a state at least as new as any answer before this call
+        /// Read a state that includes every result returned to any client before this command
         #[arg(long)]
         linearizable: bool,
         #[command(flatten)]
@@ -52,7 +52,7 @@ Examples:
         #[command(flatten)]
         at: At,
     },
-    /// Print every action as it is committed, a line each
+    /// Print every action as it is committed, one per line
     #[command(after_help = format!("\
 Examples:
   conflux watch
@@ -63,7 +63,7 @@ Reconnects automatically and resumes where it left off.
 {AT_HELP}
 {STATUS_HELP}"))]
     Watch {
-        /// Begin after this index, instead of now
+        /// Start with the action after this index, instead of the next new one
         #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = index)]
         from: Option<u64>,
         #[command(flatten)]
@@ -80,7 +80,7 @@ Asks every address, and compares the states of several nodes at the newest posit
 {AT_HELP}
 {STATUS_HELP}"))]
     Status {
-        /// One JSON array on a line, instead of a table
+        /// Print one line with a JSON array instead of a table
         #[arg(long)]
         json: bool,
         /// Refresh every second until interrupted
@@ -89,7 +89,7 @@ Asks every address, and compares the states of several nodes at the newest posit
         #[command(flatten)]
         at: At,
     },
-    /// Show the outcome of an earlier perform
+    /// Show the outcome of an earlier call, by its request id
     #[command(after_help = format!("\
 Examples:
   conflux outcome order-17
@@ -135,7 +135,7 @@ The file is checksummed, and `restore` starts a cluster from it. An existing fil
 {AT_HELP}
 {STATUS_HELP}"))]
     Backup {
-        /// Where to write it
+        /// The backup file to create
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
@@ -155,7 +155,7 @@ followers that lag slightly: a short log may stay as it is.
         #[command(flatten)]
         at: At,
     },
-    /// Record everything that a node holds in a file: snapshot, log, digests, versions, status
+    /// Save a node's snapshot, log, state hashes, versions and status to a file, for replaying a failure
     #[command(after_help = format!("\
 Example:
   conflux incident --at 127.0.0.1:8002 -o monday.incident
@@ -165,13 +165,13 @@ and every call in the log. The file is checksummed; an existing one is never ove
 {AT_HELP}
 {STATUS_HELP}"))]
     Incident {
-        /// Where to write it
+        /// The incident file to create
         #[arg(short, long, value_name = "FILE", value_parser = path())]
         output: PathBuf,
         #[command(flatten)]
         at: At,
     },
-    /// List the methods
+    /// List the methods that can be called
     #[command(after_help = format!("Example:\n  conflux methods\n\n{AT_HELP}\n{STATUS_HELP}"))]
     Methods {
         #[command(flatten)]
@@ -179,28 +179,28 @@ and every call in the log. The file is checksummed; an existing one is never ove
     },
 }
 
-/// What can be done with the members of a cluster.
+/// The subcommands of `member`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
     /// Show the members
     List {
-        /// One JSON array on a line, instead of a table
+        /// Print one line with a JSON array instead of a table
         #[arg(long)]
         json: bool,
         #[command(flatten)]
         at: At,
     },
-    /// Give a node a seat: once it has joined and caught up, it votes
+    /// Add a node as a voter; it votes once it has joined and caught up
     Add(Named),
     /// Make a non-voting member a voter
     Promote(Named),
     /// Make a voter a non-voting member
     Demote(Named),
-    /// Remove a node for good
+    /// Remove a node from the cluster permanently
     Remove(Named),
 }
 
-/// Which node, and whom to ask.
+/// The member to change, and the nodes to send the request to.
 #[derive(Debug, Args)]
 pub(crate) struct Named {
     /// The node's id
@@ -210,12 +210,12 @@ pub(crate) struct Named {
     pub(crate) at: At,
 }
 
-/// What can be done with leadership.
+/// The subcommands of `leader`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LeaderCommand {
-    /// Make another voter the leader, and print which
+    /// Make another voter the leader, and print its id
     Transfer {
-        /// The new leader [the most up-to-date voter]
+        /// The new leader [default: the most up-to-date voter]
         #[arg(value_name = "ID")]
         to: Option<String>,
         #[command(flatten)]

@@ -96,7 +96,7 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
     Ok(Exit::Good)
 }
 
-/// Writes a backup.
+/// Downloads a backup of the committed state, validates it and saves it at `path`.
 fn backup(client: &Client, path: &Path) -> Result<Exit, End> {
     keep(client, path, Client::backup, |bytes| {
         let backup = Backup::decode(bytes).map_err(|error| error.to_string())?;
@@ -104,7 +104,7 @@ fn backup(client: &Client, path: &Path) -> Result<Exit, End> {
     })
 }
 
-/// Writes an incident.
+/// Downloads a node's incident file (its snapshot, log and status), validates it and saves it at `path`.
 fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
     keep(client, path, Client::incident, |bytes| {
         let incident = Incident::decode(bytes).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! `conflux perform`.
+//! `conflux perform`: calls a method on a running cluster and prints the outcome.
 
 use std::time::Duration;
 
@@ -14,22 +14,23 @@ use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 use crate::ui::quote::quoted;
 
-/// A call, as the command line has it.
+/// The arguments of `perform`.
 #[derive(Debug, Args)]
 pub(crate) struct Call {
     /// The method's name: `conflux methods` lists them
     #[arg(value_name = "METHOD")]
     method: String,
-    /// Its arguments, each one JSON value; strings have double quotes of their own
+    /// The method's arguments, each one JSON value; a string needs double quotes inside the shell's quotes
     #[arg(value_name = "JSON", allow_negative_numbers = true)]
     arguments: Vec<String>,
-    /// How long to keep trying [10s]
+    /// How long to keep retrying the call [default: 10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = timeout)]
     timeout: Option<Duration>,
     /// A call repeated with the same id within five minutes takes effect only once; for later retries, add --first-try
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
-    /// The time of the first try, as printed in its error; pass it with every retry
+    /// The cluster's time at the call's first attempt, as printed in that attempt's error; pass it with every retry so
+    /// that the call cannot take effect twice
     #[arg(long, value_name = "TIME", requires = "request_id", value_parser = first_try)]
     first_try: Option<String>,
     #[command(flatten)]
@@ -48,7 +49,7 @@ fn first_try(text: &str) -> Result<String, String> {
 }
 
 impl Call {
-    /// Performs the call. If the outcome is unknown, prints the command that retries it.
+    /// Sends the call and prints its outcome. If that is unknown, also prints the command that retries the call.
     pub(super) fn perform(self, name: &str) -> Result<Exit, End> {
         let values = parser::arguments(&self.arguments).map_err(Refusal::new)?;
         let client = self.at.client()?;

@@ -29,7 +29,8 @@ const DIGEST_TIME: Duration = Duration::from_secs(10);
 struct Row {
     address: String,
     report: Result<NodeReport, ClientError>,
-    /// The digest at the index that all nodes have reached, if it was requested and the node still holds that state.
+    /// The hash of the state at the highest index that all nodes have reached, if it was requested and the node still
+    /// holds that state.
     digest: Option<String>,
 }
 
@@ -39,7 +40,7 @@ impl Row {
     }
 }
 
-/// The rows of all given nodes.
+/// The reports of all queried nodes, one table row each.
 struct Rows {
     rows: Vec<Row>,
     /// The index at which the digests were taken.

@@ -49,7 +49,7 @@ pub(crate) struct UpgradeOptions {
     /// Go back to the previous script
     #[arg(long, conflicts_with_all = ["list", "format_level"])]
     back: bool,
-    /// Refuse unless the cluster still runs this code, as --dry-run and --list show it
+    /// Upgrade only if the cluster still runs the code with this digest, as shown by --dry-run and --list
     #[arg(long, value_name = "CODE", conflicts_with_all = ["list", "format_level"], value_parser = NonEmptyStringValueParser::new())]
     tested_on: Option<String>,
     #[command(flatten)]
@@ -62,10 +62,11 @@ pub(crate) struct UpgradeFlags {
     /// Only show what would change
     #[arg(long, conflicts_with = "list")]
     dry_run: bool,
-    /// Show what the cluster ran
+    /// List the versions of the code that the cluster has run
     #[arg(long)]
     list: bool,
-    /// Only raise the format level. Earlier releases of conflux cannot run the cluster after that
+    /// Only switch the cluster to the newest disk and wire formats. Earlier releases of conflux cannot run it after
+    /// that
     #[arg(long, conflicts_with_all = ["list", "dry_run", "without", "note"])]
     format_level: bool,
     /// The reason for the upgrade, shown by --list
@@ -78,7 +79,7 @@ pub(crate) struct UpgradeFlags {
     at: At,
 }
 
-/// Runs the command. `name` is the program's name.
+/// Runs `conflux upgrade`. `name` is the program's name, for messages.
 #[cfg(feature = "scripts")]
 pub(crate) fn run(name: &str, options: &UpgradeOptions) -> Result<Exit, Refusal> {
     let script = options.app.as_deref().map(loaded).transpose()?;
@@ -169,7 +170,7 @@ fn short(code: &str) -> String {
     code.chars().take(12).collect()
 }
 
-/// Returns the user's name, for the list of editions.
+/// Returns the operating system user's name, which is recorded with the upgrade.
 fn who() -> String {
     let named = ["USER", "USERNAME"].iter().find_map(|name| std::env::var(name).ok());
     // Containers and scheduled jobs set neither.

@@ -34,34 +34,34 @@ const CALLS_BYTES_MAX: u64 = 1 << 30;
 /// Options of `sim`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct SimOptions {
-    /// How many seeds: that many from 0 on, or FROM..TO
+    /// The seeds to simulate, one run each: a count starting at seed 0, or a range FROM..TO
     #[arg(long, value_name = "N", default_value = "100", allow_negative_numbers = true, value_parser = seeds, conflicts_with = "seed")]
     seeds: Range<u64>,
     /// Run one seed only, and print everything that happens
     #[arg(long, value_name = "SEED", allow_negative_numbers = true, value_parser = seed)]
     seed: Option<u64>,
-    /// Run only the part of that seed that a failure printed: nodes=N;faults=LIST;asks=LIST. Keep the other options the
-    /// same
+    /// Rerun a minimized failure of --seed with only these nodes, faults and requests: nodes=N;faults=LIST;asks=LIST,
+    /// as the failure printed it. Keep the other options the same
     #[arg(long, value_name = "PART", requires = "seed", conflicts_with = "seeds", value_parser = part)]
     keep: Option<Kept>,
-    /// How many nodes [a number for each seed, mostly 3]
+    /// The number of nodes [default: chosen for each seed, usually 3]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = nodes)]
     nodes: Option<usize>,
     /// The simulated time during which calls are made and faults are injected
     #[arg(long, value_name = "SECONDS", default_value = "60", allow_negative_numbers = true, value_parser = seconds)]
     seconds: Duration,
-    /// The faults to inject, each at least once [any]
+    /// The kinds of fault to inject; each must occur at least once [default: a random choice]
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',')]
     faults: Option<Vec<FaultKind>>,
     /// The calls to make: a file of METHOD [JSON ARGUMENT]... lines, picked at random. `dev` commands and @NODE are not
-    /// allowed [calls that the container generates]
+    /// allowed [default: calls that the application generates]
     #[arg(long, value_name = "FILE")]
     calls: Option<PathBuf>,
     /// Write a trace of the seed, or of the seed that failed, for a viewer such as ui.perfetto.dev; an existing file is
     /// replaced only when a trace is written
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// How many seeds run at once [one for each core]
+    /// How many seeds run in parallel [default: one for each core]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = threads)]
     threads: Option<usize>,
 }
@@ -135,8 +135,8 @@ pub(crate) fn run_script(app: &Path, options: SimOptions, again: &str) -> Result
     run(factory, options, Some(app), went_over_a_limit, again)
 }
 
-/// Runs the simulation. `app` is the container's file, if any, and `is_fatal` selects the failures that end a run.
-/// `again` is the command line up to and including the container.
+/// Runs the simulation. `app` is the container's file, if any, and `is_fatal` selects the call failures that end a run.
+/// `again` is the command line up to and including `app`, for printing how to rerun a seed.
 pub(crate) fn run<F: Factory>(
     factory: F,
     mut options: SimOptions,
@@ -314,7 +314,7 @@ fn command(broken: &Broken, options: &SimOptions, again: &str) -> String {
     format!("{again} --seed {}{keep}{}", broken.seed, with_options(options))
 }
 
-/// Returns the given options that determine what a seed does, as command-line text.
+/// Formats the options that must be repeated to reproduce a seed's run, as command-line text.
 fn with_options(options: &SimOptions) -> String {
     let mut command = String::new();
     if let Some(nodes) = options.nodes {

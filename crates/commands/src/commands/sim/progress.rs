@@ -32,7 +32,7 @@ struct Shared {
 }
 
 impl Far {
-    /// For a single seed. There is no bar, because its whole trace is printed as it runs.
+    /// Creates the reporter for a single seed. It has no bar, because the seed's whole trace is printed as it runs.
     pub(super) fn of_one(seed: u64, is_traced: bool) -> Far {
         let traced = if is_traced { "; its trace ends there" } else { "" };
         let words = format!("seed {seed} did not finish{traced}");
