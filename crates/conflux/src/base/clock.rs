@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::notice::Notice;
 
-/// A source of milliseconds since the Unix epoch. Expiry never depends on it.
+/// A source of milliseconds since the Unix epoch. It is used only for timestamps, never for timeouts or expiry.
 #[derive(Clone)]
 pub(crate) struct WallClock(Arc<dyn Fn() -> u64 + Send + Sync>);
 
@@ -31,7 +31,7 @@ impl WallClock {
     }
 }
 
-/// The leader warns if the history's time is at least this far ahead of its clock.
+/// The leader warns if the latest timestamp in the log is at least this far ahead of its clock.
 const AHEAD_MIN: Duration = Duration::from_secs(60);
 
 /// Formats a duration approximately, in minutes, hours or days.
@@ -43,7 +43,8 @@ fn about(time: Duration) -> String {
     }
 }
 
-/// Updates the notice that the history's time is ahead of this leader's clock, and logs when it begins or ends.
+/// Sets `notice` while this node leads and the latest timestamp in the log is at least `AHEAD_MIN` ahead of its clock,
+/// and clears it otherwise. Logs each change.
 pub(crate) fn look(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
     let news = notice.say_while(leads && ahead >= AHEAD_MIN, || {
         format!(

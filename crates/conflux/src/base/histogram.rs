@@ -9,7 +9,7 @@ pub const TIME_BOUNDS_US: &[u64] = &[
     30_000_000,
 ];
 
-/// Upper bucket bounds for the size of a batch or group: 1 to 1,024.
+/// Upper bucket bounds for counts, such as the calls in a batch or the changes in a disk write: 1 to 1,024.
 pub const COUNT_BOUNDS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024];
 
 /// A snapshot of a histogram.
@@ -31,7 +31,7 @@ impl Distribution {
     }
 }
 
-/// Records values. The counters are independent, so relaxed ordering is enough.
+/// Counts values in fixed buckets, without locking. The counters are independent, so relaxed ordering is enough.
 #[derive(Debug)]
 pub(crate) struct Histogram {
     bounds: &'static [u64],

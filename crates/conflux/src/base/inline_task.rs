@@ -20,7 +20,7 @@ thread_local! {
     static HERE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether the caller runs inside an inline task.
+/// Whether the caller is running inside an `InlineTask`, and so must not wait for a timer.
 pub(crate) fn is_here() -> bool {
     HERE.get()
 }
@@ -34,7 +34,8 @@ impl Drop for Here {
     }
 }
 
-/// The future that the runtime polls, to start the task and to collect its result.
+/// Wraps a future so that its waker polls it directly, bypassing the scheduler. The runtime polls this wrapper to start
+/// the future and to collect its result.
 pub(crate) struct InlineTask<T>(Arc<Shared<T>>);
 
 struct Shared<T> {

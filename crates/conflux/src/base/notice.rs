@@ -1,8 +1,8 @@
-//! A node's human-readable notice about one subject, which tasks can watch for changes.
+//! A human-readable warning about an ongoing problem of a node, which tasks can watch for changes.
 
 use crate::base::watch;
 
-/// The current notice, if any.
+/// Holds the warning about one ongoing problem, or `None` while the problem is absent.
 pub(crate) struct Notice(watch::Sender<Option<String>>);
 
 impl Default for Notice {
@@ -37,8 +37,8 @@ impl Notice {
         });
     }
 
-    /// Keeps a notice while `is_so` holds, calling `words` when it begins. If the notice begins or ends with this call,
-    /// returns `Some` of its new value.
+    /// Sets the notice to `words()` when `is_so` becomes true, and clears it when `is_so` becomes false. Returns `Some`
+    /// of the new value if this call changed it.
     pub(crate) fn say_while(&self, is_so: bool, words: impl FnOnce() -> String) -> Option<Option<String>> {
         let mut news = None;
         self.0.modify(|said| {

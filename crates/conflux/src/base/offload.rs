@@ -1,4 +1,4 @@
-//! Runs potentially slow container code without delaying heartbeats.
+//! Runs the user's methods and reducers, which may be slow, without delaying Raft's heartbeats.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,7 +11,8 @@ use tokio::time::Instant;
 /// Work that takes longer than this noticeably delays other tasks on the same thread.
 const SHORT: Duration = Duration::from_millis(2);
 
-/// Runs one kind of work, and remembers whether it was slow last time.
+/// Runs synchronous work without stalling other async tasks. Use one value per kind of work: it predicts from the last
+/// run whether the next one is slow.
 ///
 /// Short work runs in place, because switching threads costs more than most batches. If the work may be slow, this
 /// thread's other tasks move to another thread meanwhile. A single-threaded runtime has no other thread, so a slow
@@ -25,18 +26,18 @@ pub(crate) struct Offload {
 }
 
 impl Offload {
-    /// Creates an `Offload` for work that only runtime tasks run.
+    /// Creates an `Offload` whose callers are all Tokio tasks, so that it may use `block_in_place` from the start.
     pub(crate) fn in_tasks() -> Offload {
         Offload { in_tasks: AtomicBool::new(true), ..Offload::default() }
     }
 
-    /// Declares that only runtime tasks run the work from now on.
+    /// Declares that all later callers are Tokio tasks, which allows `block_in_place`.
     pub(crate) fn let_go(&self) {
         self.in_tasks.store(true, Ordering::Relaxed);
     }
 
-    /// Runs container code. If the container reports when it is slow, the work runs in place until it does so, unless
-    /// the previous run was slow.
+    /// Like `run`, for work that calls the user's code in `container`. If that code can signal that it is taking long,
+    /// other tasks move to another thread only at that signal, unless the previous run was slow.
     pub(crate) fn run_of<C: Container, T>(&self, container: &C, work: impl FnOnce() -> T) -> T {
         if !hints::tells_when_long(container) || self.was_long.load(Ordering::Relaxed) {
             return self.run(hints::may_take_long(container), work);
@@ -52,7 +53,8 @@ impl Offload {
             && Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)
     }
 
-    /// Runs `work`. `may_take_long` is the container's own hint.
+    /// Runs `work` on this thread. If `may_take_long` is set or the previous run was slow, first moves the thread's
+    /// other tasks to another thread, where the runtime allows it.
     pub(crate) fn run<T>(&self, may_take_long: bool, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let elsewhere = (may_take_long || self.was_long.load(Ordering::Relaxed)) && self.may_go_elsewhere();

@@ -97,12 +97,14 @@ impl Timing {
         self.election_timeout_min.max(self.election_timeout_max / 2)
     }
 
-    /// The maximum random delay, which keeps nodes that lost the same leader from all asking for votes at once.
+    /// The maximum random delay before an election, which keeps nodes that lost the same leader from all asking for
+    /// votes at once.
     pub(crate) fn lots(&self) -> Duration {
         self.election_timeout_max.saturating_sub(self.lease())
     }
 
-    /// How long a name must be silent before another incarnation may take it.
+    /// How long a member may go without responding before the leader considers it gone. Only then may a new node with
+    /// the same name replace it.
     pub(crate) fn silence(&self) -> Duration {
         self.election_timeout_max
     }

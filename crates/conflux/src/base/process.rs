@@ -59,7 +59,7 @@ pub(crate) async fn off_task<R: Send + 'static>(work: impl FnOnce() -> R + Send 
     Ok(done.expect("it has come to its end"))
 }
 
-/// Takes a boxed closure, so that the runtime's code is compiled only once, as in `spawn`.
+/// The non-generic part of `off_task`. It takes a boxed closure, so that the runtime's code is compiled only once.
 async fn do_off_task(work: Box<dyn FnOnce() + Send>) -> Result<(), JoinError> {
     match current() {
         #[expect(clippy::disallowed_methods, reason = "outside of a simulation there are threads")]

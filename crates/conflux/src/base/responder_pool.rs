@@ -55,7 +55,7 @@ where
     Box::new(One { answer, room: Box::pin(None) })
 }
 
-/// An answer in progress. Resolves to its responder and the size of its message.
+/// The future of one request being handled. Resolves to the responder, for reuse, and the request's size in bytes.
 struct Open<M> {
     responder: Option<Box<dyn Responder<M>>>,
     bytes: usize,
@@ -70,7 +70,7 @@ impl<M> Future for Open<M> {
     }
 }
 
-/// A bounded set of answers in progress.
+/// Handles incoming requests concurrently. `has_room` bounds their number and total size.
 pub(crate) struct ResponderPool<M, N> {
     /// Creates a new responder.
     another: N,
@@ -109,7 +109,7 @@ impl<M, N: Fn() -> Box<dyn Responder<M>>> ResponderPool<M, N> {
         }
     }
 
-    /// Drives the answers until one completes. Never returns if none is in progress.
+    /// Drives the request handlers until one completes. Never returns if none is in progress.
     pub(crate) async fn next(&mut self) {
         let given = future::poll_fn(|context: &mut Context<'_>| match self.open.poll_next_unpin(context) {
             Poll::Ready(Some(given)) => Poll::Ready(given),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::base::text_file::{bytes_of, text_of};
 
-/// The message shown instead of a path that is the secret itself.
+/// The message shown instead of a file path when the user passed the secret itself as the path.
 pub const NOT_A_NAME: &str = "this is a key, not the name of a file that holds one: write it into a file that only its user can \
                               read, and give the name of that file";
 
@@ -73,9 +73,9 @@ pub fn read_text(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Comments {
-    /// Comments are skipped or rejected.
+    /// The file's parser skips or rejects `#` comments, so they are never part of the secret.
     AreNone,
-    /// Comments are part of the secret.
+    /// The whole file is the secret, including anything that looks like a `#` comment.
     #[cfg_attr(not(any(test, feature = "websocket", feature = "redis")), expect(dead_code, reason = "a cluster's key"))]
     AreSecret,
 }
@@ -92,7 +92,8 @@ pub(crate) fn warn_of_marks(path: &Path, text: &str, comments: Comments) {
     }
 }
 
-/// The numbers of the lines with such quotes or comments, each with a description.
+/// Finds the lines with quotes or comments that would become part of the secret. Returns each line's number and a
+/// phrase for the warning.
 fn marks(text: &str, comments: Comments) -> Vec<(usize, &'static str)> {
     let is_quoted = |word: &str| {
         let mut chars = word.chars();

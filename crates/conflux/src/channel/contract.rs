@@ -292,8 +292,8 @@ async fn attach(channel: &Arc<dyn Channel>, name: &str) -> Attachment {
     }
 }
 
-/// Sends a probe until `to` receives it, and returns the other messages that `to` received in the meantime. Links are
-/// ordered, so every earlier frame on this link has then been either received or lost.
+/// Sends a probe frame, labelled with `mark`, until `to` receives it. Returns the other messages that `to` received in
+/// the meantime. Links are ordered, so every earlier frame on this link has then been either received or lost.
 pub(super) async fn settle(from: &Arc<dyn Port>, to: &mut Attachment, mark: &str) -> Vec<Message> {
     let mut heard = Vec::new();
     let probe = Bytes::from(format!("{PROBE}{mark} from {:?}", from.name()));

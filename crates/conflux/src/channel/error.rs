@@ -23,7 +23,7 @@ pub enum ChannelError {
     /// The channel was closed.
     #[error("the channel is closed: attach to a new one")]
     Closed,
-    /// A TCP channel cannot serve the node.
+    /// A TCP channel failed to attach the node, for example because its certificate is for another name.
     #[cfg(feature = "tcp")]
     #[error(transparent)]
     Tcp(#[from] TcpError),

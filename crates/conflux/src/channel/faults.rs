@@ -62,19 +62,19 @@ impl Faults {
 /// The number of messages affected by each fault so far. Shows whether a configured fault has actually occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
-    /// Lost to a partition or a cut.
+    /// Messages lost to a partition or a one-way cut.
     pub blocked: u64,
-    /// Lost at random.
+    /// Messages lost at random.
     pub lost: u64,
-    /// Delivered twice.
+    /// Messages delivered twice.
     pub duplicated: u64,
-    /// Delivered with a bit flipped.
+    /// Messages delivered with a bit flipped.
     pub corrupted: u64,
-    /// Scheduled for later delivery.
+    /// Messages scheduled for later delivery.
     pub delayed: u64,
-    /// Delayed on a link that was slowed down.
+    /// Messages delayed by `MemoryChannel::slow`.
     pub slowed: u64,
-    /// Lost in flight because of a reset.
+    /// Messages dropped in flight by `MemoryChannel::reset`.
     pub reset: u64,
 }
 
@@ -92,11 +92,11 @@ impl FaultCounts {
     }
 }
 
-/// The state of all links, and the messages in flight.
+/// The simulated network: the faults configured on each link, and the delayed messages in flight.
 pub(super) struct Weather {
     seed: u64,
     pub(super) faults: Faults,
-    /// The partition groups of each name. Unlisted names form one implicit group.
+    /// For each node, the sides of the partition that it is on. Unlisted nodes form one more side.
     groups: BTreeMap<Name, BTreeSet<usize>>,
     /// One-way cuts, as (from, to).
     pub(super) cuts: BTreeSet<(Name, Name)>,
@@ -104,9 +104,9 @@ pub(super) struct Weather {
     pub(super) slow: BTreeMap<(Name, Name), Duration>,
     /// Bandwidth limits in bytes per second, keyed by (from, to).
     pub(super) narrow: BTreeMap<(Name, Name), u64>,
-    /// Keyed by (from, to). An entry is created by the first message that goes through `send`.
+    /// The state of each link, keyed by (from, to). The link's first message through `send` creates the entry.
     links: BTreeMap<(Name, Name), Link>,
-    /// Ordered by due time, then by send order.
+    /// The delayed messages, ordered by due time, then by send order.
     flights: BTreeMap<(Instant, u64), Flight>,
     flights_begun: u64,
 }
@@ -126,7 +126,7 @@ struct Link {
 pub(super) struct Flight {
     pub(super) from: Name,
     pub(super) to: Name,
-    /// The attachment of `to` that the message was sent to. A later attachment with the same name does not receive it.
+    /// The id that `to` got when it attached to the channel. If it attaches again, it does not receive this message.
     pub(super) attachment: u64,
     pub(super) frame: Bytes,
 }
@@ -140,7 +140,7 @@ pub(super) struct Sent {
     pub(super) under_way: usize,
 }
 
-/// Removes a flight from its link's in-flight count, and returns the link's fault counts.
+/// Decrements the in-flight count of a delayed message's link, and returns the link's fault counts.
 fn landed<'a>(links: &'a mut BTreeMap<(Name, Name), Link>, flight: &Flight) -> &'a mut FaultCounts {
     let link = links.get_mut(&(flight.from.clone(), flight.to.clone()));
     let link = link.expect("a flight's link was made when it was sent");
@@ -320,7 +320,8 @@ fn chance_of(seed: u64, from: &str, to: &str) -> Random {
     Random::new(Random::new(seed).next_u64() ^ hash)
 }
 
-/// A probability of zero draws no random number, so a disabled fault does not affect the other faults.
+/// Returns `true` with the given probability. Zero draws no random number, so a disabled fault does not affect the
+/// other faults.
 fn happens(chance: &mut Random, probability: f64) -> bool {
     probability > 0.0 && chance.unit() < probability
 }

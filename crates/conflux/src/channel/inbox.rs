@@ -120,8 +120,8 @@ impl Inbox {
         lock(&self.queue.waiting).lost
     }
 
-    /// Installs `door`, which the delivering task calls for each message. Only the messages that it returns are queued.
-    /// It must not block. Only the first call has an effect.
+    /// Installs `door`, a handler that the delivering task calls for each message. The handler consumes the message, or
+    /// returns it to be queued, and must not block. Only the first handler is installed.
     pub(crate) fn handle_inline(&self, door: impl Fn(Message) -> Option<Message> + Send + Sync + 'static) {
         let _ = self.queue.door.set(Box::new(door));
     }

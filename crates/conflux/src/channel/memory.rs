@@ -123,8 +123,8 @@ impl MemoryChannel {
         }
     }
 
-    /// Calls `hear` for every message between two different nodes: when it is sent and, if it is delayed, again when it
-    /// arrives. Intended for simulations: it permanently disables the fast path.
+    /// Calls `hear` with the sender, recipient, frame and outcome of every message between two different nodes: when it
+    /// is sent and, if it is delayed, again when it arrives. Intended for simulations: it slows down all later sends.
     pub fn tap(&self, hear: impl Fn(&Name, &Name, &Bytes, Fate) + Send + Sync + 'static) {
         let mut state = self.hub.write();
         state.tap = Some(Arc::new(hear));
@@ -280,15 +280,15 @@ impl Drop for MemoryPort {
 
 struct Hub {
     state: RwLock<State>,
-    /// Wakes the pump when the next due time changes or the hub is dropped.
+    /// Wakes the task that delivers delayed messages when the next due time changes or the hub is dropped.
     bell: Arc<Notify>,
 }
 
 struct State {
     nodes: LiteMap<Name, Node>,
-    /// The number of attachments so far, used to assign their IDs.
+    /// How many times a node has attached. Used to give each attachment a unique id.
     attached: u64,
-    /// Whether no fault is active and no tap is set. Cached for the fast path.
+    /// Whether sends can skip fault injection: no fault is active, no message is delayed, and no `tap` callback is set.
     calm: bool,
     closed: bool,
     pumped: bool,
@@ -363,7 +363,8 @@ impl Hub {
         state.see();
     }
 
-    /// Sends with faults applied, and wakes the pump if the next due time changed.
+    /// Runs `send` under the write lock, and wakes the task that delivers delayed messages if the next due time
+    /// changed.
     fn weathered(&self, send: impl FnOnce(&mut State)) {
         let mut state = self.write();
         let before = state.weather.next_due();

@@ -72,8 +72,9 @@ pub struct ChannelMetrics {
 
 /// A transport between nodes. One value serves every node that is attached through it.
 pub trait Channel: Send + Sync + 'static {
-    /// Attaches a node. A name can be reused as soon as its previous holder has detached. If the remote side needs time
-    /// to notice the detachment, this method waits for it.
+    /// Connects a node to the channel under `name`, and returns its handles for sending and receiving. A name can be
+    /// reused as soon as its previous holder has detached. If the remote side needs time to notice the detachment, this
+    /// method waits for it.
     fn attach(&self, name: Name) -> BoxFuture<'_, Result<Attachment, ChannelError>>;
 }
 

@@ -12,10 +12,11 @@ use super::inbox::InboxLimits;
 use super::lock::lock;
 use super::name::{FRAME_BYTES_MIN, Name};
 
-/// The maximum number of queued notes. On overflow the oldest is dropped; the request behind it will be repeated.
+/// The maximum number of queued control messages. On overflow the oldest is dropped; the peer repeats its request.
 const NOTES_MAX: usize = 256;
 
-/// The approximate size of a batch, in bytes. Notes are sent between batches.
+/// The approximate number of frame bytes that one `take` returns. Control messages can be sent only between such
+/// batches.
 const BATCH_BYTES: usize = 256 * 1024;
 
 /// A single-consumer queue of frames and notes. Notes are control messages about the connection.
@@ -30,7 +31,7 @@ pub(super) struct Outbox<N> {
 
 struct OutboxQueue<N> {
     notes: VecDeque<N>,
-    /// One non-empty lane per recipient, in round-robin order.
+    /// One queue for each recipient that has frames waiting, in round-robin order.
     lanes: VecDeque<Lane>,
     /// Broadcast frames, with their sequence numbers.
     for_all: VecDeque<(u64, Bytes)>,
@@ -55,7 +56,8 @@ pub(super) enum Next<N> {
     Frame(Option<Name>, Bytes),
 }
 
-/// Frames taken from the outbox and being written. They count as sent after `landed`, and otherwise as lost.
+/// Counts the frames that were taken from the outbox and are being written. They count as sent once `landed` is called,
+/// and as lost if this is dropped first.
 pub(super) struct Flight<'a, N> {
     outbox: &'a Outbox<N>,
     frames: u64,
@@ -94,7 +96,7 @@ impl<N> Outbox<N> {
         }
     }
 
-    /// Queues a note, ahead of all frames.
+    /// Queues a control message, ahead of all frames.
     pub(super) fn push_note(&self, note: N) {
         let mut waiting = lock(&self.waiting);
         if waiting.closed {
@@ -115,7 +117,8 @@ impl<N> Outbox<N> {
         }
     }
 
-    /// Passes all notes, then one batch of frames, to `send`.
+    /// Passes all control messages, then about `BATCH_BYTES` of frames at most, to `send`. Call `landed` on the result
+    /// once they are written.
     pub(super) fn take(&self, mut send: impl FnMut(Next<N>)) -> Flight<'_, N> {
         let mut waiting = lock(&self.waiting);
         for note in waiting.notes.drain(..) {
@@ -143,7 +146,7 @@ impl<N> Outbox<N> {
         drop(frames);
     }
 
-    /// Stops accepting frames and notes. Those already queued can still be sent.
+    /// Stops accepting frames and control messages. Those already queued can still be sent.
     pub(super) fn close(&self) {
         lock(&self.waiting).closed = true;
         self.ring.notify_one();

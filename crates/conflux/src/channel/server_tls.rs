@@ -23,8 +23,8 @@ pub(super) struct ServerTls {
 }
 
 impl ServerTls {
-    /// `ca` is the file of trusted CA certificates; the default is the web PKI roots. `identity` holds the files of a
-    /// client certificate and its key.
+    /// Configures TLS to the server called `name`. `ca` is the file of trusted CA certificates; the default is the web
+    /// PKI roots. `identity` holds the files of a client certificate and its key.
     pub(super) fn new(
         ca: Option<&PathBuf>,
         identity: Option<&(PathBuf, PathBuf)>,

@@ -38,15 +38,15 @@ pub fn all(fresh: impl Fn() -> Arc<dyn Disk>) {
 /// A disk's contents as plain, comparable values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plain {
-    /// See [`Contents`].
+    /// The node's encoded identity, or `None` on a new disk.
     pub identity: Option<Bytes>,
-    /// See [`Contents`].
+    /// The encoded Raft vote.
     pub vote: Option<Bytes>,
-    /// See [`Contents`].
+    /// The last entry known to be committed.
     pub committed: Option<EntryId>,
-    /// See [`Contents`].
+    /// The last entry that was purged.
     pub purged: Option<EntryId>,
-    /// See [`Contents`].
+    /// The log entries after `purged`, without gaps.
     pub entries: Vec<LogEntry>,
     /// The snapshot's metadata and content.
     pub snapshot: Option<(SnapshotHead, Bytes)>,
@@ -203,7 +203,7 @@ pub fn reports_in_order(disk: &dyn Disk) {
     assert_eq!(open(disk).0, model);
 }
 
-/// Checks that an open disk cannot be opened again, and that a closed journal rejects changes.
+/// Checks that an open disk cannot be opened again, and that a closed one rejects changes.
 pub fn lets_one_node_in(disk: &dyn Disk) {
     let (model, journal) = open(disk);
     let second = disk.open(NODE).err();
@@ -224,8 +224,8 @@ pub fn lets_one_node_in(disk: &dyn Disk) {
     assert_eq!(open(disk).0, model);
 }
 
-/// Checks that a discarded draft leaves nothing behind, that an older snapshot never replaces a newer one, and that a
-/// replaced snapshot stays readable while it is held.
+/// Checks that an abandoned snapshot leaves nothing behind, that an older snapshot never replaces a newer one, and that
+/// a replaced snapshot stays readable while it is held.
 pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
     let (mut model, journal) = open(disk);
     let content: Vec<u8> = (0..300_000u32).map(|n| (n / 7) as u8).collect();

@@ -40,7 +40,7 @@ pub struct FileDisk {
     files: Arc<dyn Files>,
     path: PathBuf,
     moved: bool,
-    /// The machine's name, for machines whose id is not stable.
+    /// A configured name that identifies this machine in place of `/etc/machine-id`, which may not be stable.
     machine: Option<String>,
     segment_bytes: u64,
     pace: Pace,
@@ -80,8 +80,9 @@ impl FileDisk {
         self
     }
 
-    /// Sets the machine's name. Without a name, the directory is tied to the id in `/etc/machine-id`, which in a
-    /// container may change with each image. A directory that was created without a name adopts this one.
+    /// Sets the name by which the disk recognizes this machine, to detect a directory that was copied from another. The
+    /// default is the id in `/etc/machine-id`, which in a Docker container may change with each image. A directory that
+    /// was created without a name adopts this one.
     #[must_use]
     pub fn machine(mut self, name: impl Into<String>) -> Self {
         self.machine = Some(name.into());

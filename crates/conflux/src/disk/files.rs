@@ -23,7 +23,7 @@ pub type Exclusive = Box<dyn Any + Send + Sync>;
 /// As on a real file system, nothing is durable until it is synced. Syncing a file makes its content durable. Syncing a
 /// directory makes the creation, renaming and removal of its files durable.
 pub trait Files: Send + Sync + 'static {
-    /// Returns a view of the same files for one opening of a disk. In a simulation, a crash invalidates the view.
+    /// Returns a handle to the same file system, for use until the disk is closed. A simulated crash invalidates it.
     fn for_process(&self) -> Arc<dyn Files>;
 
     /// Creates a directory and its ancestors if they do not exist.
@@ -41,7 +41,7 @@ pub trait Files: Send + Sync + 'static {
     /// Removes a file. Open handles can still read it.
     fn remove(&self, file: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory durable.
+    /// Makes the creation, renaming and removal of the files in a directory durable.
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
 
     /// Locks a file until the guard is dropped, creating the file if necessary. Returns `None` if it is already locked.

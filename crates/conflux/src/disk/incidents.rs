@@ -1,4 +1,4 @@
-//! Incident files, which a node writes next to its data when it stops itself.
+//! Incident files: dumps of a node's data for replaying a failure, which the node writes when an error stops it.
 //!
 //! ```text
 //! incident-0001764040000000    what `conflux replay FILE APP.js` reads; the number is when it was taken, in milliseconds
@@ -26,7 +26,7 @@ pub(super) fn taken_of(name: &str) -> Option<u64> {
     (name_of(taken_ms) == name).then_some(taken_ms)
 }
 
-/// Writes an incident, and removes the oldest ones so that at most `KEPT_MAX` remain.
+/// Writes `pieces` as one incident file, and removes the oldest such files so that at most `KEPT_MAX` remain.
 pub(super) fn keep(directory: &Directory, taken_ms: u64, pieces: &[Bytes]) -> Result<PathBuf, DiskError> {
     let (name, list) = (name_of(taken_ms), directory.list()?);
     let mut others: Vec<u64> = list.iter().filter_map(|name| taken_of(name)).filter(|of| *of != taken_ms).collect();

@@ -42,7 +42,7 @@ pub use self::simulated::{Keep, Losses, SimulatedFiles};
 pub struct DiskMetrics {
     /// Duration of each log sync, in microseconds. Buckets: [`TIME_BOUNDS_US`](crate::node::health::metrics::TIME_BOUNDS_US).
     pub sync_us: Distribution,
-    /// Number of changes in each write. Buckets: [`COUNT_BOUNDS`](crate::node::health::metrics::COUNT_BOUNDS).
+    /// Number of log changes in each write. Buckets: [`COUNT_BOUNDS`](crate::node::health::metrics::COUNT_BOUNDS).
     pub group_changes: Distribution,
     /// Number of changes waiting to be written.
     pub changes_waiting: usize,
@@ -95,7 +95,7 @@ pub enum Change {
     Vote(Bytes),
     /// Records the last entry known to be committed. This is the only change that may be lost on power failure.
     Committed(EntryId),
-    /// Replaces the node's identity.
+    /// Replaces the node's identity: an opaque record of which member of which cluster it is.
     Identity(Bytes),
 }
 
@@ -105,7 +105,7 @@ pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 /// The data that a node loads when it opens its disk.
 #[derive(Default)]
 pub struct Contents {
-    /// The node's identity, or `None` on a new disk.
+    /// The record of which member of which cluster the node is, or `None` on a new disk.
     pub identity: Option<Bytes>,
     /// Whether the data was moved here, so that the node must join as a new node. See [`FileDisk::moved`].
     pub moved: bool,
@@ -189,14 +189,14 @@ pub trait Finished: Send + Sync + fmt::Debug {
     fn bytes(&self) -> Arc<dyn SnapshotBytes>;
 
     /// Durably makes this the disk's current snapshot. Returns `false`, and changes nothing, if the disk has a newer
-    /// one. All changes submitted to the journal earlier become durable first. Blocks.
+    /// one. All log changes submitted earlier become durable first. Blocks.
     ///
     /// # Errors
     /// Fails if the snapshot cannot be made durable.
     fn keep(&self) -> Result<bool, DiskError>;
 }
 
-/// An open disk.
+/// An open disk: it persists changes to the log in order, and stores snapshots.
 pub trait Journal: Send + Sync {
     /// Queues a change after all earlier ones. Never blocks. `done` may be called from any thread, even before this
     /// method returns. Callbacks run in the order of the changes.
@@ -226,13 +226,14 @@ pub trait Journal: Send + Sync {
     /// Returns whether the blocking methods take so long that they must not run on an async task.
     fn blocks(&self) -> bool;
 
-    /// Returns whether operations on the whole state must run outside async tasks. Their duration grows with the size
-    /// of the state, however fast the disk is.
+    /// Returns whether building or installing a snapshot must run outside async tasks. That takes longer as the state
+    /// grows, however fast the disk is.
     fn takes_states_off_tasks(&self) -> bool {
         self.blocks()
     }
 
-    /// Returns the store for the incident that a stopping node writes, or `None` if this disk cannot hold files.
+    /// Returns the storage for the diagnostic dump that a node writes when an error stops it, or `None` if this disk
+    /// cannot hold files.
     fn incidents(&self) -> Option<&dyn Incidents> {
         None
     }
@@ -246,11 +247,11 @@ pub trait Journal: Send + Sync {
     fn close(&self);
 }
 
-/// Stores incident files next to a node's data, for operators to inspect.
+/// Stores incident files: dumps of a node's data, written when an error stops it, so that the failure can be replayed.
 pub trait Incidents {
-    /// Writes an incident atomically and returns its path. Only a few incidents are retained; the oldest is removed
-    /// first. `taken_ms` is the capture time in milliseconds since the Unix epoch. Blocks. Works even after the journal
-    /// has failed.
+    /// Atomically writes `pieces` as one incident file, and returns its path. Only a few such files are retained; the
+    /// oldest is removed first. `taken_ms` is the capture time in milliseconds since the Unix epoch. Blocks. Works even
+    /// after a write to the log has failed.
     ///
     /// # Errors
     /// Fails if the file cannot be written.

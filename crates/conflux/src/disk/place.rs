@@ -36,7 +36,8 @@ pub(super) struct DiskIdentity {
 }
 
 impl DiskIdentity {
-    /// Returns the directory's current location. `named` is the configured machine name.
+    /// Builds the identity of the directory as it is now: its machine, inode and creation times. `named` is the
+    /// configured machine name.
     pub(super) fn of(
         directory: &Directory,
         node: &str,
@@ -61,7 +62,8 @@ impl DiskIdentity {
         })
     }
 
-    /// Describes how `here` differs from this location, if it does. Values unknown on either side are ignored.
+    /// Returns how the current identity `here` differs from this stored one, which shows that the directory was moved
+    /// or copied. Values unknown on either side are ignored.
     pub(super) fn differs(&self, here: &DiskIdentity) -> Option<&'static str> {
         fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
             a.zip(b).is_some_and(|(a, b)| a != b)

@@ -32,7 +32,7 @@ pub(super) struct Header {
     /// The valid length of the previous file. These bytes were durable when this file was created. Any later bytes were
     /// not durable, or are repeated in this file.
     pub(super) previous_end: u64,
-    /// The sequence number of the file's first group.
+    /// The sequence number of the file's first group. A group is the set of records in one write.
     pub(super) sequence: u64,
 }
 
@@ -103,7 +103,8 @@ pub(super) struct Salt(u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum RecordKind {
-    /// Ends a group. `index` is its sequence number; `term` is that of the last group known to be durable.
+    /// Ends a group, the set of records in one write. `index` is the group's sequence number, and `term` is that of the
+    /// last group known to be durable. Unrelated to Raft's commit.
     Commit = 1,
     /// A log entry. The first byte of `bytes` is the engine's entry type.
     Entry = 2,
@@ -111,11 +112,11 @@ pub(super) enum RecordKind {
     Truncate = 3,
     /// Removes the entries up to and including the one with `index` and `term`.
     Purge = 4,
-    /// The vote is `bytes`.
+    /// Replaces the Raft vote with `bytes`.
     Vote = 5,
     /// The log is committed up to the entry with `index` and `term`.
     Committed = 6,
-    /// The identity is `bytes`.
+    /// Replaces the node's identity with `bytes`.
     Identity = 7,
     /// The next log entry has this index. Written at the start of a file, since earlier entries are in earlier files.
     Next = 8,
@@ -188,7 +189,8 @@ pub(super) fn read(bytes: &[u8], salt: Salt) -> Read<'_> {
     }
 }
 
-/// Scans `bytes` for commit records at any offset. Yields each one's sequence number and last durable group.
+/// Scans `bytes` at every offset for the `Commit` records that end each write. Yields each write's sequence number, and
+/// that of the last write known to be durable before it.
 pub(super) fn commits(bytes: &[u8], salt: Salt) -> impl Iterator<Item = (u64, u64)> + '_ {
     bytes.windows(RECORD_HEADER_BYTES).filter_map(move |at| {
         // A cheap test that rejects almost every offset.

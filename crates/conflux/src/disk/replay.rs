@@ -1,8 +1,9 @@
 //! Log replay: reads log files back and distinguishes valid data, a torn tail and damage.
 //!
-//! Each group is one write. The next group is written only after the previous one was synced, or if that needed no
-//! sync. After a power failure, any part of the unsynced data may be missing, regardless of the write order. The end of
-//! the last file can therefore hold anything. Replay applies these rules:
+//! A group is the set of records in one write, ended by a commit record. The next group is written only after the
+//! previous one was synced, or if that needed no sync. After a power failure, any part of the unsynced data may be
+//! missing, regardless of the write order. The end of the last file can therefore hold anything. Replay applies these
+//! rules:
 //!
 //! - Every commit record names the last group that was durable before it. A broken group is **damage** if a later
 //!   commit record declares it durable. So is broken data in any file but the last, before the end that the next file's
@@ -70,7 +71,7 @@ impl Summary {
     }
 }
 
-/// The result of applying a sequence of changes.
+/// The log's entries, vote and other contents, as they result from applying changes in order.
 #[derive(Clone, Default)]
 pub(super) struct Replayed {
     pub(super) summary: Summary,
@@ -136,7 +137,7 @@ impl Replayed {
         Ok(())
     }
 
-    /// Returns the first missing index, if any.
+    /// Returns the first index after the purged entries for which the log should have an entry but does not.
     pub(super) fn hole(&self) -> Option<u64> {
         let mut expected = self.summary.purged.map_or(0, |purged| purged.index + 1);
         for index in self.entries.keys() {
@@ -151,20 +152,21 @@ impl Replayed {
 
 pub(super) struct Group<'a> {
     pub(super) sequence: u64,
-    /// The last group that was known to be durable when this was written.
+    /// The sequence number of the last write that was known to be durable when this one was made.
     pub(super) durable: u64,
     pub(super) records: Vec<Record<'a>>,
-    /// The file offset at which the group ends.
+    /// The file offset at which this write ends.
     pub(super) end: usize,
 }
 
 pub(super) struct Groups<'a> {
     pub(super) groups: Vec<Group<'a>>,
-    /// The file offset of the discarded torn tail, if any.
+    /// The file offset at which an incomplete last write begins, if there is one. Its data is discarded.
     pub(super) torn: Option<usize>,
 }
 
-/// Returns how many bytes of a log file a later group declares durable. See [`crate::archive::observe::proven`].
+/// Returns the length of the prefix of a log file that later records prove to have been durable. See
+/// [`crate::archive::observe::proven`].
 pub(crate) fn proven(bytes: &[u8]) -> usize {
     let Ok(header) = Header::decode(bytes) else { return 0 };
     let read = groups(Path::new("log"), bytes, header.salt(), HEADER_BYTES, header.sequence, None);
@@ -173,7 +175,8 @@ pub(crate) fn proven(bytes: &[u8]) -> usize {
     groups.iter().rev().find(|group| Some(group.sequence) <= durable).map_or(0, |group| group.end)
 }
 
-/// Reads a file's groups from offset `start`. `end` is the valid length from the next file's header, if there is one.
+/// Parses a log file from offset `start` into groups, the records of one write each. `sequence` is the expected number
+/// of the first group. `end` is the valid length from the next file's header, if there is one.
 pub(super) fn groups<'a>(
     file: &Path,
     bytes: &'a [u8],

@@ -1,9 +1,9 @@
 //! The log as a sequence of segment files. There is one writer, and the files are read only when the disk is opened.
 //!
 //! Each file starts with a summary of all earlier changes except the entries, so earlier files can be removed once
-//! their entries are purged. A new file is written with its first group under a temporary name, synced and renamed. A
-//! file with its final name therefore has a complete first group. Space after the groups is preallocated with zeros, so
-//! that a sync need not change the file's length.
+//! their entries are purged. A group is the set of records in one write. A new file is written with its first group
+//! under a temporary name, synced and renamed. A file with its final name therefore has a complete first group. Space
+//! after the groups is preallocated with zeros, so that a sync need not change the file's length.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -18,10 +18,11 @@ use super::replay::{self, Replayed, Summary};
 use super::{Change, DiskError, EntryId};
 use crate::base::histogram::Histogram;
 
-/// The maximum number of zeros to preallocate: a sixteenth of a file.
+/// The maximum number of zero bytes to preallocate at the end of a log file: a sixteenth of the default file size.
 const AHEAD_BYTES: usize = 512 * 1024;
 
-/// More zeros are written when an eighth remains. On a full disk the rest is freed, so that the log can be reopened.
+/// More zeros are preallocated when only `1 / AHEAD_PER_MARGIN` of them remain. On a full disk that margin is freed, so
+/// that the log can be reopened.
 const AHEAD_PER_MARGIN: usize = 8;
 
 /// A larger file cannot be a valid log file.
@@ -44,7 +45,7 @@ pub(super) struct Segments {
     /// The files before the current one.
     older: VecDeque<Older>,
     present: Present,
-    /// The sequence numbers of the last group written and of the last group known to be durable.
+    /// The sequence number of the last write. `durable` is that of the last write known to be durable.
     sequence: u64,
     durable: u64,
     buffer: Vec<u8>,
@@ -62,7 +63,7 @@ struct Present {
     path: PathBuf,
     handle: Arc<dyn FileHandle>,
     salt: Salt,
-    /// The offset of the next group.
+    /// The file offset of the next write.
     end: u64,
     /// The end of the preallocated zeros.
     ahead: u64,
@@ -79,12 +80,12 @@ fn name_of(number: u64) -> String {
     format!("{PREFIX}{number:016x}")
 }
 
-/// The work that remains after a group has been written.
+/// The work that `Segments::settle` must still do after a write: syncing, and removing obsolete files.
 #[must_use]
 pub(super) struct Owed {
-    /// The group contains a change that must be synced.
+    /// Whether the write contains a change that must be synced.
     lasting: bool,
-    /// The group contains a purge, so older files may be obsolete.
+    /// Whether the write contains a purge, so that older files may be obsolete.
     purges: bool,
 }
 
@@ -257,7 +258,7 @@ impl Segments {
         Ok(OpenLog { segments, replayed })
     }
 
-    /// Returns whether the first log file contains only its initial group.
+    /// Returns whether the first log file is as it was created, with no changes written to it.
     pub(super) fn is_blank(directory: &Directory) -> bool {
         let Ok(bytes) = directory.read(&name_of(1), FILE_BYTES_MAX) else { return false };
         let Ok(header) = Header::decode(&bytes) else { return false };
@@ -265,7 +266,8 @@ impl Segments {
         groups.is_ok_and(|read| read.groups.len() == 1 && read.torn.is_none())
     }
 
-    /// Writes changes as one group. The write is complete only once the group is [settled](Self::settle).
+    /// Appends changes to the log with one write. They are durable only after the result is passed to
+    /// [`settle`](Self::settle).
     ///
     /// Nothing may be written after an error.
     pub(super) fn write(&mut self, changes: &[Change]) -> Result<Owed, DiskError> {
@@ -295,8 +297,9 @@ impl Segments {
         })
     }
 
-    /// Writes a group, and preallocates more zeros if few remain. On an almost full disk it writes fewer zeros, or none
-    /// for a group without entries: a node that stopped for lack of space must be able to record its restart.
+    /// Appends encoded records to the file, and preallocates more zeros if few remain. On an almost full disk it writes
+    /// fewer zeros, or none if there are no log entries among the records: a node that stopped for lack of space must
+    /// be able to record its restart.
     fn put(&mut self, group: &mut Vec<u8>, has_entries: bool) -> Result<(), DiskError> {
         let Present { handle, path, end, ahead: zeros_end, .. } = &mut self.present;
         let length = group.len();
@@ -330,7 +333,8 @@ impl Segments {
         result
     }
 
-    /// Syncs the last group unless all its changes may be lost, and removes purged files.
+    /// Completes a write: syncs it unless it only updates the commit index, and removes files whose entries are all
+    /// purged.
     ///
     /// Nothing may be written after an error.
     pub(super) fn settle(&mut self, Owed { lasting, purges }: Owed) -> Result<(), DiskError> {
@@ -407,8 +411,8 @@ fn ahead(segment_bytes: u64) -> usize {
 }
 
 impl Present {
-    /// Writes and syncs a file with its first group under a temporary name. The file is not part of the log until it is
-    /// renamed. On error, it is removed.
+    /// Writes and syncs a new log file, with the records in `first`, under a temporary name. The file is not part of
+    /// the log until it is renamed. On error, it is removed.
     fn write(
         directory: &Directory,
         header: Header,

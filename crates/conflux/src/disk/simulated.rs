@@ -47,7 +47,7 @@ pub enum Keep {
 #[derive(Clone)]
 pub struct SimulatedFiles {
     world: Arc<Mutex<World>>,
-    /// Set in a process's view of the files, which the next crash invalidates.
+    /// For a process's handle: the crash count when it was created. The next crash invalidates the handle.
     epoch: Option<u64>,
 }
 
@@ -62,7 +62,7 @@ struct World {
     fresh_directories: BTreeSet<PathBuf>,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    /// Name changes since their directory was last synced, in order.
+    /// The file creations, renames and removals since their directory was last synced, in order.
     renamed: Vec<Renamed>,
     locks: BTreeSet<PathBuf>,
     /// The number of open handles per inode in the current process.
@@ -123,7 +123,7 @@ impl SimulatedFiles {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks the file system. Fails if this view's process has crashed.
+    /// Locks the file system. Fails if this is a process's handle and a crash has invalidated it.
     fn act(&self) -> io::Result<MutexGuard<'_, World>> {
         let world = self.lock_world();
         if self.epoch.is_some_and(|epoch| epoch != world.epoch) { Err(gone()) } else { Ok(world) }
@@ -291,7 +291,7 @@ impl World {
         inode
     }
 
-    /// Returns `false` if the directory already existed.
+    /// Creates a directory. Returns `false` if it already existed.
     fn make_directory(&mut self, directory: &Path) -> bool {
         let made = !self.directories.contains_key(directory);
         if made {
@@ -524,7 +524,7 @@ impl Files for SimulatedFiles {
         self.act()?.directories.get(directory).copied().map(Some).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Returns the inode number, which is unique but not a real time.
+    /// Returns the inode number in place of a creation time. Like one, it distinguishes a file from its copy.
     fn born(&self, path: &Path) -> io::Result<Option<u64>> {
         let world = self.act()?;
         let inode = world.names.get(path).or_else(|| world.directories.get(path));

@@ -27,8 +27,8 @@ use super::{Change, DiskError, Draft, EntryId, Finished, KeptSnapshot, SnapshotB
 const MAGIC: &[u8; 8] = b"CNFLXSNP";
 const VERSION: u32 = 1;
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Number of chunks between syncs (1 MiB). On some file systems, a sync of the log waits for all pending writes to
-/// other files.
+/// A snapshot is synced after every this many chunks (1 MiB). Otherwise it could stall the log: on some file systems, a
+/// sync of the log waits for all pending writes to other files.
 const CHUNKS_SYNCED: u64 = 16;
 /// Free space reserved for the log, because a node cannot run without writing its log.
 const LEFT_BYTES: u64 = 256 * 1024;

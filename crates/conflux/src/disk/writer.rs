@@ -25,11 +25,13 @@ const GROUP_BYTES: usize = 4 * 1024 * 1024;
 pub(super) enum Pace {
     /// On a dedicated thread that blocks in system calls.
     Thread,
-    /// As a task, so that a simulation controls time. A group is durable this many microseconds after its first change.
+    /// As a task, so that a simulation controls time. Holds the simulated latency, in microseconds, from queueing a
+    /// change until it is durable.
     Task(Arc<AtomicU64>),
 }
 
-/// State shared by the writer thread, the journal and snapshot drafts.
+/// The queue of log changes and the open log files. Shared by the writer thread, the open disk and unfinished
+/// snapshots.
 pub(super) struct Writer {
     pub(super) directory: Directory,
     pub(super) disk: u128,
@@ -40,14 +42,14 @@ pub(super) struct Writer {
     /// Number of changes in each write.
     pub(super) groups: Histogram,
     store: Mutex<Segments>,
-    /// The group that has been written but not yet settled.
+    /// The changes that have been written but not yet synced and reported.
     begun: Mutex<Option<Begun>>,
     /// The current snapshot. Locked during replacement, so that an older snapshot never replaces a newer one.
     pub(super) snapshot: Mutex<Option<KeptSnapshot>>,
     pub(super) drafts: AtomicU64,
 }
 
-/// A group that has been written but not yet settled.
+/// A write that has not yet been synced and reported, with the callbacks of its changes.
 struct Begun {
     owed: Result<Owed, DiskError>,
     dones: Vec<Done>,
@@ -113,7 +115,7 @@ impl Writer {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The thread's main loop. A panic fails the journal, so that waiting callers get an error.
+    /// The writer thread's main loop. A panic stops all further writing, so that waiting callers get an error.
     pub(super) fn serve_to_the_end(&self) {
         while let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| self.serve())) {
             let reason = Failure::of_panic("the disk's thread", &*panic).message;
@@ -150,7 +152,8 @@ impl Writer {
         self.begun.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes one group. Returns `false` if the queue is empty.
+    /// Writes up to about `GROUP_BYTES` of queued changes at once, without syncing. Returns `false` if the queue is
+    /// empty.
     fn begin_group(&self) -> bool {
         let (changes, dones) = {
             let mut queue = self.queue();
@@ -172,7 +175,7 @@ impl Writer {
         true
     }
 
-    /// Settles the written group and runs its callbacks.
+    /// Syncs the changes that `begin_group` wrote, if they need it, and runs their callbacks.
     fn end_group(&self) {
         let Some(Begun { owed, dones }) = self.begun().take() else { return };
         let result = owed.and_then(|owed| self.touch(|store| store.settle(owed)));
@@ -216,7 +219,7 @@ impl Writer {
         done(Err(refusal));
     }
 
-    /// The writer task. It sleeps before the write, and again between the write and the sync.
+    /// Writes and syncs the queued changes of a simulated disk. Sleeps for about half of `latency` before each step.
     async fn write_and_sync(self: Arc<Self>, latency: Duration) {
         let before = Duration::from_millis(latency.as_millis() as u64 / 2);
         tokio::time::sleep(before).await;
@@ -240,7 +243,7 @@ impl Writer {
         receiver.recv().unwrap_or(Err(DiskError::Closed))
     }
 
-    /// Runs `act` on the log. An error or a panic fails the journal.
+    /// Runs `act` on the log files. After an error or a panic, all later changes are rejected.
     pub(super) fn touch<R>(&self, act: impl FnOnce(&mut Segments) -> Result<R, DiskError>) -> Result<R, DiskError> {
         let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
         let acted = std::panic::catch_unwind(AssertUnwindSafe(|| act(&mut store)));
@@ -251,7 +254,7 @@ impl Writer {
         result.inspect_err(|failure| self.fail(failure))
     }
 
-    /// Fails the journal, so that all later changes are rejected.
+    /// Logs and records a failure, so that all later changes are rejected with it.
     pub(super) fn fail(&self, failure: &DiskError) {
         tracing::error!("nothing more is written to {}: {failure}", self.directory.path.display());
         self.queue().failure.get_or_insert_with(|| failure.clone());

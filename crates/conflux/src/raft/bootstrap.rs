@@ -1,4 +1,4 @@
-//! Reads a disk without running the engine, and turns it into the start of a single-node cluster.
+//! Loads a node's stored data without running Raft, and rewrites the data as the start of a single-node cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,23 +21,23 @@ use crate::stop::Stop;
 /// The result of applying everything on a disk as if it were committed.
 pub(crate) struct DiskImage<C: Container> {
     pub(crate) store: Store<C>,
-    /// The last index that the node knew to be committed.
+    /// The index of the last action that the node knew to be committed.
     pub(crate) committed: Index,
     /// The names of the voters in the newest membership.
     pub(crate) voters: BTreeSet<NodeName>,
-    /// The version and code that produced the data, if they differ from the container's.
+    /// The version and code digest of the application code that wrote the data, if it is not the code that loads it.
     pub(crate) made_by: Option<Source>,
-    /// The index of the saved state, before any log entry was applied.
+    /// The index of the last action in the snapshot or backup, before any log entry was applied on top.
     pub(crate) saved: Index,
-    /// Actions from other code that have no effect under this code.
+    /// A report on the logged actions that other application code wrote and that the current reducer ignores.
     pub(crate) ignored: Ignored,
     last: Option<LogId>,
     /// The node's last term.
     term: u64,
 }
 
-/// Returns the container that produced the start of a complete log: `container`, or the other version in its program.
-/// Returns `container` if there is a snapshot or the log was purged.
+/// Returns the version of the application code that wrote the log's first batch: `container`, or a second version
+/// compiled into the same program. Returns `container` if there is a snapshot or the log was purged.
 pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) -> Arc<C> {
     if contents.snapshot.is_some() || contents.purged.is_some() {
         return container;
@@ -55,11 +55,11 @@ pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) ->
 /// The reason why data cannot be loaded.
 #[derive(Debug)]
 pub(crate) enum Unfit {
-    /// The data is unusable, at least for a node.
+    /// The data is unusable, and the cause is not a change of the application code.
     Stop(Stop),
-    /// The data is intact, but this code cannot read or reduce it.
+    /// The data is intact, but the current application code cannot decode it, or its reducer fails on it.
     Code {
-        /// The index after which the failure occurred.
+        /// The index of the last action before the failure.
         index: Index,
         what: String,
     },
@@ -72,7 +72,8 @@ impl<E: Into<Stop>> From<E> for Unfit {
 }
 
 impl Unfit {
-    /// Classifies an error at `index`. It is blamed on the code only if the code may have changed.
+    /// Wraps an error that occurred after action `index`: as `Unfit::Code` if the application code may have changed
+    /// since the data was written, and otherwise as `Unfit::Stop`.
     fn at<E: std::fmt::Display + Into<Stop>>(code: Code, index: Index, error: E) -> Unfit {
         match code {
             Code::Same => Unfit::Stop(error.into()),
@@ -96,7 +97,7 @@ impl<C: Container> DiskImage<C> {
         }
     }
 
-    /// Creates an image from only a saved store, taken from a snapshot or a backup.
+    /// Loads the serialized state in `bytes`, taken from a snapshot or a backup, without any log entries.
     pub(crate) fn restored(container: Arc<C>, bytes: &[u8], code: Code) -> Result<DiskImage<C>, Unfit> {
         let Origins { version, code: made_with, index } = Origins::of_snapshot(bytes)?;
         // Data that carries its own code is run by that code.
@@ -177,7 +178,8 @@ impl<C: Container> DiskImage<C> {
         self.last.map_or(0, |last| last.leader_id.term)
     }
 
-    /// Reports whether another version or other code produced the disk's data. Inspects only the headers.
+    /// Returns the mismatch if application code that this program does not contain wrote any of the disk's data.
+    /// Decodes only the headers of the snapshot and the batches.
     pub(crate) fn other_code(container: &C, contents: Contents) -> Result<Option<Halt>, Stop> {
         let mut snapshot = contents.purged.map(log_id);
         if let Some(kept) = &contents.snapshot {
@@ -201,8 +203,8 @@ impl<C: Container> DiskImage<C> {
         Ok(None)
     }
 
-    /// Serializes the store for a disk. If the code may have changed, also checks that the result can be restored: the
-    /// data belongs to this code from now on, and would be lost if it could not be loaded.
+    /// Serializes the loaded state for a snapshot. If the application code may have changed, also checks that this code
+    /// can load the result, because the result replaces the old data.
     pub(crate) fn save(&self, code: Code) -> Result<Vec<u8>, Unfit> {
         let index = self.store.index();
         let bytes = self.store.save().map_err(|error| Unfit::at(code, index, error))?;

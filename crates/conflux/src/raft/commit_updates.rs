@@ -37,7 +37,8 @@ impl CommitUpdates {
         self.wake.notify_one();
     }
 
-    /// Waits for a pending update, yields once so that an append can carry it, and returns the remaining updates.
+    /// Waits until an update is held back, then yields once so that a regular append can carry it. Returns the updates
+    /// that still need a message of their own.
     pub(super) async fn next(&self) -> Vec<DeferredAppend> {
         self.wake.notified().await;
         // Let the callers waiting for the commit run first.

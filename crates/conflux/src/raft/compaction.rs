@@ -86,7 +86,7 @@ impl Postponed {
         self.notice.say_again(notice);
     }
 
-    /// Records a successful snapshot.
+    /// Records a successful snapshot, which ends the retries and clears the warning.
     pub(super) fn over(&self) {
         let last = {
             let mut failures = self.lock();

@@ -1,4 +1,5 @@
-//! Repair of a diverged replica, which stops applying until it receives the state of a healthy replica.
+//! Repair of a diverged replica: one whose state differs from the others' at the same index. It stops applying entries
+//! until it receives the state of a healthy replica.
 //!
 //! The repair bypasses openraft, which would reject a snapshot of entries that it already has. The member's log is
 //! still valid, so it keeps replicating and counts towards the quorum.
@@ -26,8 +27,8 @@ const ANSWER_WAIT: Duration = Duration::from_secs(10);
 const LOG_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
-    /// Stops applying entries until another member's state is installed, provided that `still` returns `true`. `still`
-    /// runs under the position lock, so no state can be installed concurrently. Returns its result.
+    /// Calls `still` to confirm that this replica's state is wrong, and returns its result. If it is `true`, stops
+    /// applying entries until another member's state is installed. No state can be installed while `still` runs.
     pub(crate) fn diverge(&self, still: impl FnOnce() -> bool) -> bool {
         let _position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         let still = still();

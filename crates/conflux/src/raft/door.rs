@@ -1,4 +1,4 @@
-//! Isolates a restarted node's engine until its peers have confirmed that its data is complete.
+//! Keeps a restarted node out of Raft until its peers confirm that it still has all data that it had acknowledged.
 //!
 //! Decision record 0029 in `docs/internals/decisions` describes the failure scenarios.
 
@@ -16,25 +16,25 @@ use crate::base::watch;
 use crate::disk::EntryId;
 use crate::wire::{Head, kind};
 
-/// A gate that blocks Raft messages while this node's data may be an older copy.
+/// Blocks incoming Raft messages while this restarted node's disk may be an outdated copy, such as a restored backup.
 pub(super) struct Door {
     is_open: watch::Sender<bool>,
     /// Whether this node may stand for election.
     stands: watch::Sender<bool>,
-    /// Leaders whose messages were rejected, with the time of the first rejection.
+    /// The leaders whose messages were rejected while this gate was closed, each with the time of the first rejection.
     pub(super) callers: Mutex<LiteMap<NodeName, Instant>>,
-    /// Senders whose release is too old to answer the restart check.
+    /// Peers that run a conflux release too old to confirm that this node's data is complete.
     pub(super) strangers: Mutex<BTreeSet<NodeName>>,
     /// Limits on this node's votes, which apply regardless of its own data.
     known: Mutex<Known>,
 }
 
-/// Facts learned from peers.
+/// Limits on a restarted node's votes, derived from what its peers reported.
 #[derive(Clone, Copy, Default)]
 struct Known {
     /// An entry known to be committed. A candidate without it must not lead.
     committed: Option<EntryId>,
-    /// The terms in which this node may have cast a vote that it has since lost: after the first, up to the second.
+    /// `(a, b)` means that this node may have voted in terms `a + 1..=b`, although its disk has no record of it.
     forgotten: (u64, u64),
 }
 
@@ -58,7 +58,7 @@ impl Door {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Known { committed, forgotten };
     }
 
-    /// Lets the engine participate.
+    /// Lets incoming Raft messages through from now on.
     pub(super) fn open(&self) {
         self.is_open.send(true);
     }

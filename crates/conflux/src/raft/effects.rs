@@ -1,4 +1,4 @@
-//! Detects actions, produced by other code, that have no effect under the current code.
+//! Detects actions that another version of the application code produced and that the current reducer ignores.
 //!
 //! A reducer returns the state unchanged for an action that it does not know. Renaming an action type, or an operation
 //! named in another field, therefore silently loses state. An action may also legitimately have no effect. A whole kind
@@ -10,26 +10,27 @@ use std::io::Write;
 use conflux_core::{Batch, Committed, Container, Digest, Payload, Record, Store, Verdict};
 use serde_json::{Map, Value};
 
-/// Every action is checked until this many bytes of state have been digested. Each check digests the whole state.
+/// `look` checks every action for an effect until it has hashed this many bytes. Each check hashes the whole state.
 const LOOKED_AT_BYTES: u64 = 512 << 20;
 
-/// After that, this many actions of each kind are checked, then exponentially fewer, until one has an effect.
+/// Once `LOOKED_AT_BYTES` is used up, `look` checks this many actions of each kind, then exponentially fewer, until one
+/// changes the state.
 const LOOKED_AT: u64 = 32;
 
-/// The budget of digested bytes per type in `look_beside`. It is per type so that a frequent type cannot hide a rare
-/// one.
+/// How many bytes of state `look_beside` may hash per action type. The budget is per type so that a frequent type
+/// cannot use up the checks of a rare one.
 const TYPE_BYTES: u64 = 128 << 20;
 
-/// The budget once the type is known to have an effect.
+/// The lower budget that replaces `TYPE_BYTES` once actions of a type are known to change the state.
 const KNOWN_TYPE_BYTES: u64 = 16 << 20;
 
-/// The cost of comparing two states by identity, as a number of digested bytes.
+/// The bytes charged to a type's hashing budget when two states that share structure are compared without hashing.
 const COMPARISON_BYTES: u64 = 1 << 10;
 
 /// The maximum number of action types tracked.
 const TYPES_MAX: usize = 1024;
 
-/// A field with more distinct strings than this does not identify a kind of action.
+/// A string field, such as `op`, can divide an action type into kinds, but only if it has at most this many values.
 const TEXTS_MAX: usize = 8;
 
 /// The maximum length in bytes of a string that identifies a kind of action.
@@ -43,16 +44,17 @@ pub(crate) struct Effects {
     digested: u64,
 }
 
-/// A report on the actions from other code that have no effect under the current code.
+/// A report on the actions that another version of the application code produced and that the current reducer ignores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ignored {
-    /// The kinds in which no action has an effect, with the number of actions of each.
+    /// The kinds of action that never changed the state, each with its number of actions. A kind is an action type,
+    /// optionally narrowed by the value of a string field.
     pub(crate) kinds: Vec<(String, u64)>,
-    /// Other types, with the number of checked actions that had no effect and the total number of actions.
+    /// The action types that were ignored only sometimes, as (type, checked actions without effect, all actions).
     pub(crate) some: Vec<(String, u64, u64)>,
-    /// The types of which no action was tried, with the number of actions of each.
+    /// The action types that were never run through the reducer, each with its number of actions.
     pub(crate) untried: Vec<(String, u64)>,
-    /// How many actions were tried.
+    /// The number of actions that were run through the reducer.
     pub(crate) tried: u64,
 }
 
@@ -61,7 +63,8 @@ struct Type {
     all: Seen,
     digested: u64,
     skipped: u64,
-    /// Counts by field name and string value. `None` for a field with too many or too long values.
+    /// The counts for this action type, by the name and value of each string field. `None` for a field with too many or
+    /// too long values.
     fields: BTreeMap<String, Option<BTreeMap<String, Seen>>>,
 }
 
@@ -73,7 +76,8 @@ struct Seen {
 }
 
 impl Seen {
-    /// Returns whether to check the next action when only a sample is checked.
+    /// Returns whether the next action of this kind belongs to the sample that is checked for an effect. Sampling ends
+    /// once one action has had an effect.
     fn is_open(&self) -> bool {
         self.with_effect == 0 && (self.actions < LOOKED_AT || self.actions.is_power_of_two())
     }
@@ -115,7 +119,8 @@ impl Type {
         }
     }
 
-    /// Returns the counts for kinds distinguished by a field whose values repeat. Other fields hold names or free text.
+    /// Yields (field, value, counts) for each string field whose values repeat, and so probably select an operation.
+    /// Other fields are assumed to hold names or free text.
     fn kinds(&self) -> impl Iterator<Item = (&str, &str, &Seen)> {
         let is_few = |seen: &BTreeMap<String, Seen>| {
             let actions: u64 = seen.values().map(|seen| seen.actions).sum();
@@ -130,7 +135,8 @@ impl Type {
 }
 
 impl Effects {
-    /// Checks a batch produced by other code. Call this before applying the batch to `store`.
+    /// Records which actions of `batch`, written by other application code, change the state under the current reducer.
+    /// Call this before applying the batch to `store`.
     pub(crate) fn look<C: Container>(&mut self, store: &Store<C>, batch: &Batch<C>) {
         if batch.header.prev != store.head() {
             return;
@@ -171,9 +177,9 @@ impl Effects {
         }
     }
 
-    /// Applies an action to the states of both the running and the other code. The result is recorded unless the action
-    /// is known to have no effect under the running code. A failing reducer counts as no effect. Returns whether the
-    /// action had an effect only under the running code.
+    /// Applies an action under both the `running` code and the `other` code that is to replace it, each to its own
+    /// state. Records whether it changed the `other` state, unless it is known to leave the `running` state unchanged.
+    /// A failing reducer counts as no change. Returns whether only the `running` state changed.
     pub(crate) fn look_beside<C: Container>(
         &mut self,
         action: &Committed<C>,
@@ -204,7 +210,7 @@ impl Effects {
         (had, has) == (Some(true), Some(false))
     }
 
-    /// Counts an action that cannot be tried.
+    /// Counts an action that the caller did not run through the reducers, for example because time ran out.
     pub(crate) fn skip<C: Container>(&mut self, action: &Committed<C>) {
         let (name, _) = described(&*action.action);
         if self.types.len() < TYPES_MAX || self.types.contains_key(&name) {

@@ -40,11 +40,11 @@ pub(super) struct Elections {
     asks_until: Option<Instant>,
     /// The last term in which this node requested votes, and the deadline for those votes.
     stands: Option<(u64, Instant)>,
-    /// The highest term in which this node may have cast a vote that it has since lost.
+    /// The highest term in which this node may have voted before a restart, although its disk has no record of it.
     forgotten: u64,
     /// The number of elections that this node stood or voted in since it last heard from a leader.
     failed: u32,
-    /// The candidate that this node defers to, and until when.
+    /// The candidate to which this node granted a pre-vote, and the time until which it has priority over other ones.
     promised: Option<(Member, Instant)>,
 }
 
@@ -107,8 +107,8 @@ impl Elections {
         self.due = self.due.max(now + self.lease + self.lot);
     }
 
-    /// Returns whether an election is due. If the engine still knows a leader, it ignores the trigger, which repeats
-    /// after another random delay.
+    /// Returns whether the caller should trigger an election now. If so, schedules another attempt after a random
+    /// delay, because openraft ignores the trigger while it still knows a leader.
     pub(super) fn begin(&mut self, now: Instant) -> bool {
         if now < self.due {
             return false;
@@ -130,7 +130,8 @@ impl Elections {
         self.forgotten = term;
     }
 
-    /// Records that the engine is requesting votes in `term`. Returns whether it may, since it also votes for itself.
+    /// Records that this node is requesting votes in `term`. Returns `false` if it must not, because it may have voted
+    /// for another candidate in that term before a restart.
     pub(super) fn stand(&mut self, term: u64, now: Instant) -> bool {
         if term <= self.forgotten {
             return false;
@@ -159,8 +160,8 @@ impl Elections {
         self.failed += 1;
     }
 
-    /// Decides whether to grant a pre-vote that Raft permits. A candidate with a longer log has priority over all
-    /// others.
+    /// Returns whether to grant a pre-vote that Raft permits. Refuses during the leader's lease, and while this node or
+    /// another candidate has priority. A candidate with a longer log than this node's overrides that priority.
     pub(super) fn promise(&mut self, me: &Member, candidate: &Member, has_longer_log: bool, now: Instant) -> bool {
         let is_open = |until: Option<Instant>| until.is_some_and(|until| now < until);
         if is_open(self.leased_until) {

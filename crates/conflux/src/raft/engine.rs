@@ -49,7 +49,7 @@ pub(crate) struct Engine {
     pub(super) receiving: Mutex<Option<Receiving>>,
     pub(super) replica: Arc<dyn Replica>,
     pub(super) peers: Peers,
-    /// Whether the replica has diverged from the others. See [`Engine::diverge`].
+    /// Whether this replica's state differs from the other replicas' and awaits replacement. See [`Engine::diverge`].
     pub(super) diverged: watch::Sender<bool>,
     /// The members to which a state transfer is running.
     pub(super) sending: Mutex<BTreeSet<Member>>,
@@ -65,7 +65,8 @@ pub(crate) struct Engine {
 pub(crate) enum Proposed {
     /// The batch was committed and applied.
     Applied,
-    /// The batch was committed, but the chain check skipped it.
+    /// The batch was committed, but every node skips it, because it was built on a batch other than the last one
+    /// applied.
     Skipped,
     /// The batch never reached the log.
     Refused,
@@ -84,8 +85,9 @@ impl<E: std::error::Error> From<E> for NotLeading {
 }
 
 impl Engine {
-    /// Starts the engine on a disk. Returns once all entries up to the saved commit index are applied again. If
-    /// `resumes` is set and there are other voters, the engine participates only after [`take_part`](Self::take_part).
+    /// Starts Raft on an opened disk. Returns once all entries up to the saved commit index are applied again.
+    /// `resumes` means that the node is restarting: if there are other voters, it then stays out of Raft until
+    /// [`take_part`](Self::take_part) is called.
     pub(crate) fn open(
         (me, resumes): (Member, bool),
         timing: &Timing,
@@ -172,7 +174,7 @@ impl Engine {
         self.raft.metrics().borrow().running_state.as_ref().err().map(ToString::to_string)
     }
 
-    /// Founds a cluster of `members` on this node. Does nothing if the node already belongs to one.
+    /// Initializes Raft with `members` as the first voters. Does nothing if this node already belongs to a cluster.
     pub(crate) fn found<'a>(&'a self, members: &'a BTreeSet<Member>) -> BoxFuture<'a, Result<(), Stop>> {
         Box::pin(async move {
             let members = members.iter().map(|member| (member.clone(), EmptyNode {}));
@@ -184,8 +186,9 @@ impl Engine {
         })
     }
 
-    /// Waits until the replica has applied the first entry of `term`, where the leader creates its fork. This node must
-    /// lead `term`. A read index is never before the leader's first entry (Raft, section 8; Ongaro's thesis, 6.4).
+    /// Waits until this leader has applied the first entry of `term`, so that its state is a valid base for new
+    /// batches. Fails unless this node leads `term`. It waits for a read index, which is never before that entry (Raft,
+    /// section 8; Ongaro's thesis, 6.4).
     pub(crate) fn fork_point(&self, term: u64) -> BoxFuture<'_, Result<(), NotLeading>> {
         Box::pin(async move {
             let leads = |what: &str, is: u64| {
@@ -228,8 +231,8 @@ impl Engine {
         *self.applied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Submits a batch to the log, fenced by `term`. The first future returns whether the batch entered the engine's
-    /// queue, which preserves order. If it did, the second future returns the outcome.
+    /// Submits a batch to the log; openraft refuses it unless this node leads `term`. The first future returns whether
+    /// the batch entered openraft's queue, which preserves order. If it did, the second future returns the outcome.
     pub(crate) fn propose(&self, term: u64, proposal: Proposal) -> (BoxFuture<'_, bool>, BoxFuture<'static, Proposed>) {
         // The injected bug occasionally refuses a batch, which an engine may do but rarely does.
         let refused = bugs::is(Bug::NoChainCheck) && crc32fast::hash(&proposal.bytes).is_multiple_of(16);
@@ -249,7 +252,7 @@ impl Engine {
         (queued, proposed)
     }
 
-    /// Waits until the replica has published everything up to a log index.
+    /// Waits until the entries up to log index `index` are applied and visible to readers.
     pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), Stop> {
         // Fast path: the entry is usually applied already, so no subscription is needed.
         if self.applied_id().index() >= Some(index) && !*self.diverged.borrow() {
@@ -326,7 +329,8 @@ impl Engine {
         tokio::time::timeout_at(until, metrics.changed()).await.unwrap_or(Ok(()))
     }
 
-    /// Captures the log and the snapshot, and runs `look`, while no entry can be applied.
+    /// Copies the log and the snapshot, and calls `look`. No entry is applied meanwhile, so `look` sees the matching
+    /// state.
     pub(crate) fn record<R>(&self, look: impl FnOnce() -> R) -> (Recorded, R) {
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the log first, so that the snapshot read afterwards covers every purged entry.

@@ -17,10 +17,11 @@ const MIB: usize = 1 << 20;
 /// them.
 const UNDER_WAY_MAX: usize = MIB;
 
-/// Smaller appends are not counted. Most appends are small, and only a few are in flight at a time.
+/// Appends of fewer bytes than this are exempt from flow control. Most appends are small, and only a few are in flight
+/// at a time.
 const SMALL: usize = 4096;
 
-/// The initial, minimum and maximum estimate of the transfer time per mebibyte.
+/// The initial estimate of the transfer time per mebibyte. `PACE_MIN` and `PACE_MAX` bound later estimates.
 const PACE: Duration = Duration::from_secs(1);
 const PACE_MIN: Duration = Duration::from_millis(100);
 const PACE_MAX: Duration = Duration::from_secs(600);

@@ -10,8 +10,8 @@ use crate::member::Member;
 
 pub(super) struct Receiving {
     pub(super) from: Member,
-    /// The outcome is valid only for this vote. Refusing an earlier vote returns the later one, which would look like a
-    /// success to the later vote's sender.
+    /// The sender's vote. The outcome must not be reused for a transfer with another vote: a refusal returns the newer
+    /// vote, which the sender of that newer vote would read as success.
     pub(super) vote: EngineVote,
     pub(super) meta: SnapshotMeta,
     pub(super) total: u64,
@@ -36,11 +36,12 @@ impl Receiving {
     }
 }
 
-/// How to handle a received piece.
+/// How to handle a received piece of a snapshot.
 pub(super) enum Next {
-    /// Append the piece to the draft. Without a draft, start a new one and discard the previous transfer.
+    /// Append the piece to the partly written snapshot in the first field, or start a new one if that is `None`. The
+    /// second field is a superseded transfer, to be dropped.
     Write(Option<Box<dyn Draft>>, Option<Box<Receiving>>),
-    /// All pieces are written; wait for the outcome.
+    /// All pieces are written; wait for the result of installing the snapshot.
     Wait(Outcome),
 }
 

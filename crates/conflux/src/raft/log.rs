@@ -108,7 +108,7 @@ pub(super) fn log_id(id: EntryId) -> LogId {
     LogId { leader_id: CommittedLeaderId { term: id.term }, index: id.index }
 }
 
-/// Returns whether a stored log entry contains a batch.
+/// Returns whether a stored log entry holds a batch of application calls, as opposed to a membership or blank entry.
 pub fn is_batch(entry: &LogEntry) -> bool {
     entry.kind == BATCH
 }
@@ -191,8 +191,8 @@ impl Log {
         Extent { term, last: shelf.last().map(entry_id), committed: shelf.committed.map(entry_id) }
     }
 
-    /// Returns the log's metrics. The values, including `applied`, are read in an order that keeps the invariant of
-    /// `Shelf`.
+    /// Returns the log's metrics. Reads the values, including `applied`, in an order that ensures
+    /// `purged <= snapshot <= applied <= committed <= last` despite concurrent changes.
     pub(super) fn metrics(&self, applied: impl FnOnce() -> Option<LogId>) -> LogMetrics {
         let purged = self.lock().purged.map(|id| id.index);
         let snapshot = self.snapshot_id().map(|id| id.index);

@@ -19,43 +19,45 @@ use crate::base::watch;
 use crate::disk::{DiskError, Draft, Finished, InMemory, Journal, KeptSnapshot, SnapshotBytes, SnapshotHead};
 use crate::stop::Stop;
 
-/// Writes a captured state in pieces. It is created under the lock and called outside it.
+/// A closure that serializes a captured state. Capturing needs the state's lock, but calling the closure does not.
 pub(crate) type Saved = Box<dyn FnOnce(&mut dyn Write) -> Result<(), Stop> + Send + Sync>;
 
-/// Replaces the current store with a restored one.
+/// A closure that replaces the replica's state with one decoded from a snapshot.
 pub(crate) type Install = Box<dyn FnOnce() + Send>;
 
-/// The container-specific part of a node, which is independent of the engine.
+/// The application side of the Raft state machine: it holds the user's state and applies batches of actions to it.
 pub(crate) trait Replica: Send + Sync + 'static {
-    /// Applies a run of batches and publishes the result once. Returns one verdict per batch.
+    /// Applies consecutive batches, then makes the new state visible to readers. Returns whether each batch was applied
+    /// or skipped.
     fn apply(&self, batches: &[Proposal]) -> Result<Vec<Verdict>, Stop>;
 
-    /// Returns whether this replica has the code that produced the next batch. If not, it gets that code with another
-    /// member's state.
+    /// Returns whether this replica runs the application code that produced the next batch. If not, it stops applying
+    /// until it receives another member's state, which brings that code.
     fn can_run(&self, _next: &Proposal) -> bool {
         true
     }
 
-    /// Captures the current store for a snapshot.
+    /// Captures the current state, and returns a closure that serializes it for a snapshot.
     fn save(&self) -> Saved;
 
-    /// Reads a store of `length` bytes. Calling the result, which is cheap, replaces the current store.
+    /// Decodes a snapshot of `length` bytes. Returns a cheap closure that makes it the current state.
     fn restore(self: Arc<Self>, input: &mut dyn Read, length: u64) -> Result<Install, Stop>;
 
-    /// Records why this replica stopped applying. The engine stops on the error too, but reports it in its own terms.
+    /// Records the error that stops this replica, for reporting to the user. openraft stops on the same error, but
+    /// reports it in its own terms.
     fn say(&self, stop: &Stop);
 }
 
 /// The number of snapshot bytes read at a time.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The maximum number of batches applied before the result is published.
+/// The maximum number of batches applied before the new state is made visible to readers.
 const RUN_MAX: usize = 64;
 
 pub(super) struct Machine {
     replica: Arc<dyn Replica>,
     log: Log,
-    /// Readable from outside the engine.
+    /// The last applied entry and the membership. Shared, so that code outside openraft can read them.
     pub(super) position: Arc<Mutex<Position>>,
     diverged: watch::Sender<bool>,
 }
@@ -67,8 +69,8 @@ pub(super) struct Position {
     /// A copy of `applied` for readers that must not wait for reducers.
     pub(super) told: Arc<Mutex<Option<LogId>>>,
     pub(super) membership: StoredMembership,
-    /// The last entry skipped while the replica was diverged. The engine keeps running, as its log counts towards the
-    /// quorum.
+    /// The last committed entry that was not applied because the replica's state had diverged from the others'. Raft
+    /// keeps running meanwhile, as this node's log counts towards the quorum.
     passed: Option<LogId>,
 }
 
@@ -86,8 +88,8 @@ impl Machine {
 }
 
 impl Position {
-    /// Applies the next run of skipped entries after the state was replaced. Returns `false` when none remain, which
-    /// means that the replica is no longer diverged.
+    /// After a diverged state was replaced, applies up to `RUN_MAX` of the entries that were skipped meanwhile. Returns
+    /// `false` when none remain, which means that the replica has caught up.
     pub(super) fn go_on(&mut self, replica: &dyn Replica, log: &Log) -> Result<bool, Stop> {
         let run = log.entries_between(self.applied, self.passed, RUN_MAX);
         if run.is_empty() {
@@ -99,7 +101,7 @@ impl Position {
         Ok(true)
     }
 
-    /// Applies all log entries, whether or not they are committed.
+    /// An injected bug for testing the simulator: applies all log entries, whether or not they are committed.
     #[cfg(feature = "bugs")]
     pub(super) fn run_ahead(&mut self, replica: &dyn Replica, log: &Log) -> Result<(), Stop> {
         let run = log.entries_between(self.applied, log.last(), usize::MAX);
@@ -108,7 +110,7 @@ impl Position {
         Ok(())
     }
 
-    /// Moves the position to the end of a snapshot.
+    /// Sets the last applied entry and the membership to those of a snapshot.
     pub(super) fn stand_at(&mut self, meta: &SnapshotMeta) {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -156,7 +158,7 @@ async fn next_run<T>(entries: &mut (impl Stream<Item = Result<T, io::Error>> + U
     taken.await.map(|()| run)
 }
 
-/// Runs `act`, outside the async task if the disk blocks.
+/// Runs `act` on a thread for blocking work if the disk's operations block, and otherwise in place.
 pub(crate) async fn off_task<R: Send + 'static>(
     journal: &Arc<dyn Journal>,
     act: impl FnOnce() -> R + Send + 'static,
@@ -169,7 +171,7 @@ async fn off_task_if<R: Send + 'static>(long: bool, act: impl FnOnce() -> R + Se
     if long { crate::base::process::off_task(act).await.map_err(io::Error::other) } else { Ok(act()) }
 }
 
-/// Adapts a draft to `Write`. Retains the first disk error, which the serializer cannot pass on.
+/// Adapts an unfinished snapshot to `Write`. Retains the first disk error, which the serializer cannot pass on.
 struct Drafted {
     draft: Box<dyn Draft>,
     failed: Option<DiskError>,
@@ -214,7 +216,8 @@ impl Read for Opened<'_> {
     }
 }
 
-/// Restores a snapshot's store in pieces, so that only the decoded result is held in memory.
+/// Decodes a snapshot, and returns a closure that installs it. Reads in pieces, so that only the decoded state is held
+/// in memory.
 pub(super) fn restored(replica: Arc<dyn Replica>, bytes: &dyn SnapshotBytes) -> Result<Install, Stop> {
     let mut opened = Opened { bytes, offset: 0, piece: Bytes::new(), failed: None };
     let restored = replica.restore(&mut opened, bytes.length());
@@ -345,7 +348,8 @@ pub(super) struct Builder {
 
 #[cfg(feature = "bugs")]
 impl Builder {
-    /// Injected bugs: delays the build, as a large state would, and gets the order wrong.
+    /// Injected bugs for testing the simulator: delays the snapshot so that a newer one overtakes it, or labels it with
+    /// a later index than that of its state.
     async fn err(&mut self) {
         let slow = self.position.applied.is_some_and(|id| id.index % 2 == 1);
         if bugs::is(Bug::OlderSnapshotOverNewer) && slow {

@@ -51,7 +51,7 @@ pub(crate) type ClusterId = Arc<AtomicU64>;
 pub(super) struct Peers {
     pub(super) wire: Wire,
     pub(super) cluster: ClusterId,
-    /// The source of the snapshots to send.
+    /// This node's disk, which determines whether reading a snapshot for a follower may block.
     pub(super) journal: Arc<dyn Journal>,
     pub(super) commit_updates: Arc<CommitUpdates>,
     pub(super) pace: Arc<Pace>,
@@ -64,8 +64,8 @@ impl Peers {
         Link { peers: self.clone(), target: target.clone(), beats: None }
     }
 
-    /// Sends the commit updates that no append has carried, for as long as it is polled. Updates are not acknowledged;
-    /// the next heartbeat makes up for a lost one.
+    /// Sends followers the commit index updates that no regular append has carried, for as long as it is polled.
+    /// Updates are not acknowledged; the next heartbeat makes up for a lost one.
     pub(super) async fn send_commit_updates(&self) -> Infallible {
         loop {
             for (target, request) in self.commit_updates.next().await {
@@ -140,8 +140,9 @@ impl Link {
         }
     }
 
-    /// Like `ask`, for messages that may be large. A large message gets more time, extended while the member is
-    /// receiving it. The wait ends early if the member responds to a later message, as it does after an outage.
+    /// Like `ask`, for messages that may be large. `least` is the base timeout, and `allowance` the extra time for the
+    /// message's size. With an allowance, the wait is extended while the member is receiving data, and ends early if
+    /// the member responds to a later message, as it does after an outage.
     fn ask_for_long<A: Message, M: Message>(
         &self,
         kind: Kind,

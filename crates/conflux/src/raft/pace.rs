@@ -22,10 +22,11 @@ use crate::member::{Member, is_quorum};
 /// The minimum interval between warnings about a slow member.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
 
-/// How long incoming data from a member counts as a response. Limited, as the member may no longer hear this node.
+/// Data arriving from a member counts as a response only for this long after the last request that it answered. The
+/// limit exists because the member may no longer hear this node.
 const ANSWERS_LATE: Duration = Duration::from_secs(30);
 
-/// The election timer and the members' response times. Shared by all links.
+/// The election timer and the members' response times. Shared by the RPC clients of all members.
 pub(super) struct Pace {
     pub(super) timing: Timing,
     elections: Mutex<Elections>,
@@ -67,7 +68,7 @@ impl Pace {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether this leader must not send messages that prevent an election.
+    /// Returns whether this node leads but no majority responds. It must then send nothing that prevents an election.
     pub(super) fn is_alone(&self) -> bool {
         self.is_alone.load(Ordering::Relaxed)
     }
@@ -96,7 +97,8 @@ impl Pace {
         members.iter_mut().filter(|(member, _)| member.name == *name).for_each(|(_, answers)| change(answers));
     }
 
-    /// Records that a member is sending a large message, which delays its responses.
+    /// Counts part of a large message from a member as a response, because its real responses queue behind that
+    /// message.
     pub(super) fn hear(&self, name: &Name) {
         self.change(name, |answers| {
             if answers.asked.is_some_and(|asked| asked.elapsed() < ANSWERS_LATE) {

@@ -41,8 +41,8 @@ impl Engine {
         })
     }
 
-    /// Sends heartbeats and waits until a quorum confirms this leadership. During a membership change, this needs a
-    /// majority of both groups.
+    /// Sends heartbeats and waits until a quorum confirms that this node still leads under `vote`. `groups` holds the
+    /// voters: during a membership change the old and the new set, and a majority of each is needed.
     async fn confirm(&self, vote: EngineVote, groups: &[BTreeSet<Member>]) -> Result<(), NotLeading> {
         if !vote.committed || vote.leader_id.voted_for != self.me {
             return Err(NotLeading("this node is not the leader".into()));

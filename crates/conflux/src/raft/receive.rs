@@ -1,4 +1,4 @@
-//! Receives a snapshot: writes its pieces to a draft and passes the complete snapshot to the engine.
+//! Receives a snapshot from the leader: writes its pieces to the disk, and passes the complete snapshot to openraft.
 //!
 //! At most one snapshot is received at a time, and at most one piece waits to be written. File I/O runs outside the
 //! task that receives messages.
@@ -106,7 +106,8 @@ impl Engine {
         Err(Refusal(format!("a piece at {} does not start where the last one ended", piece.offset)))
     }
 
-    /// Records that a piece was written. After the last piece, starts the installation.
+    /// Records the result of writing a snapshot piece. After the last piece, starts installing the snapshot and returns
+    /// a receiver for the outcome.
     fn written(
         self: &Arc<Self>,
         piece: Piece,

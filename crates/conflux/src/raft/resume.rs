@@ -1,5 +1,5 @@
-//! Handles members that restart with an older copy of their data. The leader notifies such a member, and a restarted
-//! node's engine waits until its peers have checked its data.
+//! Handles members that restart with an outdated copy of their data, such as a restored backup. The leader notifies
+//! such a member, and a restarted node stays out of Raft until its peers have checked its data.
 //!
 //! Decision record 0029 in `docs/internals/decisions` describes the failure scenarios.
 
@@ -57,8 +57,8 @@ impl Link {
 }
 
 impl Engine {
-    /// Returns whether this node participates in Raft, which it does once its data is complete as far as its peers
-    /// know.
+    /// Returns whether this node participates in Raft. A restarted node does so only after its peers have confirmed
+    /// that it lost no acknowledged data.
     pub(crate) fn takes_part(&self) -> bool {
         self.door.is_open()
     }
@@ -71,7 +71,7 @@ impl Engine {
         self.door.callers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the members whose release is too old to answer the restart check.
+    /// Returns the peers that run a conflux release too old to confirm that this restarted node's data is complete.
     pub(crate) fn strangers(&self) -> BTreeSet<NodeName> {
         self.door.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -92,8 +92,8 @@ impl Engine {
         self.peers.seen.compare(member, resume)
     }
 
-    /// Lets the engine participate, given the highest term and the last committed entry known to its peers. Call
-    /// [`stand`](Self::stand) afterwards.
+    /// Lets this restarted node handle Raft messages, given the highest term and the last committed entry known to its
+    /// peers. Call [`stand`](Self::stand) afterwards to let it start elections too.
     pub(crate) fn take_part(&self, term: u64, committed: Option<EntryId>) {
         self.door.know(committed, (self.log.extent().term, term));
         self.pace().elections().forget(term);

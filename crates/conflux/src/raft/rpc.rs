@@ -40,7 +40,8 @@ impl<E: std::error::Error> From<E> for Refusal {
     }
 }
 
-/// A message with the incarnation of its recipient.
+/// A message with its recipient's incarnation: an id that changes when a node loses its data, so that the node can
+/// refuse messages meant for its former self.
 pub(super) struct Addressed<M> {
     pub(super) to: Incarnation,
     pub(super) message: M,

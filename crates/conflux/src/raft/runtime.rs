@@ -18,16 +18,17 @@ use tokio::time;
 use crate::base::inline_task::{self, InlineTask};
 use crate::base::{process, watch};
 
-/// The openraft task that forwards I/O completions to the main task, once per append on every node. It is polled
-/// inline. It is recognized only by name; if openraft renames it, it runs as an ordinary task. Replication tasks must
-/// not be polled inline, because they spin while leadership ends.
+/// The name of the openraft task that forwards I/O completions to the main task, once per append on every node. To save
+/// a task switch, its waker polls it directly; if openraft renames it, it runs as an ordinary task. Replication tasks
+/// must not be polled that way, because they spin while leadership ends.
 const FORWARDER: &str = "io_completion_forwarder";
 
 /// The upper bound to which `lengthened` extends a timeout.
 const LENGTHENED_MAX: Duration = Duration::from_secs(3);
 
-/// Extends one of openraft's timeouts. It allows votes and heartbeats less time than a lease, but a slower response is
-/// still valid. Progress does not depend on these timeouts if a response never arrives.
+/// Multiplies one of openraft's timeouts by 8, up to `LENGTHENED_MAX`, and never shortens it. openraft allows votes and
+/// heartbeats less time than a leader's lease, but a slower response is still valid. Progress does not depend on these
+/// timeouts if a response never arrives.
 pub(super) fn lengthened(limit: Duration) -> Duration {
     limit.max((limit * 8).min(LENGTHENED_MAX))
 }

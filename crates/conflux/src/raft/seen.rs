@@ -26,9 +26,10 @@ struct Data {
     term: u64,
     /// The last entry acknowledged in `term`. A leader never removes an entry that was acknowledged to it in its term.
     last: Option<EntryId>,
-    /// The member's latest start number, and the random id of that start.
+    /// How often the member has started according to its disk, and a random id that distinguishes two starts with the
+    /// same count.
     start: (u64, u64),
-    /// Whether the member was found to lack some of this data.
+    /// Whether the member was found to have lost an entry that it had acknowledged.
     is_older: bool,
 }
 

@@ -63,8 +63,9 @@ impl Engine {
         }
     }
 
-    /// Records that part of a large message arrived. On a slow link nothing else arrives for a long time, and the
-    /// sender, leader or follower, must not time out. Returns whether to acknowledge the part.
+    /// Treats a chunk of a large message as a sign of life from its sender, since on a slow link nothing else may
+    /// arrive for a long time. Returns whether to acknowledge the chunk, so that a sending leader does not time out
+    /// either.
     pub(crate) fn hear_chunk(&self, from: &Name, kind: Kind) -> bool {
         self.pace().hear(from);
         let is_leading = |leader: &Member| leader.name == *from;
@@ -144,8 +145,8 @@ impl Engine {
         })
     }
 
-    /// Decodes a message and checks that it is addressed to this incarnation. A node that lost its data must not
-    /// respond on behalf of its previous incarnation.
+    /// Decodes a message and checks that it is addressed to this node's incarnation, an id that changes when the node
+    /// loses its data. Such a node must not respond on behalf of its former self.
     fn addressed<M: Message>(&self, body: &Bytes) -> Result<M, Refusal> {
         let Addressed { to, message } = Addressed::decode(body)?;
         if to != self.me.incarnation {
@@ -155,10 +156,10 @@ impl Engine {
     }
 }
 
-/// Injected bugs.
+/// Deliberate bugs that can be switched on to test whether the simulator detects them.
 #[cfg(feature = "bugs")]
 impl Engine {
-    /// Truncates the log after entries that were resent.
+    /// Injected bug: when entries that the log already has are resent, deletes all later entries.
     async fn truncate_behind(&self, request: &AppendRequest) -> Result<(), Refusal> {
         use openraft::storage::RaftLogStorage;
         if let Some(last) = request.entries.last().map(|entry| entry.log_id)
@@ -171,7 +172,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Applies appended entries before they are committed.
+    /// Injected bug: applies appended entries before they are committed.
     fn run_ahead(&self) -> Result<(), Refusal> {
         if bugs::is(Bug::ApplyBeforeCommit) {
             let mut position = self.position.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -180,7 +181,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Treats a candidate's log as at least as up to date as this node's.
+    /// Injected bug: treats every candidate's log as at least as up to date as this node's.
     fn up_to_date(&self, mut request: VoteRequest) -> VoteRequest {
         if bugs::is(Bug::NoUpToDateCheck) {
             request.last_log_id = request.last_log_id.max(self.log.last());

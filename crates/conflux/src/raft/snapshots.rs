@@ -143,7 +143,8 @@ impl Engine {
         })
     }
 
-    /// Purges the log, but keeps a tail of up to half the limits for followers that lag only slightly.
+    /// Purges the log up to the snapshot that ends at `built`, but keeps a tail of up to half the compaction limits for
+    /// followers that lag only slightly. Returns the last index to be purged, if any.
     fn purge(&self, built: LogId) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
             let Compaction { batches_max, bytes_max } = self.limits();

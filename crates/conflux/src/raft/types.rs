@@ -58,7 +58,7 @@ impl fmt::Display for Proposal {
 pub(crate) enum Verdict {
     /// The batch was applied, or the entry was not a batch.
     Applied,
-    /// The chain check skipped the batch, as it does on every node.
+    /// Every node skips the batch, because it was built on a batch other than the last one applied.
     Skipped,
 }
 
@@ -119,6 +119,7 @@ pub(super) fn bytes_of(entry: &Entry) -> usize {
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotData {
     pub(super) bytes: Arc<dyn SnapshotBytes>,
-    /// Set if the snapshot was written to this disk while being received. It still needs `Finished::keep`.
+    /// Set if the snapshot was written to this node's disk while being received. It becomes the disk's current snapshot
+    /// only after `Finished::keep`.
     pub(super) finished: Option<Arc<dyn Finished>>,
 }

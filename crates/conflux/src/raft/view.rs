@@ -13,7 +13,7 @@ use crate::member::Member;
 /// A node's role in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// The cluster has not been founded yet, or this node has not been admitted yet.
+    /// The cluster has not been formed yet, or this node has not been admitted to it yet.
     Waiting,
     /// The node leads the cluster and proposes batches.
     Leader,
@@ -49,7 +49,7 @@ pub(crate) struct View {
     pub(crate) learners: BTreeSet<Member>,
     /// Whether a membership change is in progress (joint consensus).
     pub(crate) joint: bool,
-    /// The voters after that change completes.
+    /// The voters after any membership change in progress completes.
     pub(crate) target_voters: BTreeSet<Member>,
     /// Whether the latest membership is committed.
     pub(crate) settled: bool,

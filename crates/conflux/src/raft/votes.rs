@@ -11,7 +11,7 @@ use super::types::{EngineVote, Membership, Payload, SnapshotMeta, VoteRequest, V
 use crate::disk::LogEntry;
 use crate::member::Member;
 
-/// Identifies a cluster member by node name and incarnation.
+/// Identifies a cluster member by node name and incarnation, an id that changes when the node loses its data.
 pub type MemberId = (NodeName, Incarnation);
 
 /// A vote as stored on a disk.

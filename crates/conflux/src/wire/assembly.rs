@@ -48,7 +48,7 @@ impl Assembly {
         Assembly { limits, partials: Vec::new(), bytes_held: 0, abandoned: 0, closed: false }
     }
 
-    /// Adds a chunk of a multi-chunk message. The frame must have been decoded with the same limits.
+    /// Adds a chunk of a multi-chunk message. The frame must have been decoded with the `Limits` passed to `new`.
     pub(super) fn add(&mut self, from: &Name, frame: Frame) -> Result<Progress, FrameError> {
         if self.closed {
             return Ok(Progress::Gap);
@@ -110,7 +110,7 @@ impl Assembly {
         self.bytes_held = 0;
     }
 
-    /// Starts a partial, evicting older ones if the limits require it. Returns its index.
+    /// Starts reassembling a message, evicting older ones if the limits require it. Returns its index in `partials`.
     fn begin(&mut self, from: &Name, frame: &Frame) -> usize {
         let own = self.partials.iter().filter(|partial| partial.from == *from).count();
         if own >= self.limits.partials_per_peer_max {
@@ -154,7 +154,8 @@ impl Assembly {
         Some(at)
     }
 
-    /// The oldest partial of the peer with the highest total weight, so that a greedy peer evicts its own messages.
+    /// Selects the partial message to evict: the oldest one of the peer with the highest total `weight`, so that a
+    /// greedy peer evicts its own messages. Returns its index.
     fn oldest_of_heaviest(&self, weight: impl Fn(&Partial) -> usize) -> Option<usize> {
         let mut weights = std::collections::BTreeMap::<&Name, usize>::new();
         for partial in &self.partials {

@@ -41,19 +41,21 @@ const CHECKSUM_AT: usize = 52;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind(pub u16);
 
-/// Metadata that the wire carries with a body without interpreting it.
+/// A message's type, application and cluster. They are sent with each body, and only the receiving node interprets
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Head {
     /// The type of the message.
     pub kind: Kind,
-    /// Identifies the container, among those that share the connections. Nodes put the fingerprint of its shape here.
+    /// Identifies the application that the message belongs to. Nodes put a fingerprint of their data types here, to
+    /// detect peers that run incompatible code.
     pub group: u32,
     /// The cluster's id, or 0 until the cluster is formed.
     pub cluster: u64,
 }
 
 impl Head {
-    /// Whether the message comes from an earlier release, which sends no shape fingerprint.
+    /// Whether the sender runs an older conflux release, which leaves `group` at 0.
     pub(crate) fn is_of_before(self) -> bool {
         self.group == 0
     }

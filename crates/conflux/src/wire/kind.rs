@@ -19,12 +19,12 @@ pub(crate) const HAND_OVER: Kind = Kind(21);
 pub(crate) const RESUME: Kind = Kind(22);
 pub(crate) const SHAPE: Kind = Kind(23);
 pub(crate) const OLDER: Kind = Kind(24);
-/// Asks which edition a node was started with. Releases without editions do not answer.
+/// Asks which version of the application code a node was started with. Older conflux releases do not answer.
 pub(crate) const EDITION: Kind = Kind(25);
 pub(crate) const UPGRADE: Kind = Kind(26);
-/// The progress of a deploy.
+/// Broadcasts a progress report on the rollout of new application code.
 pub(crate) const DEPLOY: Kind = Kind(27);
-/// Asks the leader to raise the format level.
+/// Asks the leader to switch the cluster to a newer version of the disk and message formats.
 pub(crate) const LEVEL: Kind = Kind(28);
 pub(crate) const CALLS: Kind = Kind(32);
 pub(crate) const EXPECT: Kind = Kind(33);

@@ -26,8 +26,8 @@
 //! # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 //!
-//! Like the channel, the wire is best effort: a post may be lost or duplicated, and an unanswered request waits until
-//! its caller gives up. A message that does arrive is exactly what was sent.
+//! Like the channel, the wire is best effort: a one-way message may be lost or duplicated, and an unanswered request
+//! waits until its caller gives up. A message that does arrive is exactly what was sent.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -54,13 +54,14 @@ pub use stats::Stats;
 use assembly::{Assembly, Progress};
 use request::Requests;
 
-/// A node's endpoint for all its connections. Clones share the same endpoint.
+/// Sends and receives one node's messages over a channel, adding checksums, chunking, and the matching of responses to
+/// requests. Clones share the same state.
 #[derive(Clone)]
 pub struct Wire {
     shared: Arc<Shared>,
 }
 
-/// A message that the node must handle.
+/// A complete incoming request or one-way message, which the node must handle.
 #[derive(Debug)]
 pub struct Arrival {
     /// The sender.
@@ -89,17 +90,18 @@ struct Shared {
     port: Arc<dyn Port>,
     limits: Limits,
     next_id: AtomicU64,
-    /// The group used for messages whose head has group 0.
+    /// The value sent as `Head::group` when the caller leaves that at 0.
     group: AtomicU32,
     requests: Arc<Requests>,
     assembly: Mutex<Assembly>,
-    /// Only the counters. `Wire::stats` fills in the other fields.
+    /// The counts of refused and dropped data. `Wire::stats` fills in the fields about reassembly and pending requests.
     counted: Mutex<Stats>,
     closed: AtomicBool,
 }
 
 impl Wire {
-    /// Wraps a port. Message ids start at 0; see [`seeded`](Self::seeded) for when that is not enough.
+    /// Creates a wire that sends through `port`. Message ids start at 0; a node that may restart under the same name
+    /// should use [`seeded`](Self::seeded).
     ///
     /// # Panics
     /// If the limits do not pass [`Limits::check`].
@@ -107,10 +109,10 @@ impl Wire {
         Self::starting_at(port, limits, 0)
     }
 
-    /// Wraps a port, with the first message id derived from `seed`.
+    /// Creates a wire that sends through `port`, with the first message id derived from `seed`.
     ///
-    /// A node that restarts under the same name should use this with a new seed, such as its incarnation. An answer
-    /// still in flight to the earlier node is then not mistaken for an answer to the new one.
+    /// A node that restarts under the same name should use a new seed each time. An answer still in flight to the
+    /// earlier node is then not mistaken for an answer to the new one.
     ///
     /// # Panics
     /// If the limits do not pass [`Limits::check`].
@@ -135,7 +137,7 @@ impl Wire {
         Wire { shared: Arc::new(shared) }
     }
 
-    /// Sets the group used for later messages whose head has group 0.
+    /// Sets the value sent as `Head::group` in later messages that leave it at 0.
     pub(crate) fn set_group(&self, group: u32) {
         self.shared.group.store(group, Ordering::Relaxed);
     }
@@ -177,7 +179,8 @@ impl Wire {
         }
     }
 
-    /// Processes one message from the inbox. Returns an arrival if the message completes a post or a request.
+    /// Processes one frame from the inbox. Returns the message if the frame completes a request or a one-way message. A
+    /// response goes to its pending request instead.
     ///
     /// An error means that the sender is broken, hostile, or of another version. The frame was dropped and counted, and
     /// the caller need not do anything.
@@ -217,8 +220,8 @@ impl Wire {
         Frame::kind_of_chunk(&message.frame)
     }
 
-    /// Detaches, fails every pending request with [`RequestError::Closed`], and drops partially received messages.
-    /// Later requests fail immediately, and later sends and accepts do nothing.
+    /// Detaches the node from the channel, fails every pending request with [`RequestError::Closed`], and drops
+    /// partially received messages. Later requests fail immediately, and later sends and accepts do nothing.
     pub fn close(&self) {
         self.shared.closed.store(true, Ordering::Relaxed);
         self.shared.port.close();

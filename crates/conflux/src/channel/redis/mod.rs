@@ -57,7 +57,7 @@ use crate::base::address::shown;
 
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// A node publishes this to itself to check that its subscription still works. No envelope begins with these bytes.
+/// A node publishes this to itself to check that its subscription still works. No real message begins with these bytes.
 const BEAT: &[u8] = b"beat";
 
 /// The expected form, shown when the Redis library cannot parse an address.

@@ -1,6 +1,8 @@
-//! The layout and signing of messages on a shared medium. This module does no I/O.
+//! The layout and signing of the messages ("envelopes") that nodes exchange through a relay or Redis. This module does
+//! no I/O.
 //!
-//! Numbers are little-endian:
+//! A *life* is a random ID that a node picks each time it attaches to the channel. The *place* is the name of the relay
+//! room or Redis channel. Numbers are little-endian:
 //!
 //! | bytes | field |
 //! |---:|---|
@@ -32,19 +34,19 @@ pub const ENVELOPE_BYTES_MAX: usize = 2 + 2 * (2 + NAME_BYTES_MAX) + 16 + 8 + 16
 
 const TAG_BYTES: usize = 32;
 
-/// A random ID of one attachment. Distinguishes two nodes with the same name.
+/// A random ID that a node picks each time it attaches to the channel. Distinguishes two nodes with the same name.
 pub type Life = u128;
 
 /// The kind of an envelope. The discriminants are the values used in the layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A channel frame.
+    /// Carries a frame: the data that the node sends through the channel.
     Frame = 0,
     /// Asks the recipient to prove that it is a live node of this cluster, by signing a fresh nonce.
     Challenge = 1,
     /// The answer to a challenge.
     Proof = 2,
-    /// Announces that the sender wants to use its name.
+    /// Announces the sender's name when it connects, so that a node that already has the name can object.
     Claim = 3,
     /// Rejects a claim because another node has the name.
     Taken = 4,
@@ -52,7 +54,7 @@ pub enum Kind {
 
 const KINDS: [Kind; 5] = [Kind::Frame, Kind::Challenge, Kind::Proof, Kind::Claim, Kind::Taken];
 
-/// One message on a shared medium.
+/// One signed message between nodes on a relay or Redis: either a data frame or a control message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// The kind of envelope.
@@ -61,13 +63,13 @@ pub struct Envelope {
     pub to: Option<Name>,
     /// The sender.
     pub from: Name,
-    /// The sender's life.
+    /// The random ID that the sender picked when it attached to the channel.
     pub life: Life,
-    /// The sequence number within that life.
+    /// The sender's sequence number, which starts at 1 for each `life`. Recipients use it to reject replays.
     pub number: u64,
-    /// The nonce of a challenge or proof, or the life whose claim is refused.
+    /// For `Challenge` and `Proof`, the nonce. For `Taken`, the `life` of the node whose claim is refused. Otherwise 0.
     pub about: u128,
-    /// The frame; empty for all other kinds.
+    /// The payload of a `Kind::Frame` envelope; empty for all other kinds.
     pub frame: Bytes,
 }
 
@@ -106,8 +108,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Derives a signer from the cluster key and a place (a relay room or a Redis channel). A signature for one place
-    /// is invalid at any other.
+    /// Derives a signing key from the cluster key and `place`, the name of a relay room or a Redis channel. A signature
+    /// for one room or channel is invalid in any other.
     pub fn new(cluster_key: &[u8], place: &str) -> Signer {
         let cluster = hmac::Key::new(hmac::HMAC_SHA256, cluster_key);
         let mut context = hmac::Context::with_key(&cluster);
@@ -116,7 +118,7 @@ impl Signer {
         Signer { key: hmac::Key::new(hmac::HMAC_SHA256, context.sign().as_ref()), place: place.into() }
     }
 
-    /// The place that this signer signs for.
+    /// The name of the relay room or Redis channel in which the signatures are valid.
     pub(super) fn place(&self) -> &str {
         &self.place
     }

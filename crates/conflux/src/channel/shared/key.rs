@@ -9,14 +9,14 @@ use conflux_core::text;
 
 use crate::base::secret::{self, Comments};
 
-/// The shortest key.
+/// The minimum length of a cluster key, so that it cannot be guessed.
 const KEY_BYTES_MIN: usize = 16;
 
 /// The maximum size of a key file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The secret with which the nodes of a cluster sign their messages on a medium that others can also write to. Anyone
-/// who has the key can impersonate any node.
+/// The secret with which the nodes of a cluster sign their messages on a relay or Redis, where others may also be able
+/// to send. Anyone who has the key can impersonate any node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey(Vec<u8>);
 

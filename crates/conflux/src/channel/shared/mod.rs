@@ -41,7 +41,7 @@ pub fn delivered(name: Name, envelopes: impl IntoIterator<Item = Envelope>) -> V
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
 
-/// How long to wait for the current holder of a name to reject a claim. The claim is sent twice.
+/// How long a connecting node waits for an objection after announcing its name. It announces the name twice.
 const CLAIM_TIME: Duration = Duration::from_millis(250);
 
 pub(super) const BEAT: Duration = Duration::from_secs(5);
@@ -62,7 +62,7 @@ const GOOD_TIME: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A transport on which all nodes hear each other.
+/// A transport on which all nodes can hear each other: a relay room or a Redis channel.
 pub(super) trait Medium: Send + Sync + 'static {
     /// Connects on behalf of the named node. The error message tells the user what to do.
     fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>>;
@@ -107,14 +107,14 @@ pub struct SharedStatus {
     pub refusal: Option<String>,
 }
 
-/// A control envelope to send, to one node or to all.
+/// A queued control message, such as a challenge or a name claim, for one node or for all.
 struct Note {
     kind: Kind,
     to: Option<Name>,
     about: u128,
 }
 
-/// A node attached to a shared medium.
+/// One node's connection to a relay or Redis: its send queue, inbox and replay protection.
 struct Station {
     name: Name,
     life: Life,
@@ -138,14 +138,14 @@ struct State {
     caution: Option<String>,
     refused: u64,
     refusal: Option<String>,
-    /// The time of the last warning, and the number of refusals since then.
+    /// When a refused message was last logged. `untold` counts the refusals since then.
     warned: Option<Instant>,
     untold: u64,
 }
 
 impl State {
-    /// Counts a refusal. If a warning is due, returns the number of refusals not logged since the last one. Warnings
-    /// are limited by time, not by content, because a forger can vary the content.
+    /// Counts a refused incoming message. If a warning is due, returns the number of refusals not logged since the last
+    /// one. Warnings are limited by time, not by content, because a forger can vary the content.
     fn refuse(&mut self, why: &str, now: Instant) -> Option<u64> {
         self.refused += 1;
         self.refusal = Some(why.to_owned());
@@ -460,7 +460,8 @@ async fn listen(station: &Station, mut receiver: BoxStream<'static, Result<Bytes
     Ok(())
 }
 
-/// The sending half of an attachment. The task keeps the station alive, so dropping this port is what detaches it.
+/// A node's handle for sending through a relay or Redis. Dropping it detaches the node, whose background task would
+/// otherwise keep running.
 struct SharedPort(Arc<Station>);
 
 impl Port for SharedPort {
@@ -528,14 +529,14 @@ pub enum SharedError {
         /// The expected form.
         form: &'static str,
     },
-    /// Other machines could send on the medium, and there is no cluster key to authenticate the nodes.
+    /// The relay or Redis server is on another machine, and there is no cluster key to authenticate the nodes.
     #[error(
         "{host} is not this machine, and without a cluster key anyone there can pose as a node: give all nodes one \
          (--cluster-key-file; `openssl rand -hex 32` makes one), or declare that you trust everyone there \
          (--insecure)"
     )]
     NoKey {
-        /// The host of the medium.
+        /// The host of the relay or Redis server.
         host: String,
     },
     /// A file cannot be used.
@@ -557,7 +558,8 @@ pub(super) fn is_loopback(host: &str) -> bool {
     bare == "localhost" || bare.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// Creates the signer for a place. A key is required unless the host is loopback or `insecure` is set.
+/// Creates the signer for `place`, the name of a relay room or a Redis channel. A key is required unless the host is
+/// loopback or `insecure` is set.
 pub(super) fn signer(key: Option<&ClusterKey>, host: &str, place: &str, insecure: bool) -> Result<Signer, SharedError> {
     match key {
         None if !insecure && !is_loopback(host) => Err(SharedError::NoKey { host: host.into() }),

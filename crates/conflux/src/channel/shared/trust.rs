@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::envelope::{Envelope, Kind, Life};
 use crate::channel::{Message, Name};
 
-/// How long to wait for a proof before repeating the challenge.
+/// How long to wait for a peer to answer a challenge before repeating it.
 const CHALLENGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// The maximum number of nodes tracked.
@@ -27,15 +27,15 @@ pub(super) enum Verdict {
     Deliver(Message),
     /// Send an envelope of this kind to this node, with this nonce.
     Reply(Kind, Name, u128),
-    /// Another node has this node's name, and rejected its claim.
+    /// Another node already has this node's name, and objected when this node announced it.
     Taken,
-    /// Another node, with the given life, claims this node's name.
+    /// Another node wants this node's name. Holds that node's random ID.
     Claimed(Life),
     /// Nothing to do: the envelope is invalid, for another node, a replay, or not yet trusted.
     Nothing,
 }
 
-/// What one node knows of the others.
+/// One node's replay protection: which peers have answered a challenge, and their latest sequence numbers.
 pub(super) struct Trust {
     name: Name,
     life: Life,
@@ -46,7 +46,7 @@ pub(super) struct Trust {
 
 #[derive(Default)]
 struct Known {
-    /// The life that most recently answered a challenge, and the sequence number of its latest envelope.
+    /// The random ID with which the peer last answered a challenge, and the latest sequence number seen under that ID.
     proven: Option<(Life, u64)>,
     /// The nonce of the pending challenge, and when it was last sent.
     challenge: Option<(u128, Instant)>,

@@ -252,7 +252,8 @@ async fn receive(
     }
 }
 
-/// Processes every complete record in the buffer. The caller holds the peer's lane.
+/// Handles every complete record in the read buffer: delivers frames, and completes the liveness probes in `asked`.
+/// Call it within `Claim::hold`, so that frames from two connections cannot interleave.
 fn take_in(
     endpoint: &Endpoint,
     peer: &Peer,

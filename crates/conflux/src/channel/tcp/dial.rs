@@ -20,7 +20,7 @@ use crate::channel::stream::Stream;
 /// The timeout for resolving a host name, and for connecting to one address.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
-/// How long queued frames are still sent to a peer after it is stopped.
+/// How long queued frames are still sent after a peer is removed or this node detaches.
 const FLUSH_TIME: Duration = Duration::from_secs(1);
 
 /// A connection that lasted this long was healthy, so the next attempt is made immediately.

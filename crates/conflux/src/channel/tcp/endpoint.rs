@@ -22,16 +22,17 @@ use crate::channel::{ChannelMetrics, Deliver, Message, Name, Port, Trouble};
 /// The maximum number of remembered log messages about incoming connections.
 const TOLD_MAX: usize = 256;
 
-/// Held by every task of an attachment. The attachment has ended once all clones are dropped.
+/// A token that every background task of an attached node holds. Once all clones are dropped, the channel knows that
+/// those tasks have ended.
 pub(super) type Alive = mpsc::Sender<Infallible>;
 
-/// Maintains the connection to a peer for the lifetime of the attachment.
+/// Creates the task that dials a peer and keeps reconnecting, until the peer is removed or this node detaches.
 pub(super) type Keep = fn(Arc<Endpoint>, Arc<Peer>, Alive) -> BoxFuture<'static, ()>;
 
-/// State shared by the tasks of an attachment.
+/// The state of a node that is attached to a TCP channel, shared by the tasks that serve its connections.
 pub(super) struct Endpoint {
     pub(super) name: Name,
-    /// A random ID of this attachment.
+    /// A random ID, picked when the node attaches. It lets peers distinguish two processes with the same name.
     pub(super) life: u64,
     pub(super) options: Arc<TcpOptions>,
     pub(super) tls: Arc<TlsSlot>,
@@ -43,7 +44,7 @@ pub(super) struct Endpoint {
     runtime: Handle,
     /// True once detached. Changed under the write lock of `peers`, so that no peer is added afterwards.
     closing: watch::Sender<bool>,
-    /// `None` once detached.
+    /// The token that is cloned for each new background task. `None` once the node has detached.
     alive: Mutex<Option<Alive>>,
     /// The number of accepted connections.
     pub(super) connections: AtomicU64,
@@ -100,7 +101,7 @@ impl Endpoint {
         }
     }
 
-    /// Removes a peer. It is learned again if it reconnects.
+    /// Removes a peer and closes its connections. It is added again if it reconnects. Returns whether it was known.
     pub(super) fn forget(&self, name: &Name) -> bool {
         let forgotten = self.write().remove(name);
         if let Some(peer) = &forgotten {
@@ -109,8 +110,8 @@ impl Endpoint {
         forgotten.is_some()
     }
 
-    /// Returns the named peer, whose address was announced by the peer itself or by another node. Adds an unknown peer
-    /// if there is room.
+    /// Returns the named peer, adding it at `address` if it is unknown and there is room. `from_itself` is whether the
+    /// peer announced the address itself, as opposed to another node.
     pub(super) fn learn(self: &Arc<Self>, name: &Name, address: &str, from_itself: bool) -> Result<Arc<Peer>, Refusal> {
         let mut peers = self.write();
         if let Some(peer) = peers.get(name) {
@@ -155,14 +156,14 @@ impl Endpoint {
         peer
     }
 
-    /// The names and addresses of the other connected peers, to introduce to `to`.
+    /// The names and addresses of the other connected peers, which are sent to `to` so that it can dial them too.
     pub(super) fn introductions(&self, to: &Name) -> Vec<(Name, String)> {
         let peers = self.read();
         let others = peers.values().filter(|peer| peer.name != *to && !peer.is_idle());
         others.take(INTRODUCED_MAX).map(|peer| (peer.name.clone(), peer.address_for_others())).collect()
     }
 
-    /// Learns the nodes that a peer introduced.
+    /// Records the names and addresses of other nodes that a peer sent, and dials those that were unknown.
     pub(super) fn introduced(self: &Arc<Self>, nodes: Vec<(Name, String)>) {
         for (name, address) in nodes {
             // A node for which there is no room is skipped. Dialling shows whether the address is right.

@@ -47,7 +47,7 @@ pub(super) async fn refuse(stream: &mut dyn Stream, refusal: Refusal) {
 /// the operating system would reset the connection, and that message would be lost.
 pub(super) async fn let_go(stream: &mut dyn Stream) {
     const PATIENCE: Duration = Duration::from_secs(1);
-    /// A hello is far shorter.
+    /// The most incoming data to drain. A handshake message is far shorter.
     const BYTES_MAX: u64 = 64 * 1024;
     let going = async {
         stream.shutdown().await?;

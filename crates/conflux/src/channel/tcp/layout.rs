@@ -20,16 +20,16 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::channel::{FRAME_BYTES_MIN, NAME_BYTES_MAX, Name};
 
-/// The first bytes of every opening.
+/// The first bytes of every handshake message.
 pub const MAGIC: [u8; 4] = *b"cflx";
 
 /// The version of the layout that this code writes, and the only one that it reads.
 pub const VERSION: u8 = 1;
 
-/// The length of an opening's header.
+/// The length of a handshake message's header.
 pub const OPENING_HEADER_BYTES: usize = 8;
 
-/// The maximum length of an opening's body.
+/// The maximum length of a handshake message's body.
 pub const OPENING_BODY_BYTES_MAX: usize = 2048;
 
 /// The optional scheme of an address: `tcp://HOST:PORT` is the same as `HOST:PORT`.
@@ -44,13 +44,13 @@ pub const REASON_BYTES_MAX: usize = 1024;
 /// The maximum length of a frame, for both sending and receiving.
 pub const FRAME_BYTES_MAX: usize = FRAME_BYTES_MIN;
 
-/// The length of a record's header.
+/// The length of the header of each message after the handshake.
 pub const RECORD_HEADER_BYTES: usize = 5;
 
-/// The maximum number of nodes in one introduction.
+/// The maximum number of node addresses in one `Record::Introduce`.
 pub const INTRODUCED_MAX: usize = 64;
 
-/// The maximum length of an introduction's payload.
+/// The maximum payload length of a `Record::Introduce`.
 const INTRODUCTION_BYTES_MAX: usize = INTRODUCED_MAX * (4 + NAME_BYTES_MAX + ADDRESS_BYTES_MAX);
 
 /// Frames of at least this length share the read buffer's allocation. Shorter frames are copied, so that retaining one
@@ -74,9 +74,10 @@ pub enum Opening {
 /// The dialer's first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// A random ID of the attachment. Distinguishes two nodes with the same name.
+    /// A random ID that the dialer picked when it attached to its channel. Distinguishes two nodes with the same name.
     pub life: u64,
-    /// The sequence number of this connection from this attachment to this peer. Newer connections have higher numbers.
+    /// The dialer's count of its attempts to connect to this peer. For the same `life`, newer connections have higher
+    /// numbers.
     pub number: u64,
     /// The dialer's name.
     pub from: Name,
@@ -89,7 +90,7 @@ pub struct Hello {
 /// The answer of a node that accepts a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// As in [`Hello`].
+    /// A random ID that the answering node picked when it attached to its channel.
     pub life: u64,
     /// The answering node's name.
     pub name: Name,
@@ -106,9 +107,9 @@ pub enum RefusalKind {
     NameTaken,
     /// The same process already has a newer connection.
     Stale,
-    /// The limit on learned nodes is reached.
+    /// The node already has the maximum number of peers that are not in its configuration.
     TooMany,
-    /// The received bytes are not a valid opening.
+    /// The received bytes are not a valid handshake message.
     Malformed,
     /// The certificate is for another name.
     Certificate,
@@ -126,7 +127,7 @@ pub struct Refusal {
     pub reason: String,
 }
 
-/// An error from decoding an opening or a record.
+/// An error from decoding a handshake message or a later message on a TCP connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LayoutError {
@@ -145,10 +146,10 @@ pub enum LayoutError {
         /// The received version.
         came: u8,
     },
-    /// The kind of opening or record is unknown, or not allowed in this direction.
+    /// The kind of message is unknown, or not allowed in this direction.
     #[error("{what} of kind {came} is not expected here")]
     Kind {
-        /// Whether it was an opening or a record.
+        /// The item being decoded: a handshake message ("an opening") or a later one ("a record").
         what: &'static str,
         /// The received kind.
         came: u8,
@@ -174,7 +175,7 @@ pub enum LayoutError {
 }
 
 impl Opening {
-    /// Encodes the opening, including its header.
+    /// Encodes the handshake message, including its header.
     ///
     /// # Panics
     /// If a name is longer than [`NAME_BYTES_MAX`] or an address is longer than [`ADDRESS_BYTES_MAX`]. An overlong
@@ -211,7 +212,7 @@ impl Opening {
         bytes.freeze()
     }
 
-    /// Checks the first four bytes of an opening.
+    /// Checks that the first four bytes of a handshake message are `MAGIC`.
     pub fn check_magic(came: [u8; 4]) -> Result<(), LayoutError> {
         match came {
             MAGIC => Ok(()),
@@ -232,7 +233,7 @@ impl Opening {
         Ok(came)
     }
 
-    /// Decodes an opening whose header passed [`body_len`](Self::body_len).
+    /// Decodes a handshake message whose header passed [`body_len`](Self::body_len).
     pub fn decode(header: [u8; OPENING_HEADER_BYTES], mut body: &[u8]) -> Result<Opening, LayoutError> {
         let (version, kind) = (header[4], header[5]);
         // Only a refusal has the same layout in every version.

@@ -88,7 +88,7 @@ struct State {
     /// The configured peers, including changes made after `bind`.
     peers: LiteMap<Name, String>,
     attached: Weak<Endpoint>,
-    /// Closes when all tasks of the latest attachment have ended.
+    /// Closes when all background tasks of the most recently attached node have ended.
     ended: Option<mpsc::Receiver<Infallible>>,
 }
 
@@ -158,8 +158,8 @@ impl TcpChannel {
         self.shared.tls.current().map_or(Ok(()), |tls| Ok(tls.check_own_name(name)?))
     }
 
-    /// Removes a peer. Its connections close once the queued frames are sent. The peer is learned again if it still
-    /// dials this node. Returns `false` if there is no such peer.
+    /// Removes a peer. Its connections close once the queued frames are sent. The peer is added again if it still dials
+    /// this node. Returns `false` if there is no such peer.
     pub fn remove_peer(&self, name: &str) -> bool {
         let mut state = lock(&self.shared.state);
         let known = state.peers.remove(name).is_some();

@@ -73,8 +73,9 @@ impl TcpOptions {
         self
     }
 
-    /// Sets how many nodes that are not in the options may be learned. The default is 256. At the limit, a new node
-    /// replaces a learned node that has no connection, or is refused.
+    /// Sets the maximum number of discovered peers: those that are not configured, but connected to this node or were
+    /// announced by another. The default is 256. At the limit, a connecting node replaces a discovered peer that has no
+    /// connection, or is refused.
     pub fn learned_max(mut self, nodes: usize) -> Self {
         self.learned_max = nodes;
         self

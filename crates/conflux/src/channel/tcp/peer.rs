@@ -52,16 +52,16 @@ pub struct PeerStatus {
     pub frames_waiting: usize,
 }
 
-/// One other node.
+/// The addresses, send queue and connection state of one other node.
 pub(super) struct Peer {
     pub(super) name: Name,
-    /// The notes are the nonces of the liveness probes to answer.
+    /// The send queue. Its control messages are the nonces of the liveness probes to answer.
     pub(super) outbox: Outbox<u64>,
     /// The one incoming connection whose frames are currently accepted as this peer's.
     ///
-    /// A newer connection from the same process takes over the lane. A connection from another process gets it only if
-    /// the earlier process no longer answers. A connection delivers frames while holding this lock, after checking that
-    /// it still owns the lane, so a frame from an older connection never follows one from a newer connection.
+    /// A newer connection from the same process replaces it. A connection from another process does so only if the
+    /// earlier process no longer answers. A connection delivers frames while holding this lock, after checking that it
+    /// is still the current one, so a frame from an older connection never follows one from a newer connection.
     lane: Mutex<Option<Current>>,
     /// Notified when the peer should be dialled immediately: it has connected, or its address has changed.
     pub(super) wake: Notify,
@@ -120,7 +120,8 @@ impl Peer {
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    /// The addresses to dial, in order: the peer's address, then the announced ones in case it has moved.
+    /// The addresses to dial, in order: the peer's address, then the announced ones in case it has moved. `certified`
+    /// is whether TLS is in use.
     ///
     /// With certificates, TLS verifies the node that answers. Without them, anyone can claim to be this peer. Its own
     /// announcement is then used only while its frames are accepted, and announcements by other nodes are ignored.
@@ -180,7 +181,7 @@ impl Peer {
         lock(&self.state).connected.is_some()
     }
 
-    /// Whether an incoming connection holds the lane.
+    /// Whether there is an incoming connection whose frames are accepted as this peer's.
     fn is_heard(&self) -> bool {
         lock(&self.lane).is_some()
     }
@@ -229,7 +230,7 @@ impl Peer {
 /// How long a connected process has to answer a liveness probe when another process claims its name.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
-/// The connection that holds a peer's lane.
+/// The one incoming connection whose frames are currently accepted as a peer's.
 struct Current {
     claimant: Claimant,
     ask: mpsc::Sender<oneshot::Sender<()>>,
@@ -237,30 +238,32 @@ struct Current {
     _end: oneshot::Sender<()>,
 }
 
-/// The identity of a connection that claims a lane.
+/// The identity of an incoming connection that asks to have its frames accepted as a peer's.
 pub(super) struct Claimant {
     /// A unique number among all accepted connections.
     pub(super) connection: u64,
-    /// As in the hello.
+    /// The random ID of the remote process, from its handshake message.
     pub(super) life: u64,
-    /// As in the hello.
+    /// The remote process's sequence number for this connection, from its handshake message. Higher is newer.
     pub(super) number: u64,
     /// The remote address, for error messages.
     pub(super) at: String,
 }
 
-/// A connection's hold on a lane.
+/// An incoming connection's exclusive right to deliver a peer's frames. It lasts until it is dropped or another
+/// connection replaces this one.
 pub(super) struct Claim {
     peer: Arc<Peer>,
     connection: u64,
     /// Requests to probe whether the remote process is still alive.
     pub(super) asks: mpsc::Receiver<oneshot::Sender<()>>,
-    /// Completes when a newer connection takes the lane.
+    /// Completes when another connection from the peer replaces this one.
     pub(super) superseded: oneshot::Receiver<()>,
 }
 
 impl Claim {
-    /// Takes the lane of a peer.
+    /// Makes `claimant` the one connection that may deliver `peer`'s frames. Fails if the same process has a newer
+    /// connection, or if another process with that name is connected and still answers.
     pub(super) async fn take(peer: &Arc<Peer>, claimant: Claimant) -> Result<Claim, Refusal> {
         loop {
             let (earlier, asker, at) = {
@@ -311,7 +314,8 @@ impl Claim {
         Claim { peer: peer.clone(), connection, asks, superseded }
     }
 
-    /// Runs `work` under the lane's lock if this connection still holds the lane. Returns `false` otherwise.
+    /// Runs `work` and returns `true`, unless another connection has replaced this one. No connection can replace it
+    /// while `work` runs.
     pub(super) fn hold(&self, work: impl FnOnce()) -> bool {
         let lane = lock(&self.peer.lane);
         let own = lane.as_ref().is_some_and(|current| current.claimant.connection == self.connection);

@@ -69,7 +69,8 @@ pub struct WebsocketOptions {
 }
 
 impl WebsocketOptions {
-    /// Creates options for a room: `ws://HOST:PORT/ROOM`, or `wss://HOST/ROOM` for a relay behind a TLS proxy.
+    /// Creates options for connecting to a relay at `ws://HOST:PORT/ROOM`, or at `wss://HOST/ROOM` behind a TLS proxy.
+    /// Nodes that name the same room receive each other's messages.
     pub fn new(address: impl Into<String>) -> WebsocketOptions {
         WebsocketOptions { address: address.into(), key: None, token: None, ca: None, insecure: false }
     }
@@ -108,7 +109,7 @@ pub struct WebsocketChannel {
     stations: Arc<Stations>,
 }
 
-/// The connection details of a room.
+/// How to connect to one room of a relay. A room is a group of nodes that receive each other's messages.
 struct Room {
     uri: Uri,
     /// `HOST:PORT`.

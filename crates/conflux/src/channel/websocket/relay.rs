@@ -294,7 +294,7 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
     }
 }
 
-/// An admitted node.
+/// A node that the relay has admitted to a room, with the queue of messages to forward to it.
 struct Entry {
     room: String,
     name: Name,
@@ -302,7 +302,7 @@ struct Entry {
     inbox: Inbox,
 }
 
-/// Checks a node's upgrade request.
+/// Checks the room, token and node name in a websocket upgrade request, and stores the admitted node in `entry`.
 struct Doorkeeper<'a> {
     server: &'a Server,
     entry: &'a mut Option<Entry>,

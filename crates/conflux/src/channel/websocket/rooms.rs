@@ -78,8 +78,8 @@ impl Rooms {
 }
 
 impl Seat {
-    /// Forwards an envelope to the nodes with the recipient's name or, for a broadcast, to all others. Returns `false`
-    /// if the bytes are not an envelope.
+    /// Forwards a node's message within its room: to the nodes with the recipient's name or, for a broadcast, to all
+    /// others. Returns `false` if the recipient cannot be parsed from the bytes.
     pub(super) fn pass_on(&self, bytes: &Bytes) -> bool {
         let Ok((to, _)) = addressee(bytes) else { return false };
         let inner = lock(&self.rooms.inner);
