@@ -42,7 +42,7 @@ pub struct Run {
     pub hash: u64,
     /// Event counts.
     pub tally: Tally,
-    /// The violation, if a promise was broken.
+    /// The first violation of a checked property, if any.
     pub wrong: Option<Wrong>,
     /// The last lines of the trace.
     pub tail: Vec<String>,
@@ -56,7 +56,7 @@ pub struct Run {
     pub simulated: Duration,
 }
 
-/// Tracing options for a run.
+/// Options for what a run records in its trace, and whether it prints the trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Looked {
     /// Whether to trace messages between nodes too.
@@ -114,7 +114,7 @@ pub(crate) fn run<C: Container>(schedule: &Schedule, subject: &Subject<C>, looke
     run_and_look(schedule, subject, looked, |_| ()).map(|(run, ())| run)
 }
 
-/// Like `run`, and calls `look` with the final world.
+/// Like `run`, but also calls `look` with the simulated cluster at the end and returns its result.
 pub(crate) fn run_and_look<C: Container, R>(
     schedule: &Schedule,
     subject: &Subject<C>,
@@ -391,7 +391,8 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Performs calls on a node until one is decided. Their tags are numbered from `nth`.
+/// Makes calls on node `at` until one is decided, and fails after the time `by`. `nth` offsets the calls' ids, to keep
+/// them unique.
 async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by: Instant) -> Result<(), Wrong> {
     loop {
         let served = match world.node(at) {

@@ -5,7 +5,7 @@ use crate::plan::schedule::{Kept, Numbers, Schedule};
 /// The maximum number of runs while shrinking.
 const TRIES_MAX: usize = 300;
 
-/// Removes parts of the schedule as long as `breaks` reports that the rest breaks the same promise.
+/// Removes parts of the schedule as long as `breaks` reports that the rest still shows the same violation.
 pub(crate) fn shrink(
     whole: &Schedule,
     breaks: impl Fn(&Schedule) -> bool,

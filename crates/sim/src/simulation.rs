@@ -50,7 +50,7 @@ pub enum Progress {
         /// The total number of seeds.
         of: u64,
     },
-    /// A promise was broken. Shrinking its schedule starts now and may take a while.
+    /// A checked property was violated. Shrinking the failing schedule starts now and may take a while.
     Broken {
         /// The failing seed.
         seed: u64,
@@ -96,7 +96,7 @@ pub struct Passed {
     pub seeds: u64,
     /// Event counts.
     pub tally: Tally,
-    /// The lowest number of performs in any seed.
+    /// The lowest number of method calls in the run of any seed.
     pub performs_min: u64,
     /// How many actions were committed.
     pub actions: u64,
@@ -108,7 +108,7 @@ pub struct Passed {
     pub missing: Vec<FaultKind>,
 }
 
-/// A broken promise, with the shrunk schedule that reproduces it.
+/// A violation of a checked property, with the shrunk schedule that reproduces it.
 #[derive(Clone, Debug)]
 pub struct Broken {
     /// The failing seed.
@@ -128,7 +128,7 @@ pub struct Broken {
 /// Why a simulation did not pass.
 #[derive(Clone, Debug)]
 pub enum Failed {
-    /// A promise was broken.
+    /// A checked property was violated.
     Broken(Box<Broken>),
     /// Explicitly selected faults never happened.
     NeverHappened(Passed),
@@ -188,7 +188,8 @@ impl<C: Container> Simulation<C> {
         self
     }
 
-    /// Selects the call failures that end a run like a broken promise. By default, calls are allowed to fail.
+    /// Sets a predicate for the call failures that count as violations and end the run. By default, calls are allowed
+    /// to fail.
     pub fn fatal_failures(mut self, fatal: impl Fn(&Failure) -> bool + Send + Sync + 'static) -> Self {
         self.subject.fatal = Some(Arc::new(fatal));
         self
@@ -207,7 +208,7 @@ impl<C: Container> Simulation<C> {
         self
     }
 
-    /// Sets whether the [run](Broken::run) of a broken promise keeps its full trace [for a viewer](Run::view).
+    /// Sets whether the [run](Broken::run) that reproduces a violation keeps its full trace [for a viewer](Run::view).
     pub fn with_view(mut self, view: bool) -> Self {
         self.view = view;
         self
@@ -380,7 +381,8 @@ fn by_the_way(progress: &Progress) {
     }
 }
 
-/// Uses a fixed, large stack for the user's container, so that reproducing a failure on another thread cannot overflow.
+/// Returns a thread builder with a fixed, large stack, so that the user's container has the same stack when a failure
+/// is reproduced on another thread.
 fn thread_of_its_own() -> std::thread::Builder {
     std::thread::Builder::new().stack_size(8 << 20)
 }

@@ -1,5 +1,5 @@
-//! Simulated callers. They perform calls on all nodes, wait for or drop the answers, query outcomes and retry
-//! elsewhere.
+//! Simulated callers. They make calls on all nodes, wait for or drop the answers, query outcomes and retry on other
+//! nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::trace::lane::Lane;
 /// flight.
 const NAMED: u64 = 16;
 
-/// A call with a caller-chosen id states the time of its first attempt if its tag is a multiple of this.
+/// For one in this many calls with a caller-chosen request id, the caller also sends the time of its first attempt.
 const SAYING_FIRST_TRY: u64 = 4;
 
 /// The task that issues each request at its scheduled time, or as soon after as a node is up.
@@ -91,7 +91,7 @@ pub(crate) fn method<C: Container>(
     Some(Tagged { tag, seen: Trail::default(), value, padding })
 }
 
-/// A perform that is about to begin.
+/// One attempt of a call: the method to run, the target node, and how the caller waits and retries.
 struct Call<C: Container> {
     world: Arc<World<C>>,
     node: usize,
@@ -101,7 +101,8 @@ struct Call<C: Container> {
     chosen: Option<String>,
     /// When the request id was first used.
     first: Instant,
-    /// The cluster time before the first attempt, if the caller sends it. If set, `RETRY_MAX` does not apply.
+    /// The cluster's time before the first attempt, if the caller sends it with the call. Such a call may be retried
+    /// later than `RETRY_MAX`.
     first_try: Option<ClusterTime>,
     random: Random,
 }
@@ -112,7 +113,7 @@ type Predicted<C> = Result<
 >;
 
 impl<C: Container> Call<C> {
-    /// Starts the call if the node is open.
+    /// Starts the call. Does nothing if its node is down.
     fn begin(mut self) {
         let world = self.world.clone();
         let Some((node, opening)) = world.node(self.node) else { return };
@@ -171,7 +172,7 @@ impl<C: Container> Call<C> {
         self.world.stopped_waiting();
     }
 
-    /// Collects the circumstances of an attempt at the time of its answer.
+    /// Collects the facts that decide whether attempt `number` was allowed to end with the answer `claim` at this time.
     fn given(&self, number: usize, claim: &Claim) -> Given {
         let settings = &self.world.schedule.settings;
         let known = self.world.known();
@@ -288,7 +289,7 @@ async fn answer_within<C: Container, T>(
     timeout(Duration::from_millis(20), &mut answer).await.ok()
 }
 
-/// Queries the outcome of an attempt on a random node.
+/// Asks a random node for the outcome of attempt `number` by its request id, and checks the answer.
 async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, mut random: Random) {
     sleep(Duration::from_millis(random.below(3000))).await;
     let open = world.open_nodes();
@@ -345,8 +346,8 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
     }
 }
 
-/// Returns the tag of the call that an outcome query refers to. If two calls used one id, the outcome is that of the
-/// first, so an answer without a tag is ambiguous and yields `None`.
+/// Returns the tag (the simulation's call id) of the call that `claim`, the queried outcome of attempt `asked`,
+/// describes. Returns `None` if two calls shared the request id and the outcome does not name either.
 fn about(tries: &[crate::record::observations::Try], asked: usize, claim: &Claim) -> Option<u64> {
     let own = tries[asked].tag;
     match claim {
@@ -382,7 +383,7 @@ async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
     }
 }
 
-/// Checks a node's provisional state against its log.
+/// Checks that a node's provisional state equals the committed state plus the uncommitted actions in its log.
 fn look<C: Container>(world: &Arc<World<C>>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
     let committed = node.state().index().0;

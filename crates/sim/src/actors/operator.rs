@@ -1,4 +1,5 @@
-//! The simulated operator, who upgrades by command and by rolling deploys while calls and faults continue.
+//! The simulated operator, who upgrades the cluster's code by command and by rolling restarts while calls and faults
+//! continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,8 @@ const LOOK: Duration = Duration::from_millis(50);
 struct Operator<C: Container> {
     world: Arc<World<C>>,
     random: Random,
-    /// Whether all nodes have at some point had a script stored in their data.
+    /// Whether all nodes have at some point had a snapshot that contains the script. From then on, they can be
+    /// restarted with other script files.
     is_script_saved: bool,
 }
 
@@ -53,7 +55,7 @@ pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
     }
 }
 
-/// Raises the format level of a cluster that was founded at the lowest, while faults and calls continue.
+/// Raises the version of the disk and wire formats at a random time, if the cluster was founded with the lowest one.
 pub(crate) async fn raise_level<C: Container>(world: Arc<World<C>>) {
     let mut random = world.random(DRAWN_AS + 1);
     while world.starts_low() && world.founded_by() != Program::Released && world.is_going() {
@@ -89,8 +91,8 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Supersedes a partial deploy with a command, completes the deploy, and reboots all nodes. The history checks that
-    /// the deployed files never run.
+    /// Restarts one node with script `number`, overrides that deploy with an upgrade command, then restarts all nodes
+    /// with the script. The history checker verifies that these restarts never upgrade the cluster to it.
     async fn overtake(&mut self, number: EditionNumber) {
         let world = self.world.clone();
         let files = Program::Script(number);
@@ -145,7 +147,8 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Waits until all current log entries are committed or lost, or an upgrade has made the deployed program outdated.
+    /// Waits until all current log entries are committed or lost, or the cluster has upgraded to code that the deployed
+    /// program cannot run.
     async fn settle(&self) {
         let held = {
             let known = self.world.known();
@@ -221,7 +224,8 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Returns whether all nodes have a snapshot that includes the last upgrade. A disk that is set aside has none.
+    /// Returns whether all nodes have a snapshot that includes the last upgrade. Always `false` while a fault has
+    /// temporarily swapped out a disk.
     fn have_all_saved(&self) -> bool {
         let known = self.world.known();
         !known.has_disk_aside

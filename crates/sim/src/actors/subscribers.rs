@@ -23,7 +23,8 @@ fn heard<C: Container>(event: &Event<Observed<C>>) -> Heard {
     }
 }
 
-/// The task of one subscriber. It uses node `home`, or any open node if it `roams`.
+/// The task of one subscriber. It subscribes on node `home`, or on any running node if `roams` is set. A `slow`
+/// subscriber sometimes stalls between events.
 pub(crate) async fn listen<C: Container>(world: Arc<World<C>>, home: usize, roams: bool, slow: bool) {
     let listener = {
         let mut known = world.known();

@@ -1,4 +1,4 @@
-//! Names, random choices and violations, which all other folders use.
+//! Basics that all other modules use: node names, message formatting, random choices and violations.
 
 pub(crate) mod display;
 pub(crate) mod names;

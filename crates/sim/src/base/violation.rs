@@ -1,4 +1,4 @@
-//! The promises that the simulation checks, and their violations.
+//! The properties ("promises") that the simulation checks, and their violations.
 
 use std::fmt;
 
@@ -68,10 +68,10 @@ impl fmt::Display for Promise {
     }
 }
 
-/// A violation of a promise.
+/// A violation of a property that the simulation checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wrong {
-    /// The broken promise.
+    /// The violated property.
     pub promise: Promise,
     /// A description of what happened.
     pub what: String,
@@ -82,8 +82,8 @@ impl Wrong {
         Wrong { promise, what: what.into() }
     }
 
-    /// Returns whether two violations appear to be the same, so that shrinking does not switch to a different one. Most
-    /// promises break in only one way, but a container has several invariants and a node has many reasons to stop.
+    /// Returns whether two violations appear to be the same, so that shrinking does not switch to a different one.
+    /// Liveness and invariant violations have many causes, so their wording must match too.
     pub(crate) fn is_like(&self, other: &Wrong) -> bool {
         let by_words = matches!(self.promise, Promise::Liveness | Promise::Invariant);
         self.promise == other.promise && (!by_words || self.reads_like(other))
@@ -111,7 +111,7 @@ impl fmt::Display for Wrong {
 
 pub(crate) type Checked = Result<(), Wrong>;
 
-/// Returns `Ok(())` if the condition holds, or else a violation of the promise with the formatted message.
+/// Returns `Ok(())` if the condition holds, or else a violation of the named `Promise` with the formatted message.
 macro_rules! hold {
     ($promise:ident, $holds:expr, $($what:tt)+) => {
         if $holds {

@@ -1,12 +1,12 @@
-//! Promise 9: every perform is answered by its deadline and does not give up earlier. For example, it waits for a
-//! leader to be elected.
+//! Promise 9: every call is answered by its deadline and does not give up earlier. For example, it waits for a leader
+//! to be elected.
 
 use std::time::Duration;
 
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::record::observations::Claim;
 
-/// The violation for an answer or prediction that missed its deadline.
+/// Returns the violation for attempt `number`, whose answer or prediction (`what`) missed the timeout `patience`.
 pub(crate) fn late(number: usize, what: &str, patience: Duration) -> Wrong {
     Wrong::new(Promise::NothingByHand, format!("perform {number} has no {what} after its deadline, {patience:?}"))
 }
@@ -16,7 +16,7 @@ pub(crate) fn read_late(name: &str, deadline: Duration) -> Wrong {
     Wrong::new(Promise::NothingByHand, format!("{name} does not answer a read by its deadline, {deadline:?}"))
 }
 
-/// The circumstances of an attempt at the time of its answer.
+/// The facts, taken when a call is answered, that decide whether it was allowed to give up at that time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Given {
     /// How long the answer took.
@@ -25,14 +25,15 @@ pub(crate) struct Given {
     pub(crate) patience: Duration,
     /// Whether the caller chose the request id.
     pub(crate) chosen: bool,
-    /// The caller stated the time of the first attempt, and the node cannot rule out that the id has expired since.
+    /// Whether the caller sent the time of its first attempt, and the node cannot rule out that the request id has
+    /// expired since.
     pub(crate) may_be_forgotten: bool,
-    /// Like `may_be_forgotten`, for a leader, which may have started from a snapshot.
+    /// Like `may_be_forgotten`, but for the leader, which knows less about expired ids if it started from a snapshot.
     pub(crate) may_be_doubted: bool,
-    /// The session has expired, as far as can be known. For an unknown outcome, the node must also have loaded a
-    /// snapshot.
+    /// Whether the session in which the node sent the call may have expired. For an unknown outcome, the node must also
+    /// have loaded a snapshot.
     pub(crate) session_is_over: bool,
-    /// The node had been closed, killed or stopped.
+    /// Whether the caller's node had been closed, killed or stopped, or was expected to stop.
     pub(crate) node_ended: bool,
 }
 
@@ -62,7 +63,7 @@ pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked 
     hold!(NothingByHand, fair, "perform {number} was told '{claim}' after {after:?}, its deadline is {patience:?}")
 }
 
-/// Checks that no perform is still waiting at the end of the run.
+/// Checks that no call is still waiting for an answer at the end of the run.
 pub(crate) fn all_answered(waiting: u64) -> Checked {
     hold!(NothingByHand, waiting == 0, "{waiting} performs are never answered")
 }

@@ -1,5 +1,5 @@
-//! A disk keeps what it acknowledged: on opening, a node finds all durable changes plus a prefix of those submitted
-//! later. Promise 3 rests on this.
+//! A disk keeps what it acknowledged: a restarted node finds all durable changes plus a prefix of those submitted
+//! later. The durability of committed actions (promise 3) depends on this.
 
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::record::disk_logs::{Log, Shelf};

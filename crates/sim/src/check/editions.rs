@@ -6,18 +6,18 @@ use std::collections::BTreeSet;
 use crate::base::violation::{Checked, hold};
 use crate::subject::program::EditionNumber;
 
-/// The operator's actions and their results.
+/// The record of a run's upgrades, for checking them. An edition is one version of the container's code.
 #[derive(Default)]
 pub(crate) struct Editions {
-    /// The index and edition of each committed upgrade.
+    /// The history index and the new code version of each committed upgrade.
     upgrades: Vec<(u64, EditionNumber)>,
     refused: BTreeSet<EditionNumber>,
-    /// The editions that each node has been started with.
+    /// Each code version and node name such that the node was once started with that version.
     started: BTreeSet<(EditionNumber, String)>,
 }
 
 impl Editions {
-    /// The edition of the last upgrade.
+    /// Returns the code version that the last upgrade switched to, or `None` before the first upgrade.
     pub(crate) fn last(&self) -> Option<EditionNumber> {
         self.upgrades.last().map(|(_, edition)| *edition)
     }
@@ -30,7 +30,8 @@ impl Editions {
         self.started.insert((edition, name.to_owned()));
     }
 
-    /// Checks an automatic upgrade, just before it is recorded as committed.
+    /// Checks an upgrade that the cluster started by itself: the code version `edition` must be new, and every voter
+    /// must have been started with it. Call this before recording the upgrade as committed.
     pub(crate) fn by_itself<'a>(&self, edition: EditionNumber, mut voters: impl Iterator<Item = &'a str>) -> Checked {
         hold!(Upgrades, edition != 0 && !self.ran(edition), "the cluster went back to edition {edition} by itself")?;
         let missing = voters.find(|voter| !self.started.contains(&(edition, (*voter).to_owned())));
@@ -38,7 +39,8 @@ impl Editions {
         hold!(Upgrades, missing.is_none(), "the cluster upgraded to edition {edition}, which voter {name} never had")
     }
 
-    /// Checks that an automatic upgrade did not deploy files that a command had superseded (`is_settled`).
+    /// Checks that an automatic upgrade did not switch to script files that an upgrade command had overridden.
+    /// `is_settled` is whether it did.
     pub(crate) fn unsettled(edition: EditionNumber, is_settled: bool) -> Checked {
         hold!(Upgrades, !is_settled, "restarts deployed edition {edition}, which a command had superseded")
     }
@@ -54,7 +56,7 @@ impl Editions {
         hold!(Upgrades, is_so, "an operator was told that edition {edition} runs since {index}, and it does not")
     }
 
-    /// Records that the only request for an edition was refused, and checks that the edition never ran.
+    /// Records that the only request to upgrade to code version `edition` was refused, and checks that it never ran.
     pub(crate) fn told_refused(&mut self, edition: EditionNumber, why: &str) -> Checked {
         self.refused.insert(edition);
         hold!(Upgrades, !self.ran(edition), "edition {edition} took effect, and an operator was told: {why}")

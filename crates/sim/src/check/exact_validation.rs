@@ -6,22 +6,23 @@ use conflux::{BatchId, CallNumber, Container, Decision, Index, Payload, SessionI
 use crate::base::violation::{Checked, hold};
 use crate::subject::observed::{Observed, Tagged, Trail};
 
-/// One call of a batch, with its recorded verdict.
+/// One call of a batch, with the result that the leader recorded for it in the log.
 pub(crate) struct Judged<'a, C: Container> {
     pub(crate) session: SessionId,
     pub(crate) number: CallNumber,
     pub(crate) verdict: &'a Verdict<Observed<C>>,
 }
 
-/// The decision from running a call again.
+/// The result of running a call's method a second time, to compare with the leader's.
 pub(crate) type Again<C> = Decision<Tagged<<C as Container>::Action>, Tagged<<C as Container>::Rejection>>;
 
-/// Checks that an action is applied to the state that its method saw.
+/// Checks that the action at `index` is applied to the state that its method saw. `seen` and `there` are the
+/// fingerprints of those two states.
 pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
     hold!(ExactValidation, seen == there, "the action at {index} was decided on {seen}, but is applied to {there}")
 }
 
-/// Checks that running a batch's calls again on the preceding state reproduced the recorded verdicts.
+/// Checks that running a batch's calls again on the preceding state (`again`) gave the results in the log (`judged`).
 pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'_, C>], again: &[Again<C>]) -> Checked {
     let (was, now) = (judged.len(), again.len());
     hold!(ExactValidation, was == now, "batch {batch} has {was} decided calls, but {now} when they are run again")?;
@@ -39,7 +40,7 @@ pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'
     Ok(())
 }
 
-/// Returns a verdict as bytes for comparison and as text for messages.
+/// Returns a call's recorded result as bytes for comparison and as text for messages.
 fn verdict_in_words<C: Container>(verdict: &Verdict<Observed<C>>) -> (Vec<u8>, String) {
     match verdict {
         Verdict::Action(action) => (written(0, &**action), format!("{action:?}")),

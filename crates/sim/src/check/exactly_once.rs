@@ -1,5 +1,5 @@
-//! Promise 4: a call takes effect at most once, and so does a request id. Calls from one opening of a node take effect,
-//! or are decided, in the order in which they were started.
+//! Promise 4: a call takes effect at most once, and so does a request id. Calls made on one node between two restarts
+//! take effect, or are decided, in the order in which they were started.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,15 @@ use crate::record::observations::{Claim, Fate, Try};
 
 #[derive(Default)]
 pub(crate) struct ExactlyOnce {
-    /// The index of each call that took effect.
+    /// The history index of each call that took effect, by the simulation's call id.
     places: BTreeMap<u64, u64>,
-    /// For each opening, the last attempt that took effect and its index.
+    /// For each node start, by its number: the last attempt made there that took effect, and its history index.
     last: BTreeMap<u64, (usize, u64)>,
 }
 
 impl ExactlyOnce {
-    /// Records that a call took effect. `order` holds its opening and attempt number if the attempt is unambiguous.
+    /// Records that call `tag` took effect at `index`, and checks that it did so once and in order. `order` holds the
+    /// numbers of its node start and its attempt, if it had only one attempt.
     pub(crate) fn took_effect(&mut self, tag: u64, index: u64, order: Option<(u64, usize)>) -> Checked {
         let first = *self.places.entry(tag).or_insert(index);
         hold!(ExactlyOnce, first == index, "call {tag} took effect at {first} and at {index}")?;
@@ -68,7 +69,8 @@ pub(crate) fn denied_and_done(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     wrong
 }
 
-/// Finds calls that were decided on an earlier state than a preceding call from the same opening.
+/// Finds calls that were decided on an earlier state than a call started before them on the same node, with no restart
+/// in between.
 pub(crate) fn out_of_order(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     // For each opening, the last attempt with a known index, and that index.
     let mut last: BTreeMap<u64, (usize, u64)> = BTreeMap::new();
@@ -106,7 +108,7 @@ pub(crate) fn has_a_rival(number: usize, claim: &Claim, tries: &[Try]) -> Checke
     )
 }
 
-/// Returns whether the claim says that this attempt had no effect.
+/// Returns whether an answer says that its attempt had no effect.
 fn denies(claim: &Claim) -> bool {
     match claim {
         Claim::Decided { fate, .. } => *fate != Fate::Action,

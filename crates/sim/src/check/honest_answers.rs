@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::record::observations::{Claim, Fate};
 
-/// The committed outcomes of calls with their indexes, by tag.
+/// The committed outcomes of each call with their history indexes, by the simulation's call id.
 pub(crate) type Fates = BTreeMap<u64, BTreeSet<(Fate, u64)>>;
 
-/// Checks an answer about the call `tag` against the committed outcomes.
+/// Checks the answer `claim` to the call with id `tag` against the committed outcomes.
 pub(crate) fn answered(tag: u64, claim: &Claim, fates: &Fates) -> Checked {
     let known = fates.get(&tag);
     let (promise, holds) = match claim {
@@ -33,18 +33,20 @@ pub(crate) fn answered(tag: u64, claim: &Claim, fates: &Fates) -> Checked {
     Err(Wrong::new(promise, format!("call {tag} was told '{claim}', and {what}")))
 }
 
-/// Checks an "undecided" answer. `decided` is whether the history had an outcome before the query.
+/// Checks a query that reported call `tag` as undecided. `decided` is whether the call had a committed outcome before
+/// the query.
 pub(crate) fn undecided(tag: u64, decided: bool) -> Checked {
     hold!(HonestRejections, !decided, "call {tag} was decided, but a later query reported it as undecided")
 }
 
-/// Checks a new outcome. `over` means the call was already reported as forgotten, so its caller may have repeated it.
+/// Checks that call `tag` does not get an outcome after a query reported it as forgotten, because its caller may have
+/// repeated it since. `over` is whether a query did.
 pub(crate) fn stays_over(tag: u64, over: bool) -> Checked {
     hold!(ExactlyOnce, !over, "call {tag} was decided after a query had reported it as forgotten")
 }
 
-/// Checks a "forgotten" answer, which asserts that the call was decided or that its session has ended. A node can never
-/// know this for a caller-chosen id.
+/// Checks a query that reported call `tag` as forgotten. `may_be` is whether that is allowed: the call was decided or
+/// its session has ended. A node can never know this for a caller-chosen id.
 pub(crate) fn forgotten(tag: u64, may_be: bool) -> Checked {
     hold!(HonestRejections, may_be, "a query reported call {tag} as forgotten, but it may still be decided")
 }

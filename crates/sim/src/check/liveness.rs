@@ -13,7 +13,8 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(20);
 /// The time allowed for killed nodes to come back, in addition to their scheduled downtime.
 pub(crate) const BACK_WITHIN: Duration = Duration::from_secs(40);
 
-/// The violation for a recovery step that timed out. `how` describes the state of the nodes.
+/// Returns the violation for a step of recovering from the faults (`what`) that timed out. `how` describes the state of
+/// the nodes.
 pub(crate) fn stuck(what: &str, within: Duration, how: &str) -> Wrong {
     Wrong::new(Promise::Liveness, format!("{what}, within {within:?} after the faults: {how}"))
 }

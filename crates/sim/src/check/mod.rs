@@ -1,5 +1,7 @@
 //! The checkers, one per file. Checkers of Raft's properties inspect each disk change before it is made. Checkers of
-//! the promises compare what callers, readers and subscribers observe with the committed history.
+//! conflux's own guarantees compare what callers, readers and subscribers observe with the committed history.
+//!
+//! `docs/internals/correctness.md` lists those guarantees as numbered "promises".
 
 mod automatic_retry;
 mod disk_integrity;

@@ -6,7 +6,8 @@ use conflux::Digest;
 use crate::base::violation::{Checked, hold};
 use crate::subject::observed::Trail;
 
-/// A node's position: its index, its trail, and the digest of its state if known.
+/// Identifies a state for comparison: its history index, a hash of the actions that produced it, and its digest if
+/// known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stand {
     pub(crate) index: u64,
@@ -24,12 +25,13 @@ pub(crate) fn is_one(name: &str, shown: Stand, committed: Stand) -> Checked {
     hold!(OneHistory, shown == committed, "{name} is at {node}; the committed history is at {history}")
 }
 
-/// Checks that reducing actions one by one gives the same state as reducing them as a batch.
+/// Checks that reducing actions one by one (`one`) gives the same state fingerprint as reducing them as a batch
+/// (`other`).
 pub(crate) fn one_by_one(one: Trail, other: Trail) -> Checked {
     hold!(OneHistory, one == other, "reduced one by one, actions lead to {one}, and as a batch to {other}")
 }
 
-/// Checks that a node of a different version loaded nothing from this version's data.
+/// Checks that a node with a different container version loaded nothing from this version's data, so `index` is 0.
 pub(crate) fn of_another_version(name: &str, index: u64) -> Checked {
     hold!(OneHistory, index == 0, "{name}, of another version, loaded this version's data and reached index {index}")
 }

@@ -46,7 +46,8 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     Ok(())
 }
 
-/// Checks a snapshot that replaces the previous one. `committed` is the last entry committed on any node.
+/// Checks that a newly stored snapshot is not older than the previous one and covers only committed entries.
+/// `committed` is the last entry committed on any node.
 pub(crate) fn kept(member: &MemberId, log: &Log, taken: &Taken, committed: Option<EntryId>) -> Checked {
     let before = log.snapshot.as_ref().and_then(|before| before.last);
     let (member, last) = (&member.0, taken.last);

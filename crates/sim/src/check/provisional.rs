@@ -4,7 +4,8 @@
 use crate::base::violation::{Checked, hold};
 use crate::subject::observed::Trail;
 
-/// Checks that the provisional state that a node shows is the one computed from its log.
+/// Checks that a node's provisional state (committed plus uncommitted actions) matches the one computed from its log.
+/// Each is given as its index and fingerprint.
 pub(crate) fn provisional(name: &str, shown: (u64, Trail), expected: (u64, Trail)) -> Checked {
     let ((index, state), (end, known)) = (shown, expected);
     hold!(

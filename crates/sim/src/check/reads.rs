@@ -1,11 +1,12 @@
-//! Promise 6: a visible state is committed and never goes back, a node sees the effects of its own performs, and a
+//! Promise 6: a visible state is committed and never goes back, a node sees the effects of its own calls, and a
 //! linearizable read is at least as new as anything reported before it began. Promise 1: the state at an index is the
 //! same on all nodes.
 
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::subject::observed::Trail;
 
-/// Checks that the state a node shows is the committed state at that index.
+/// Checks that the state a node shows is the committed state at that index. `trails` holds the fingerprints of all
+/// committed states, by index.
 pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> Checked {
     let Some(known) = trails.get(index as usize) else {
         let committed = trails.len() - 1;

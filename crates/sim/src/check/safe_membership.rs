@@ -1,4 +1,5 @@
-//! Promise 10: an incarnation belongs to exactly one disk. A node that has lost its disk returns as a different member.
+//! Promise 10: a member's identity (its name and incarnation) belongs to exactly one disk. A node that has lost its
+//! disk returns as a different member.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! A change that is about to be made to a disk.
+//! The input of the Raft checkers.
 
 use conflux::observe::MemberId;
 
 use crate::record::disk_logs::{Log, Logs, Noted};
 
-/// A change that is about to be made to a disk.
+/// A change that is about to be made to a disk, with the context that the Raft checkers need.
 pub(crate) struct Step<'a> {
     pub(crate) logs: &'a Logs,
     /// The member that owns the disk.

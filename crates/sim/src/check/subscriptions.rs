@@ -6,8 +6,8 @@ use crate::base::violation::{Checked, hold};
 use crate::record::observations::{Heard, Listener};
 use crate::subject::observed::Trail;
 
-/// Checks one event. `actions` holds the tags of all committed actions, and `trails` all states including the initial
-/// one.
+/// Checks one event that a subscriber received against the committed history. `actions` holds the call ids of all
+/// committed actions, and `trails` the fingerprints of all states, including the initial one.
 pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], trails: &[Trail]) -> Checked {
     let last = listener.last;
     let (index, state) = match *heard {

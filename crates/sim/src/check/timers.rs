@@ -1,4 +1,5 @@
-//! Timers are late by at most the time without a leader. That holds if elapsed time keeps pace with real time, and due calls are performed.
+//! Timers are late by at most the time without a leader. That holds if the cluster's `elapsed` clock keeps pace with
+//! real time, and the leader makes the calls that are due.
 
 use std::time::Duration;
 
@@ -7,12 +8,14 @@ use crate::base::violation::{Checked, hold};
 /// The allowance for the delays of messages and disks.
 const SLACK: Duration = Duration::from_secs(1);
 
-/// Checks that elapsed time grew by about as long as the cluster had a leader: `counted` against `served`.
+/// Checks that the cluster's `elapsed` clock, which advanced by `counted`, kept up with `served`, the time for which
+/// the cluster had a leader.
 pub(crate) fn kept_pace(served: Duration, counted: Duration) -> Checked {
     hold!(Timers, counted + SLACK >= served, "the cluster served for {served:?}, and elapsed time grew by {counted:?}")
 }
 
-/// Checks how overdue a `wake` call is on an idle leader that reports no problem with `wake`.
+/// Checks that a timer requested by `Container::wake` is not too far overdue. Applies to an idle leader that reports no
+/// problem with its timers.
 pub(crate) fn is_on_time(late: Duration) -> Checked {
     hold!(Timers, late <= SLACK * 2, "a call that `wake` asks for has been due for {late:?}")
 }

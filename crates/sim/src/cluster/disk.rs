@@ -91,7 +91,7 @@ impl<C: Container> Journal for WatchedJournal<C> {
 }
 
 struct WatchedDraft<C: Container> {
-    /// `None` once it is finished.
+    /// The wrapped snapshot writer, or `None` once the snapshot is finished.
     inner: Option<Box<dyn Draft>>,
     taken: Taken,
     is_begun: bool,

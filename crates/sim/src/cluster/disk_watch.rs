@@ -13,12 +13,12 @@ use crate::record::disk_logs::{DiskNumber, Log, Noted, Taken};
 use crate::subject::program::Program;
 use crate::trace::lane::Lane;
 
-/// Reports the activity of one disk to the world.
+/// Records the activity of one disk in the simulation, and runs the checks on it.
 pub(crate) struct DiskWatch<C: Container> {
     pub(crate) world: Weak<World<C>>,
     pub(crate) node: usize,
     pub(crate) disk: DiskNumber,
-    /// The opening of the node that uses the disk.
+    /// The number of the node start that uses the disk. Starts are numbered across all nodes.
     pub(crate) opening: u64,
 }
 

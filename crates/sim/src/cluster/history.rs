@@ -24,26 +24,26 @@ use crate::subject::Subject;
 use crate::subject::observed::{Marked, Observed, Tagged, Trail, is_woken};
 use crate::subject::program::Program;
 
-/// Marks an upgrade in `History::actions`. No call has this tag.
+/// The placeholder for an upgrade in `History::actions`. No call has this id.
 const UPGRADE: u64 = u64::MAX;
 
 pub(crate) struct History<C: Container> {
     /// The container that ran the last batch.
     container: Arc<Observed<C>>,
     store: Store<Observed<C>>,
-    /// The trail of every state, starting with the initial one.
+    /// The fingerprint of every committed state, by index, starting with the initial state.
     pub(crate) trails: Vec<Trail>,
-    /// The tag of every committed action, in order.
+    /// The id of the call behind each committed action, in order.
     pub(crate) actions: Vec<u64>,
-    /// The outcomes of calls.
+    /// The committed outcomes of each call.
     pub(crate) fates: Fates,
-    /// Calls that were reported as forgotten before they had an outcome.
+    /// The ids of calls that a query reported as forgotten while they had no outcome. They must never get one.
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
     pub(crate) editions: Editions,
-    /// The store's settled files before the last batch.
+    /// The script files to which a restart must not upgrade the cluster, as of before the last batch.
     settled: SettledFiles,
-    /// The entry of the last upgrade.
+    /// The log entry that contains the last upgrade.
     pub(crate) upgraded_by: Option<EntryId>,
     voters: Voters,
     /// The digest of each call as its caller sent it.
@@ -51,7 +51,7 @@ pub(crate) struct History<C: Container> {
     /// How many batches were applied, and how many skipped.
     pub(crate) applied: u64,
     pub(crate) skipped: u64,
-    /// How many calls from `wake` took effect.
+    /// How many timer calls, requested by `Container::wake`, took effect.
     pub(crate) woken: u64,
     /// Trace lines for commits, until the disk watcher takes them.
     pub(crate) news: Vec<String>,
@@ -61,7 +61,7 @@ pub(crate) struct History<C: Container> {
     words: BTreeMap<u64, String>,
 }
 
-/// The calls that failed.
+/// A summary of the calls that failed because their method or reducer had a bug or exceeded a limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failures {
     /// The number of failed calls.
@@ -114,7 +114,8 @@ impl<C: Container> History<C> {
         self.words.insert(tag, display::call(method)).is_some()
     }
 
-    /// Records that a call with a single request id was reported as forgotten.
+    /// Records that a query reported call `tag` as forgotten, so that a later first outcome is a violation. Not for
+    /// calls with a caller-chosen request id.
     pub(crate) fn told_forgotten(&mut self, tag: u64) {
         if !self.fates.contains_key(&tag) {
             self.over.insert(tag);
@@ -143,7 +144,8 @@ impl<C: Container> History<C> {
         })
     }
 
-    /// Applies and checks a newly committed entry. `order` maps a call's tag to its opening and attempt number.
+    /// Applies and checks a newly committed entry. `order` maps a call's id to the numbers of its node start and its
+    /// attempt.
     pub(crate) fn follow(&mut self, line: &Line, order: impl Fn(u64) -> Option<(u64, usize)>) -> Checked {
         if let Some(voters) = &line.voters {
             self.voters.clone_from(voters);
@@ -240,7 +242,7 @@ impl<C: Container> History<C> {
         Some(self.container.decided.get(id, number)?.tag)
     }
 
-    /// Promise 2: running a batch's methods on the state before it reproduces its verdicts.
+    /// Checks that running a batch's methods again on the state before it gives the recorded results (promise 2).
     fn judge_again(
         &self,
         batch: &Batch<Observed<C>>,
@@ -321,7 +323,8 @@ impl<C: Container> History<C> {
         one_by_one(state.trail, self.store.state().trail)
     }
 
-    /// Returns the index and trail after applying an uncommitted log tail on top of the history.
+    /// Returns the index and state fingerprint that applying the uncommitted entries `tail` would give. Does not change
+    /// the history.
     pub(crate) fn ahead<'a>(&self, tail: impl Iterator<Item = &'a Line>) -> (u64, Trail) {
         let mut store = self.store.clone();
         for bytes in tail.filter_map(|line| line.batch.as_ref()) {

@@ -48,7 +48,7 @@ pub(crate) struct World<C: Container> {
     pub(crate) channel: MemoryChannel,
     pub(crate) trace: Arc<Trace>,
     pub(crate) decided: Arc<Calls<C>>,
-    /// Notified when a promise is broken.
+    /// Notified to end the run early: on a violation, a panic or a request to stop.
     pub(crate) alarm: Arc<Notify>,
     known: Mutex<Known<C>>,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Known<C: Container> {
     membership: SafeMembership,
     pub(crate) history: History<C>,
     pub(crate) tries: Vec<Try>,
-    /// The attempt number of each call, or `None` if it has several attempts.
+    /// For each call id, the position of its only attempt in `tries`, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
     /// For each call, the highest index reported before its first attempt.
     told_before: BTreeMap<u64, u64>,
@@ -74,14 +74,14 @@ pub(crate) struct Known<C: Container> {
     pub(crate) told: u64,
     /// Whether calls and faults are still being generated.
     pub(crate) going: bool,
-    /// The number of performs that are waiting for an answer.
+    /// The number of calls that are waiting for an answer.
     pub(crate) waiting: u64,
     /// Whether a fault that changes the membership or destroys a disk is in progress.
     pub(crate) members_change: bool,
-    /// A disk was taken out, and will be put in again.
+    /// Whether a fault has temporarily swapped a node's disk for an older one.
     pub(crate) has_disk_aside: bool,
     pub(crate) weather: Weather,
-    /// The padding for the next call, in bytes.
+    /// The number of filler bytes for the next call, set by the `HugeCall` fault.
     pub(crate) huge: Option<u32>,
     /// Whether the guest slot, for a node that joins and leaves, is in use.
     pub(crate) guest: bool,
@@ -89,7 +89,7 @@ pub(crate) struct Known<C: Container> {
     pub(crate) deployed: Program,
     pub(super) openings: u64,
     leaders: BTreeMap<usize, u64>,
-    /// The number of the session of each opening.
+    /// The session number last seen in the request ids of each node start. A change means that a session expired.
     sessions: BTreeMap<u64, u64>,
 }
 
@@ -98,12 +98,12 @@ impl<C: Container> World<C> {
         self.subject.founded_by(self.schedule.seed)
     }
 
-    /// Whether the cluster is founded at the lowest format level, as by an earlier release.
+    /// Returns whether the cluster is founded with the oldest disk and wire formats, as by an earlier release.
     pub(crate) fn starts_low(&self) -> bool {
         self.founded_by() == Program::Released || self.schedule.seed % 3 == 2
     }
 
-    /// Whether the cluster is upgraded now and then.
+    /// Returns whether the cluster's code is upgraded during this run.
     pub(crate) fn has_editions(&self) -> bool {
         self.founded_by() != Program::Fixed
     }
@@ -170,7 +170,8 @@ impl<C: Container> World<C> {
         Ok(world)
     }
 
-    /// Locks the state. Never hold the guard across an await or a call into a node that might call back.
+    /// Locks the simulation's mutable state. Never hold the guard across an await or a call into a node that might call
+    /// back.
     pub(crate) fn known(&self) -> MutexGuard<'_, Known<C>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -236,13 +237,13 @@ impl<C: Container> World<C> {
         slot.node.clone().map(|node| (node, slot.opening))
     }
 
-    /// The process of a node that is open.
+    /// Returns the simulated process of a node, which must be running.
     pub(crate) fn process(&self, node: usize) -> Process {
         let known = self.known();
         Process::clone(&known.slots[node].life.as_ref().expect("a node that is open lives").process)
     }
 
-    /// Returns the numbers of the open nodes.
+    /// Returns the numbers of the running nodes.
     pub(crate) fn open_nodes(&self) -> Vec<usize> {
         let known = self.known();
         (0..known.slots.len()).filter(|node| known.slots[*node].node.is_some()).collect()
@@ -264,7 +265,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Records a perform that is about to start and returns its attempt number.
+    /// Records an attempt of a call that is about to start, and returns the attempt's number.
     pub(crate) fn began(&self, method: &Tagged<C::Method>, node: usize, opening: u64, chosen: Option<String>) -> usize {
         let tag = method.tag;
         let mut known = self.known();
@@ -292,7 +293,7 @@ impl<C: Container> World<C> {
         number
     }
 
-    /// Records and checks the answer to an attempt of the call `tag`.
+    /// Records and checks the answer to attempt `number` of the call with id `tag`.
     pub(crate) fn told(&self, number: usize, tag: u64, claim: Claim) {
         let mut guard = self.known();
         let known = &mut *guard;
@@ -319,7 +320,8 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Records the session of an opening's calls. A new session means that the previous one expired.
+    /// Records the session in a request id from the node start numbered `opening`. If it differs from the last one,
+    /// counts an expired session.
     pub(crate) fn has_session(&self, opening: u64, id: &RequestId) {
         let RequestId::Call(session, _) = id else { return };
         let mut known = self.known();
@@ -432,25 +434,26 @@ impl<C: Container> World<C> {
 }
 
 impl<C: Container> Known<C> {
-    /// Returns the position of the committed history.
+    /// Returns the index, fingerprint and digest of the latest committed state.
     pub(crate) fn stand(&self) -> Stand {
         let store = self.history.store();
         Stand { index: self.history.index(), trail: store.state().trail, digest: store.digest().ok() }
     }
 
-    /// Whether the cluster has upgraded to an edition that a program cannot run.
+    /// Returns whether the cluster has upgraded to a code version that `program` cannot run.
     pub(crate) fn is_outdated(&self, program: Program) -> bool {
         self.history.editions.last().is_some_and(|edition| !program.follows_to(edition))
     }
 
-    /// Returns whether a node's program is outdated and its error message `why` says so.
+    /// Returns whether a node's program cannot run the cluster's current code version, and its error message `why` says
+    /// so.
     pub(crate) fn is_left_behind(&self, node: usize, why: &str) -> bool {
         let slot = &self.slots[node];
         let is_outdated = slot.life.as_ref().is_some_and(|life| self.is_outdated(life.program));
         is_outdated && slot.version_ahead == 0 && Excuse::Edition.explains(why)
     }
 
-    /// Gives an outdated node the program that its message asks for.
+    /// Gives a node, for its next start, a program that can run the cluster's current code version.
     pub(crate) fn bring_up_to_date(&mut self, node: usize) {
         let slot = &mut self.slots[node];
         slot.program = match (slot.program, self.history.editions.last()) {
@@ -459,19 +462,19 @@ impl<C: Container> Known<C> {
         };
     }
 
-    /// Checks a vote that a node sends.
+    /// Checks that a vote that node `from` sends is already durable on its disk.
     pub(crate) fn cast(&self, from: &str, vote: &conflux::observe::Vote) -> Checked {
         let slot = &self.slots[number(from)];
         self.raft.cast(from, self.logs.shelves[slot.disk.number].member.as_ref(), vote)
     }
 
-    /// Returns a call's opening and attempt number, if it has only one attempt.
+    /// Returns the numbers of the node start and the attempt of call `tag`, if it has only one attempt.
     fn order(tried: &BTreeMap<u64, Option<usize>>, tries: &[Try], tag: u64) -> Option<(u64, usize)> {
         let number = tried.get(&tag).copied().flatten()?;
         Some((tries[number].opening, number))
     }
 
-    /// Checks a disk's vote once it is durable.
+    /// Records a disk's durable vote, and checks that it is the member's only one in that term.
     pub(crate) fn voted(&mut self, disk: DiskNumber) -> Checked {
         let shelf = &self.logs.shelves[disk];
         match (&shelf.member, &shelf.durable.vote) {

@@ -39,8 +39,8 @@ impl Between {
     }
 }
 
-/// Returns the one-way latency between nodes for a seed, as within a building, a continent or across two. It remains
-/// after the faults end.
+/// Returns the base one-way latency between nodes for a seed. It models nodes in one building, on one continent or on
+/// two, and remains after the faults end.
 #[must_use]
 pub(crate) fn distance(seed: u64) -> Duration {
     Duration::from_millis(match seed % 16 {
@@ -60,7 +60,7 @@ pub(crate) struct Weather {
 }
 
 impl Weather {
-    /// `distance` is the base latency between nodes.
+    /// Creates a network without faults, with `distance` as the base latency between nodes.
     pub(crate) fn new(distance: Duration, channel: MemoryChannel) -> Weather {
         let weather = Weather { channel, distance, put: 0, present: BTreeMap::new() };
         weather.set();

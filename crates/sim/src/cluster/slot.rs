@@ -13,7 +13,7 @@ use crate::record::disk_logs::DiskNumber;
 use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 
-/// The state of one node across restarts.
+/// The simulation's record of one node, which persists across the node's restarts.
 pub(crate) struct Slot<C: Container> {
     pub(crate) node: Option<Node<Observed<C>>>,
     pub(crate) life: Option<Life>,
@@ -21,19 +21,19 @@ pub(crate) struct Slot<C: Container> {
     pub(crate) disk: SlotDisk,
     /// The crash scheduled for the node's next startup, if any.
     pub(crate) next_death: Option<NextDeath>,
-    /// Whether a fault has reserved the node.
+    /// Whether a fault has reserved the node, so that other tasks neither kill nor start it.
     pub(crate) busy: bool,
     /// Whether the node is paused or has only just resumed.
     pub(crate) stands_still: bool,
     /// The reasons for which the node may stop or fail to open.
     pub(crate) excuses: BTreeSet<Excuse>,
-    /// How far the node's wall clock is ahead.
+    /// The offset of the node's wall clock from simulated time, in milliseconds.
     pub(crate) clock_ms: Arc<AtomicI64>,
-    /// Added to the version of the node's container.
+    /// Added to the version of the node's container, to simulate a node with incompatible code.
     pub(crate) version_ahead: u32,
     /// The program for the node's next start.
     pub(crate) program: Program,
-    /// A fault demoted or removed the node, or tried to, so it must be added as a voter again.
+    /// Whether a fault demoted or removed the node, or tried to, so that it must be added as a voter again.
     pub(crate) unseated: bool,
     /// The last index observed on the node.
     pub(crate) index: u64,
@@ -50,12 +50,13 @@ pub(crate) enum Excuse {
     Removed,
     /// Its container is of another version.
     Version,
-    /// Its program lacks the edition of the cluster, or that of its disk.
+    /// Its program cannot run the code version of the cluster, or that of the data on its disk.
     Edition,
 }
 
 impl Excuse {
-    /// Returns whether the error message `why` matches this excuse, so that the excuse cannot hide other failures.
+    /// Returns whether the error message `why` matches this expected reason, so that unrelated failures are still
+    /// reported.
     pub(crate) fn explains(self, why: &str) -> bool {
         match self {
             // The message names the file, or the data read from it.
@@ -72,7 +73,7 @@ pub(crate) fn is_excused(excuses: &BTreeSet<Excuse>, why: &str) -> bool {
     excuses.iter().any(|excuse| excuse.explains(why))
 }
 
-/// One opening of a node, as a process.
+/// The simulated process of a node, from one start until it stops or crashes.
 #[derive(Clone)]
 pub(crate) struct Life {
     pub(crate) process: Arc<Process>,
@@ -101,7 +102,7 @@ pub(crate) enum Strikes {
 /// How a crash affects the node's disk.
 pub(crate) struct Death {
     pub(crate) keep: Mutex<Keep>,
-    /// The disk has crashed already.
+    /// Whether the crash began in the simulated disk, which must then not be crashed a second time.
     pub(crate) by_disk: AtomicBool,
 }
 

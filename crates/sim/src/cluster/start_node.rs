@@ -1,4 +1,4 @@
-//! Opens the nodes of a run, on disks and in processes that fail as the schedule says.
+//! Starts the nodes of a run, on simulated disks and in simulated processes that fail as the schedule says.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,8 +22,8 @@ use crate::subject::program::Program;
 use crate::trace::lane::Lane;
 
 impl<C: Container> World<C> {
-    /// Opens the node in a slot, retrying after crashes. Returns `false` if the node fails to open, which is a
-    /// violation unless it has an excuse.
+    /// Starts a node, retrying after crashes. Returns `false` if it fails to start, which is a violation unless an
+    /// injected fault explains it.
     pub(crate) async fn open(self: &Arc<Self>, node: usize) -> bool {
         loop {
             self.count_losses(node);

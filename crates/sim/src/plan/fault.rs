@@ -53,7 +53,7 @@ kinds! {
     Reset "reset",
     /// Bits of messages are flipped.
     Corruption "corruption",
-    /// A call of up to two megabytes.
+    /// A call is padded to a size of up to two megabytes.
     HugeCall "huge-call",
     /// A node is killed abruptly. Everything it wrote is kept.
     Kill "kill",
@@ -88,7 +88,7 @@ kinds! {
     Replace "replace",
     /// A node loses its disk.
     Wipe "wipe",
-    /// A node's lost disk comes back after a new incarnation has replaced it as a voter.
+    /// A node loses its disk and rejoins as a voter, then restarts on the lost disk for a while.
     OldDisk "old-disk",
     /// The leader is killed during a membership change.
     ChangeInterrupted "change-interrupted",
@@ -150,7 +150,7 @@ impl FromStr for FaultKind {
     }
 }
 
-/// Describes what survives a crash on a disk.
+/// Returns the words for what survives a crash on a disk, for trace lines.
 pub(crate) fn kept(keep: Keep) -> &'static str {
     match keep {
         Keep::Everything => "everything",

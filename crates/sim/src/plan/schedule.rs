@@ -15,16 +15,17 @@ use crate::plan::fault::{Fault, FaultKind};
 
 /// The session lifetime in runs with short sessions. Deadlines are at most a quarter of it.
 pub(crate) const SHORT_SESSION: Duration = Duration::from_secs(8);
-/// How long a caller-chosen id is remembered in runs with short sessions. Retries last at most [`RETRY_MAX`] plus one
-/// deadline.
+/// How long a caller-chosen request id is remembered in runs with short sessions. Retries last at most [`RETRY_MAX`]
+/// plus one deadline.
 pub(crate) const SHORT_CHOSEN_ID: Duration = Duration::from_secs(14);
 /// The maximum time from an id's first attempt to a retry, unless the caller states the time of the first attempt.
 pub(crate) const RETRY_MAX: Duration = Duration::from_secs(6);
 /// A call with more padding bytes than this counts as huge.
 pub(crate) const HUGE: u32 = 1 << 15;
-/// The minimum number of performs per minute.
+/// The minimum number of method calls per simulated minute.
 const PERFORMS_MIN: usize = 1_000;
-/// More actions than any run has. With this history size, only a snapshot can reset a subscriber.
+/// A value for `Settings::history` that exceeds the number of actions in any run. A subscriber then misses actions only
+/// if its node loads a snapshot.
 pub(crate) const HISTORY_LONG: usize = 65_536;
 
 /// The cluster settings of a run.
@@ -32,19 +33,21 @@ pub(crate) const HISTORY_LONG: usize = 65_536;
 pub struct Settings {
     /// The number of founding nodes, all of which vote.
     pub nodes: usize,
-    /// Whether the founders are configured by name instead of by cluster size.
+    /// Whether the founding nodes are configured with each other's names instead of only the cluster size.
     pub named: bool,
     /// How long calls and faults continue.
     pub length: Duration,
-    /// Whether logs and snapshots are kept in memory. They survive a restart, but not a wipe.
+    /// Whether logs and snapshots are kept in memory instead of in simulated files. They still survive a restart, but
+    /// not the loss of the disk.
     pub in_memory: bool,
     /// How long a disk takes for a write and its sync.
     pub disk_latency: Duration,
     /// The log compaction thresholds: batches and bytes.
     pub compaction: (usize, usize),
-    /// How many actions are held for subscribers.
+    /// How many recent actions a node keeps for subscribers that fall behind.
     pub history: usize,
-    /// Whether sessions are short enough to expire during the run.
+    /// Whether sessions, by which the cluster orders and deduplicates a node's calls, are short enough to expire during
+    /// the run.
     pub short_sessions: bool,
     /// The number of actions between comparisons of the nodes' states.
     pub digest_every: u64,
@@ -64,7 +67,7 @@ impl Settings {
         (self.nodes - 1) / 2
     }
 
-    /// The longest deadline that a perform can have.
+    /// The longest timeout that a call can have.
     pub(crate) fn patience_max(&self) -> Duration {
         if self.short_sessions { SHORT_SESSION / 4 } else { Duration::from_secs(4) }
     }
@@ -102,15 +105,15 @@ impl fmt::Display for Settings {
 /// The operation that a caller runs on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deed {
-    /// Performs, and waits for the answer.
+    /// Calls a method and waits for the answer.
     Perform,
-    /// Performs, waits for the prediction, and then for the answer.
+    /// Calls a method, waits for its predicted effect before the commit, and then for the answer.
     Propose,
-    /// Performs, and drops the future once it was polled.
+    /// Calls a method, and drops the future after polling it once.
     Drop,
     /// Runs a linearizable read.
     Read,
-    /// Reads the provisional state.
+    /// Reads the provisional state: the committed state plus the uncommitted actions in the node's log.
     Look,
 }
 
@@ -120,14 +123,14 @@ impl Deed {
     }
 }
 
-/// A caller's request.
+/// A request that a simulated caller makes on a node: a method call or a read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ask {
     /// The target node. If it is down, the next node that is up is used.
     pub node: usize,
     /// The operation.
     pub deed: Deed,
-    /// The timeout.
+    /// How long the caller waits for the answer to a method call.
     pub patience: Duration,
     /// Whether the caller chooses the request id.
     pub chosen: bool,
@@ -278,7 +281,7 @@ fn draw_faults(settings: &Settings, kinds: &[FaultKind], random: &mut Random) ->
     faults
 }
 
-/// Adds joins to some runs. Only one node joins at a time, and it stays longer than other faults last.
+/// Adds `Join` faults to some runs. They are far apart, because only one extra node can join at a time.
 fn with_joins(
     mut faults: Vec<Timed<Fault>>,
     settings: &Settings,
@@ -340,7 +343,7 @@ fn draw_asks(settings: &Settings, random: &mut Random) -> Vec<Timed<Ask>> {
     asks
 }
 
-/// Adds performs until the schedule has the minimum number.
+/// Adds method calls until the schedule has at least `PERFORMS_MIN` per minute.
 fn fill(asks: &mut Vec<Timed<Ask>>, settings: &Settings, random: &mut Random) {
     let performs = |asks: &[Timed<Ask>]| asks.iter().filter(|ask| ask.what.deed.performs()).count();
     let wanted = PERFORMS_MIN * settings.length.as_millis() as usize / 60_000;
@@ -456,7 +459,7 @@ impl FromStr for Kept {
     }
 }
 
-/// The first tag of the calls made after the faults have ended, which are not part of the schedule.
+/// The first id of the calls made after the faults have ended, which are not part of the schedule.
 pub(crate) const TAGS_AT_THE_END: u64 = 10_000_000;
 
 #[cfg(test)]

@@ -160,7 +160,7 @@ pub(crate) type DiskNumber = usize;
 /// One node's disk: the submitted changes, and those acknowledged as durable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shelf {
-    /// The owner, once its identity has been written.
+    /// The member that owns the disk, once its identity has been written.
     pub(crate) member: Option<MemberId>,
     pub(crate) present: Log,
     pub(crate) durable: Log,
@@ -168,11 +168,11 @@ pub(crate) struct Shelf {
     pub(crate) waiting: VecDeque<Noted>,
     /// For each term, the index of its last entry that became durable before any vote for a later term.
     pub(crate) held_in_term: BTreeMap<u64, u64>,
-    /// The opening that last opened this disk.
+    /// The number of the node start that last opened this disk.
     pub(crate) opening: u64,
     /// The number of submitted changes.
     pub(crate) handed: u64,
-    /// The node started from a snapshot or has loaded one since, so its store lacks some earlier information.
+    /// Whether the node started from a snapshot or has loaded one since, so that it may know less about earlier calls.
     pub(crate) restored: bool,
 }
 
@@ -190,7 +190,7 @@ impl Shelf {
 /// All disks of a run, including those no longer in use.
 #[derive(Default)]
 pub(crate) struct Logs {
-    /// Indexed by disk number.
+    /// The model of each disk, indexed by disk number.
     pub(crate) shelves: Vec<Shelf>,
     /// All entries committed on any node, in order.
     pub(crate) committed: Vec<Line>,
@@ -202,7 +202,7 @@ impl Logs {
         self.committed.get(usize::try_from(index).ok()?)
     }
 
-    /// Whether an entry is on the disks of a majority of each group.
+    /// Returns whether an entry is durable on a majority of each group of voters.
     pub(crate) fn is_on_most(&self, id: EntryId, voters: &Voters) -> bool {
         self.most(voters, |shelf| shelf.durable.holds(id))
     }

@@ -6,12 +6,12 @@ use conflux::{Container, Done, PerformError, Performed, RequestId};
 
 use crate::subject::observed::{Observed, Tagged, Trail};
 
-/// One attempt to perform a call.
+/// One attempt to make a call. A retried call has several.
 pub(crate) struct Try {
     /// Identifies the call within the run. All attempts of a call share it.
     pub(crate) tag: u64,
     pub(crate) node: usize,
-    /// Which opening (start) of the node was used, numbered across all nodes.
+    /// The number of the node start during which the attempt was made. Starts are numbered across all nodes.
     pub(crate) opening: u64,
     pub(crate) chosen: Option<String>,
     /// When the attempt was started and answered, in microseconds.
@@ -39,7 +39,7 @@ pub(crate) enum Claim {
     NeverProposed { reason: String },
     /// The outcome is not known yet.
     Unknown { id: RequestId },
-    /// Committed, and not visible on its node yet.
+    /// The call is committed at `index`, but the caller's node has not applied it yet.
     NotVisible { id: RequestId, index: u64 },
     /// The request id was used for a different call.
     Conflict,
@@ -122,6 +122,6 @@ pub(crate) enum Heard {
     Began { after: u64 },
     /// An action, and the state that it led to.
     Change { previous: u64, index: u64, tag: u64, state: Trail },
-    /// A state that replaces missed actions.
+    /// A whole state, sent in place of actions that the subscriber missed.
     Reset { index: u64, state: Trail },
 }

@@ -17,7 +17,7 @@ type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
 type Fatal = Arc<dyn Fn(&Failure) -> bool + Send + Sync>;
 type Draw<C> = Arc<dyn Fn(&mut Random) -> <C as Container>::Method + Send + Sync>;
 
-/// A container factory and a call generator.
+/// The code under test: a factory for the user's container, and a generator of calls to it.
 pub(crate) struct Subject<C: Container> {
     make: Make<C>,
     /// Generates calls. If `None`, the container's own samples are used.
@@ -43,12 +43,12 @@ impl<C: Container> Clone for Subject<C> {
 }
 
 impl<C: Container> Subject<C> {
-    /// `make` is called for each node, and each time it is opened.
+    /// Creates a subject whose containers come from `make`, which is called each time a node starts.
     pub(crate) fn new(make: impl Fn() -> Result<Arc<C>, String> + Send + Sync + 'static) -> Self {
         Subject { make: Arc::new(make), draw: None, fatal: None, has_upgrades: false, stopped: Arc::default() }
     }
 
-    /// The program that founds the cluster in the run of a seed.
+    /// Returns the program that the first nodes are started with in the run of `seed`.
     pub(crate) fn founded_by(&self, seed: u64) -> Program {
         if self.has_upgrades { Program::of_seed(seed) } else { Program::Fixed }
     }

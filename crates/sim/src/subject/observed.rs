@@ -1,5 +1,5 @@
-//! Wraps the user's container for simulation. The wrapper behaves the same, but tags every call, action and state so
-//! that the checkers can identify them.
+//! Wraps the user's container for simulation. The wrapper behaves the same, but adds an id ("tag") to every call and
+//! action, and a fingerprint ("trail") to every state, so that the checkers can identify them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -50,23 +50,23 @@ pub(crate) fn mix(value: u64) -> u64 {
     Random::new(value).next_u64()
 }
 
-/// FNV-1a.
+/// Returns the 64-bit FNV-1a hash of `bytes`.
 pub(crate) fn fnv(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }
 
-/// A state with its trail.
+/// The user's state, with a count and hash of the actions that produced it.
 #[derive(Clone, Debug)]
 pub(crate) struct Marked<S> {
     pub state: S,
     pub trail: Trail,
 }
 
-/// A call, action or rejection with the tag that identifies the call within a run.
+/// A call, action or rejection, with an id (`tag`) that identifies the call within a run.
 #[derive(Clone)]
 pub(crate) struct Tagged<T> {
     pub tag: u64,
-    /// The trail of the state that the method saw, once it has run.
+    /// The fingerprint of the state that the method saw, once it has run.
     pub seen: Trail,
     pub value: T,
     /// The number of filler bytes in the encoding.
@@ -85,10 +85,12 @@ impl<T: fmt::Display> fmt::Display for Tagged<T> {
     }
 }
 
-/// Set in the tags of calls that leaders make for `wake`. No caller's tag is this large.
+/// The bit that is set in the ids of timer calls, which leaders make for `Container::wake`. No caller's call has an id
+/// this large.
 const WOKEN: u64 = 1 << 63;
 
-/// Returns whether a leader made this call for `wake`. There is one tag per wake time.
+/// Returns whether `tag` is the id of a timer call, which a leader made for `Container::wake`. There is one id per due
+/// time.
 pub(crate) fn is_woken(tag: u64) -> bool {
     tag & WOKEN != 0
 }
@@ -169,7 +171,7 @@ fn marked(trail: Trail, digest: Digest) -> Digest {
     Digest::of_bytes(&bytes)
 }
 
-/// The container wrapper that simulated nodes run.
+/// The user's container as simulated nodes run it, with ids added to its calls and fingerprints to its states.
 pub(crate) struct Observed<C: Container> {
     pub(crate) inner: Arc<C>,
     /// Added to the version, to simulate a different release.
@@ -215,7 +217,7 @@ impl<C: Container> Calls<C> {
 }
 
 impl<C: Container> Observed<C> {
-    /// Wraps a container, adding nothing but the tags.
+    /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
     pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
         Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program }
     }

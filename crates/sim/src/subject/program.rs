@@ -1,26 +1,29 @@
-//! The programs that nodes are started with. All run the same container; each edition leaves another mark on the state.
+//! The programs that nodes are started with, for simulating upgrades. All run the same container, but each code version
+//! ("edition") changes the state's fingerprint differently.
 
 use std::sync::Arc;
 
-/// Identifies an edition within a run. A cluster starts with edition 0.
+/// Identifies a version of the container's code within a run. A cluster starts with 0.
 pub(crate) type EditionNumber = u8;
 
-/// The script whose `migrate` fails.
+/// The number of the script version whose `migrate` always fails.
 pub(crate) const BROKEN: EditionNumber = EditionNumber::MAX;
 
-/// Distinguishes the previous release's digest of the first script.
+/// XORed into the first script's code digest, to simulate the different digest that the previous release computed.
 const RELEASED_CODE: u128 = 1 << 64;
 
-/// Versions are even: a fault starts nodes with an odd one, which no cluster may run.
+/// The step between the container versions of successive Rust programs. It leaves the versions in between to the
+/// `OtherVersion` fault, so that no cluster runs them.
 const VERSION_STEP: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
-    /// A program without editions, which is never replaced.
+    /// A program that does not support upgrades, and is never replaced.
     Fixed,
-    /// The first script, on a release of conflux without editions.
+    /// The first script, on an earlier release of conflux that does not support upgrades.
     Released,
-    /// A script. The node runs the script that the history carries.
+    /// A script with this version number. The node runs the script stored in the cluster's history, even if that is
+    /// another one.
     Script(EditionNumber),
     /// A Rust program with the versions from `first` to `last`. With two versions, it behaves like
     /// [`After`](conflux::After).
@@ -28,7 +31,7 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    /// The program of the founders, in a run with upgrades.
+    /// Picks the program that the first nodes are started with, in a simulation with upgrades.
     pub(crate) fn of_seed(seed: u64) -> Program {
         // 9 is coprime to the 4 kinds of settings, so all combinations occur.
         match seed % 9 {
@@ -43,7 +46,7 @@ impl Program {
         Program::Rust { first, last, runs: last }
     }
 
-    /// Returns a program that can replay every history that starts with this one.
+    /// Returns the program for the checkers, which can replay any history of a cluster that was founded with this one.
     pub(crate) fn of_checker(self) -> Program {
         match self {
             Program::Released => Program::Script(0),
@@ -59,7 +62,7 @@ impl Program {
         }
     }
 
-    /// Returns whether a node with this program can continue after an upgrade to `edition`.
+    /// Returns whether a node with this program can continue after an upgrade to the code version `edition`.
     pub(crate) fn follows_to(self, edition: EditionNumber) -> bool {
         match self {
             Program::Fixed | Program::Released => false,

@@ -28,9 +28,10 @@ pub(crate) struct Trace {
 
 struct TraceBuffer {
     hash: u64,
-    /// How many lines so far.
+    /// The number of lines recorded so far, excluding log output.
     said: u64,
-    /// The last lines with their numbers: first other events, then the far more frequent messages.
+    /// The last lines with their line numbers. Messages between nodes are far more frequent than other events, so they
+    /// have the second queue to themselves.
     tails: [VecDeque<(u64, String)>; 2],
     /// The full trace for a viewer, if requested.
     view: Option<View>,
@@ -57,7 +58,8 @@ impl Trace {
         RUNNING.set(Arc::downgrade(self));
     }
 
-    /// If `view` is set, all events are kept for [`view`](Self::view).
+    /// Creates an empty trace. With `view`, all events are kept for [`view`](Self::view). With `print`, they are
+    /// printed as they happen.
     pub(crate) fn new(view: bool, print: bool) -> Self {
         let told =
             TraceBuffer { hash: fnv(&[]), said: 0, tails: Default::default(), view: view.then(View::default), print };
@@ -73,7 +75,7 @@ impl Trace {
         self.put(lane, &what.to_string(), true);
     }
 
-    /// Traces the start of a perform. A viewer shows an arrow from here to its answer.
+    /// Traces the start of the call attempt numbered `perform`. A viewer shows an arrow from here to its answer.
     pub(crate) fn say_begun(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
         self.say(Lane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
@@ -81,7 +83,7 @@ impl Trace {
         }
     }
 
-    /// Traces the answer to a perform.
+    /// Traces the answer to the call attempt numbered `perform`.
     pub(crate) fn say_answered(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
         self.say(Lane::Node(node), what);
         if let Some(view) = &mut self.lock().view {

@@ -1,7 +1,7 @@
 //! Writes a run's full trace in Chrome's Trace Event Format, which Perfetto reads.
 //!
-//! Each node has a lane with one slice per event. Arrows connect the sending of a message to its arrival, and a perform
-//! to its answer. Spans, such as faults, get one lane per name.
+//! Each node has a lane with one slice per event. Arrows connect the sending of a message to its arrival, and a call to
+//! its answer. Spans, such as faults, get one lane per name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,13 @@ use crate::trace::lane::Lane;
 /// The maximum width of a slice, in microseconds.
 const WIDTH_MAX: u64 = 1_000;
 
-/// Viewers show processes and threads: a run is one process, and each lane a thread.
+/// The process id of all events. Viewers show processes and threads: a run is one process, and each lane a thread.
 const PROCESS: usize = 1;
 
 /// The key that matches the start of an arrow to its end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Arrow {
-    /// A perform, by its number.
+    /// A call attempt, by its number.
     Perform(usize),
     /// A message, by sender, receiver and the address of its bytes, which is stable while it is in flight.
     Message(usize, usize, usize),
@@ -28,7 +28,7 @@ pub(crate) enum Arrow {
 pub(crate) struct View {
     slices: Vec<Slice>,
     spans: Vec<Span>,
-    /// The start slices of arrows that have not ended yet.
+    /// For each arrow that has not ended yet, the index of the slice at which it starts.
     begun: BTreeMap<Arrow, usize>,
 }
 

@@ -17,8 +17,8 @@ use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 use crate::trace::lane::Lane;
 
-/// Runs a membership fault unless another is in progress. A fault that destroys a disk only runs if a majority keep
-/// theirs.
+/// Runs the membership fault `change` unless another is in progress, and returns whether it had an effect. A fault that
+/// destroys a disk only runs if a majority of the nodes keep theirs.
 pub(super) async fn change_members<C: Container>(
     world: &Arc<World<C>>,
     fault: &Fault,
@@ -152,7 +152,8 @@ pub(super) async fn fresh<C: Container>(world: &Arc<World<C>>, node: usize, keep
     world.open(node).await;
 }
 
-/// Replaces the disk of a stopped node. Clears its excuses, which applied to the old disk.
+/// Replaces the disk of a stopped node. Also clears the node's permitted reasons to fail, which applied to the old
+/// disk.
 pub(super) fn put_in<C: Container>(world: &World<C>, node: usize, disk: SlotDisk) {
     world.count_losses(node);
     let mut known = world.known();
@@ -191,7 +192,8 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
     true
 }
 
-/// Makes a node a voter again, and waits until the cluster no longer counts on its former incarnation.
+/// Makes a node a voter again, and waits until the committed membership lists it with its current disk rather than a
+/// lost one.
 pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
     loop {
         if let Some((opened, _)) = world.node(node) {
@@ -213,8 +215,8 @@ pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
     }
 }
 
-/// Returns whether, according to a node's log, all nodes vote (this one in its current incarnation) and no membership
-/// change is in progress.
+/// Returns whether, according to a node's log, all nodes vote (this one under the identity on its current disk) and no
+/// membership change is in progress.
 fn all_vote<C: Container>(world: &World<C>, node: usize) -> bool {
     let known = world.known();
     let shelf = &known.logs.shelves[known.slots[node].disk.number];
@@ -223,7 +225,7 @@ fn all_vote<C: Container>(world: &World<C>, node: usize) -> bool {
     names.len() == world.schedule.settings.nodes && shelf.member.as_ref().is_some_and(|member| group.contains(member))
 }
 
-/// Returns whether the committed roster gives a node a seat. If not, a leader will demote it.
+/// Returns whether the committed list of intended voters includes a node. If not, a leader will demote it.
 fn is_meant<C: Container>(world: &World<C>, node: usize) -> bool {
     let known = world.known();
     known.history.store().roster().seats().is_none_or(|seats| seats.iter().any(|seat| **seat == *name(node)))

@@ -413,7 +413,8 @@ async fn close<C: Container>(world: &World<C>, node: usize) {
     }
 }
 
-/// Flips a bit in a file. The node must detect the damage unless it is harmless. The disk is then replaced.
+/// Flips a bit in a file on a node's disk, and later replaces the disk. The node must detect the damage unless it is
+/// harmless. Returns whether a bit was flipped.
 async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
     let Medium::Files(files, _) = medium else { return false };

@@ -22,7 +22,8 @@ pub(crate) fn guest<C: Container>(world: &World<C>) -> usize {
     world.schedule.settings.nodes
 }
 
-/// Reserves an open node, unless it is already reserved. Other tasks then neither kill nor open it.
+/// Reserves a running node, so that other tasks neither kill nor start it, and returns its process. Returns `None` if
+/// the node is down or already reserved.
 pub(crate) fn seize<C: Container>(world: &World<C>, node: usize) -> Option<Life> {
     let mut known = world.known();
     let slot = known.slots.get_mut(node)?;
@@ -43,7 +44,7 @@ pub(crate) async fn seize_when_free<C: Container>(world: &World<C>, node: usize)
     }
 }
 
-/// Allows a node to stop, or fail to open, for the given reason.
+/// Allows a node to stop, or fail to start, for the given reason without failing the run.
 pub(crate) fn excuse<C: Container>(world: &World<C>, node: usize, why: Excuse) {
     world.known().slots[node].excuses.insert(why);
 }
@@ -73,7 +74,7 @@ pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life:
     true
 }
 
-/// Reserves the guest slot. Returns `false` if it is in use.
+/// Reserves the slot of the extra node that joins and leaves. Returns `false` if it is in use.
 pub(crate) fn take_guest<C: Container>(world: &World<C>) -> bool {
     let mut known = world.known();
     let free = !std::mem::replace(&mut known.guest, true);
