@@ -26,7 +26,7 @@ use crate::tree::{self, Tree};
 
 /// A container whose methods and reducer are in a JavaScript file.
 ///
-/// It owns one JavaScript heap, to which it lends states. Give each node its own container, from
+/// It owns one JavaScript heap, which runs one call at a time. Give each node its own container, from
 /// [`load`](Self::load) or [`another`](Self::another): nodes that share one block each other.
 pub struct ScriptContainer {
     engine: Engine,
@@ -38,7 +38,7 @@ pub struct ScriptContainer {
     /// The directory prefixed to file names in messages.
     shown: PathBuf,
     check: Option<Check>,
-    /// The files as stored in the history, or `None` if the history does not store them.
+    /// The script's files, serialized for the cluster's log and snapshots. `None` unless upgrades are enabled.
     edition: Option<Arc<[u8]>>,
 }
 
@@ -118,9 +118,9 @@ impl ScriptContainer {
         Ok(ScriptContainer { edition: self.edition.clone(), ..again })
     }
 
-    /// Runs `migrate`, if there is one, then adds the top-level keys that are new in the initial state, because
-    /// methods rely on them. `before` is the previous script, if known. A missing key that its initial state also
-    /// had was deleted, and is not added again.
+    /// Converts a state from an earlier script: runs `migrate`, if there is one, then adds the top-level keys that are
+    /// new in the initial state, because methods rely on them. `before` is the previous script, if known. A missing key
+    /// that its initial state also had was deleted, and is not added again.
     fn migrate_within(
         &self,
         from_version: u32,
@@ -161,8 +161,8 @@ impl ScriptContainer {
         Ok(ScriptContainer { engine, sources, options, initial, code, earlier_codes, shown, check, edition: None })
     }
 
-    /// Enables storing the script's files in the history. The cluster can then upgrade to other files while it
-    /// serves, and a node runs the cluster's script regardless of the file it was started with.
+    /// Enables storing the script's files in the cluster's replicated history. The cluster can then upgrade to other
+    /// files while it serves, and a node runs the cluster's script regardless of the file it was started with.
     ///
     /// # Errors
     /// Fails if the files are too large to be stored.
@@ -182,10 +182,11 @@ impl ScriptContainer {
         Ok(self)
     }
 
-    /// Loads the container from the files stored in a history: an [edition](Container::edition).
+    /// Loads the container from script files that a cluster has stored, in the format of
+    /// [`edition`](Container::edition).
     ///
     /// # Errors
-    /// Same as [`load`](Self::load). Also fails if the bytes are not an edition.
+    /// Same as [`load`](Self::load). Also fails if the bytes are not in that format.
     pub fn of_history(edition: &[u8], options: Options) -> Result<ScriptContainer, ScriptError> {
         let sources = Sources::of_edition(edition)
             .map_err(|message| ScriptError::Unreadable { path: "the edition".into(), message })?;
@@ -212,13 +213,14 @@ impl ScriptContainer {
         self.engine.watch_copies();
     }
 
-    /// Returns each finding of `watch_copies` once, with the script's line and a suggested replacement.
+    /// Returns the warnings that `watch_copies` has produced so far, without duplicates. Each has the script's line and
+    /// a suggested replacement.
     #[must_use]
     pub fn advice(&self) -> Vec<String> {
         self.engine.advice()
     }
 
-    /// Returns the findings of the development check since the last call.
+    /// Takes the problems that the development check (`Options::check`) has found since the last call.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
         self.check.as_ref().map(Check::reports).unwrap_or_default()

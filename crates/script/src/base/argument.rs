@@ -5,8 +5,8 @@ use serde_json::{Number, Value};
 
 use crate::base::json::{DEPTH_MAX, WHOLE_MAX, advice};
 
-/// A [`Value`] stores integers from the start of this range as floats. JavaScript prints numbers below its end
-/// without an exponent.
+/// The magnitudes at which a float may have been written as an integer. A [`Value`] stores integers from the start of
+/// this range as floats, and JavaScript prints numbers below its end without an exponent.
 const WRITTEN_IN_DIGITS: std::ops::Range<f64> = 18_446_744_073_709_551_616.0..1e21;
 
 /// Rejects arguments that would not reach the method unchanged.
@@ -61,7 +61,8 @@ fn fault_in(value: &Value, depth: usize) -> Option<Fault> {
     }
 }
 
-/// Shortens the integers of a generated value, so that it is accepted as an argument.
+/// Reduces the integers in a randomly generated value to JavaScript's safe range, so that it is accepted as an
+/// argument.
 pub(crate) fn shorten(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(shorten),

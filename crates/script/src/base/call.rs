@@ -94,7 +94,7 @@ pub struct Action {
 }
 
 impl Action {
-    /// Wraps JSON that a heap produced, without validating it.
+    /// Wraps JSON that was serialized from a script's value, without validating it.
     pub(crate) fn of_trusted(json: &str) -> Action {
         Action { json: json.into() }
     }

@@ -8,7 +8,7 @@ pub enum ScriptError {
     /// The file is missing or unreadable.
     #[error("{}: {message}", path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
         /// The system's error, or the problem with the file's contents.
         message: String,
@@ -16,7 +16,7 @@ pub enum ScriptError {
     /// The file, or one that it imports, is in an unsupported format such as TypeScript.
     #[error("{at}: {message}")]
     Unsupported {
-        /// The file.
+        /// The file, with the line of the import if known.
         at: String,
         /// The problem and how to fix it.
         message: String,
@@ -24,7 +24,7 @@ pub enum ScriptError {
     /// The script has a syntax error.
     #[error("{at}: {message}")]
     Syntax {
-        /// `file:line`.
+        /// The location of the error, as `file:line`.
         at: String,
         /// The parser's message.
         message: String,
@@ -42,7 +42,7 @@ pub enum ScriptError {
     Limit {
         /// `file:line`, or the file alone where the line is not known.
         at: String,
-        /// The limit.
+        /// A description of the limit that was exceeded.
         message: String,
     },
     /// The script loaded but does not define a container: it lacks `reduce` or `methods`, or its initial state is

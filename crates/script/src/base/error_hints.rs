@@ -1,4 +1,4 @@
-//! Adds Conflux-specific hints to the engine's error messages.
+//! Adds conflux-specific hints to the JavaScript engine's error messages.
 
 /// Browser and Node.js globals that a container lacks, each with a reason or an alternative. They are absent rather
 /// than throwing, so that feature detection in libraries works.

@@ -1,10 +1,10 @@
-//! Reports of the development check.
+//! Reports of the development check (`Options::check`), which looks for nondeterminism and violated invariants.
 
 use std::fmt;
 
 use conflux_core::difference::Difference;
 
-/// A problem that the development check found.
+/// A problem that the development check (`Options::check`) found: a nondeterministic result or a violated invariant.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     /// The script's entry file.
@@ -20,8 +20,8 @@ pub struct Report {
 /// The kind of problem in a `Report`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Finding {
-    /// Two runs had different results. `left` is from the node's heap, and `right` from a second heap that had run
-    /// other calls before. Each path starts with `state`, `action` or `outcome`.
+    /// Two runs from the same state had different results. `left` is from the node's JavaScript heap, and `right` from
+    /// a second heap that had run other calls before. Each path starts with `state`, `action` or `outcome`.
     Differs(Vec<Difference>),
     /// The resulting state violates the invariant. Contains the invariant's message.
     Broken(String),

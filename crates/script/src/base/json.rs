@@ -11,7 +11,7 @@ use serde_json::Value;
 /// How deep the arguments of a call may nest.
 pub(crate) const DEPTH_MAX: usize = 500;
 
-/// Rejects JSON that a heap could not read: nesting deeper than a call allows and, as serde_json does, numbers
+/// Rejects JSON that a script could not be given: nesting deeper than a call allows and, as `serde_json` does, numbers
 /// outside the range of a double and lone surrogates.
 pub(crate) fn check(text: &str) -> Result<(), PayloadError> {
     look(text).map_err(PayloadError::new)

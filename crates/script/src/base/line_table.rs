@@ -1,6 +1,7 @@
-//! The original files and lines of a bundle.
+//! Maps the lines of a bundled script back to their original files and lines.
 //!
-//! The bundler of the npm package appends the table as a comment. It is part of the script, so every node names the same place.
+//! The bundler of the npm package appends the table as a comment. It is part of the script, so every node reports the
+//! same location.
 
 use serde::Deserialize;
 

@@ -1,4 +1,4 @@
-//! Calls, options, errors and findings, which all other folders use.
+//! Basic types that all other modules use: calls, options, errors and reports.
 
 pub(crate) mod argument;
 pub(crate) mod call;

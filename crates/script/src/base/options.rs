@@ -11,24 +11,24 @@ pub struct Options {
     pub method_time: Duration,
     /// Time limit for loading the script. Defaults to 5 s.
     pub load_time: Duration,
-    /// Number of bytes that a call, or loading the script, may add to the heap. Defaults to 256 MiB.
+    /// Number of bytes that a call, or loading the script, may add to the JavaScript heap. Defaults to 256 MiB.
     pub memory_bytes: usize,
-    /// Stack limit for JavaScript, in bytes. Applying gets twice as much. Defaults to 512 KiB, which leaves room on
-    /// the 2 MiB threads of Rust and tokio.
+    /// Stack limit for JavaScript, in bytes. Committed actions are applied with twice as much. Defaults to 512 KiB,
+    /// which leaves room on the 2 MiB threads of Rust and tokio.
     pub stack_bytes: usize,
     /// Maximum length of an action's JSON, in UTF-16 code units. Defaults to 2^20.
     pub action_length_max: usize,
-    /// Enables the development check, which reruns batches in a fresh heap. It checks all of the first calls, then
-    /// as many as fit into a quarter of the time. A call with a different result fails. A difference found while
-    /// applying actions is only [reported](crate::ScriptContainer::reports).
+    /// Enables the development check, which detects nondeterminism by rerunning calls in a fresh JavaScript heap. It
+    /// checks all of the first calls, then as many as fit into a quarter of the time. A call with a different result
+    /// fails. A difference found while applying actions is only [reported](crate::ScriptContainer::reports).
     pub check: bool,
-    /// Measures a call's time in engine steps instead of by the clock; a few thousand steps count as 20 µs. For
-    /// simulations, whose outcomes must not depend on the machine's speed. A call is still stopped after 20 s of
-    /// real time. Off by default.
+    /// Measures a call's time in interpreter steps instead of by the clock; a few thousand steps count as 20 µs. For
+    /// simulations, whose outcomes must not depend on the machine's speed. A call is still stopped after 20 s of real
+    /// time. Off by default.
     pub count_steps: bool,
 }
 
-/// Time limit for a migration on the leader, or with the development check enabled.
+/// Time limit for the script's `migrate`. It applies on the leader, and wherever `Options::check` is set.
 pub(crate) const MIGRATION_TIME: Duration = Duration::from_secs(10);
 
 impl Default for Options {

@@ -1,6 +1,6 @@
 //! Extracts `file:line` from a JavaScript stack trace.
 
-/// The prelude's file name in stack traces.
+/// The file name, in stack traces, of the prelude: this crate's own JavaScript, which runs before the user's.
 pub(crate) const WORLD: &str = "conflux:world";
 
 /// Returns the first location in the user's files, preferring those outside `node_modules`.
@@ -8,7 +8,8 @@ pub(crate) fn of_stack(stack: &str) -> Option<String> {
     stack.lines().filter_map(of_frame).min_by_key(|place| place.starts_with("node_modules/"))
 }
 
-/// Reads `    at append (words.js:3:20)` or `    at words.js:3:20`.
+/// Returns the `file:line` of a stack frame such as `at append (words.js:3:20)` or `at words.js:3:20`, or `None` if it
+/// is not in the user's files.
 fn of_frame(frame: &str) -> Option<String> {
     let frame = frame.trim().strip_prefix("at ")?;
     let place = match frame.rfind(" (") {

@@ -1,4 +1,4 @@
-//! The time budget of the development check.
+//! Limits the share of time that the determinism check (`Options::check`) may use.
 
 #![expect(clippy::disallowed_methods, reason = "checking may take a part of real time")]
 

@@ -1,4 +1,5 @@
-//! The development check: reruns a batch in a fresh heap, from the same state, and compares the results.
+//! The development check, which detects nondeterminism: it reruns a batch in a fresh JavaScript heap, from the same
+//! state, and compares the results.
 //!
 //! A difference means that the result depends on more than the state and the action: a module variable, an object
 //! shared between states, or an ordering that is not part of the state. Another node, or this one after a restart,
@@ -47,10 +48,11 @@ use crate::runtime::shared_heap::{Engine, Pace};
 use crate::source::Sources;
 use crate::tree::Tree;
 
-/// Number of calls that are checked together. Until the first finding, also the maximum per batch.
+/// Number of calls that are checked together. Until the first problem is found, also the maximum checked per batch.
 const PART: usize = 64;
 
-/// Number of calls that prime the fresh heap, taken in reverse from the end of the batch.
+/// Number of calls that a fresh heap runs and discards before a comparison, so that any hidden state in it differs from
+/// the node's. They are taken in reverse from the end of the batch.
 const PRIMING: usize = 8;
 
 /// Factor on the fresh heap's memory and stack limits, so that it does not hit a limit that the node's heap
@@ -62,16 +64,16 @@ const REPORTS_MAX: usize = 100;
 
 pub(crate) struct Check {
     sources: Arc<Sources>,
-    /// Options for the fresh heaps.
+    /// Options for the JavaScript heaps in which calls are rerun.
     options: Options,
     deciding: Allowance,
     applying: Allowance,
-    /// Set after the first finding.
+    /// Set once a problem was found. From then on, every batch is checked regardless of the time budget.
     suspects: AtomicBool,
     reports: Mutex<VecDeque<Report>>,
     /// The invariant's current violation message, kept so that it is reported only once.
     broken: Mutex<Option<String>>,
-    /// Set once a limit has stopped the invariant, which is then no longer run.
+    /// Set once the script's invariant has exceeded a resource limit. It is then no longer run.
     is_invariant_off: AtomicBool,
 }
 
@@ -98,8 +100,8 @@ impl Check {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner).drain(..).collect()
     }
 
-    /// Decides at least one call and, if a check is due, reruns calls in a fresh heap. A call whose results differ
-    /// fails and leaves the state unchanged. Stops early when the time is used up.
+    /// Runs the methods of at least one call and, if a check is due, reruns them in a fresh JavaScript heap. A call
+    /// whose results differ fails and leaves the state unchanged. Stops early when the batch's time is used up.
     pub(crate) fn decide(
         &self,
         engine: &Engine,
@@ -246,7 +248,8 @@ impl Check {
         self.is_invariant_off.load(Ordering::Relaxed)
     }
 
-    /// Returns how many of a batch's actions should be applied separately and checked.
+    /// Returns how many of a batch's first actions should be applied separately and checked, or 0 if the time budget is
+    /// used up.
     pub(crate) fn part(&self, actions: usize) -> usize {
         let part = actions.min(PART);
         match self.applying.permits(part) || self.suspects() {
@@ -255,7 +258,8 @@ impl Check {
         }
     }
 
-    /// Reapplies the actions that led from `before` to `after`, and only reports any difference.
+    /// Reapplies, in a fresh JavaScript heap, the actions that led from `before` to `after`. A different result is
+    /// reported but changes nothing.
     pub(crate) fn reduce(
         &self,
         engine: &Engine,
@@ -316,7 +320,7 @@ impl Check {
         }
     }
 
-    /// Skips the comparison, which is meaningless near a limit.
+    /// Logs that a comparison is skipped and returns `None`. Near a resource limit, two runs may differ anyway.
     fn give_up<T>(&self) -> Option<T> {
         tracing::debug!("a batch of {} was not checked: it is near a limit", self.sources.entry());
         None
@@ -352,30 +356,30 @@ impl Clock {
         self.pace.together.saturating_sub(self.started.elapsed())
     }
 
-    /// The remaining time including what reruns may use.
+    /// Returns the batch's remaining time, including the extra time that reruns may use.
     fn left(&self) -> Duration {
         self.pace.alone.saturating_sub(self.started.elapsed())
     }
 
-    /// Limits for the real run, in which the first call of a batch gets its full time.
+    /// Returns the time limits for the run whose results count. The first call of a batch gets its full time.
     fn pace(&self) -> Pace {
         Pace { together: self.left_together(), alone: self.pace.alone }
     }
 
-    /// Limits for a rerun: exactly the remaining time.
+    /// Returns the time limits for a rerun: exactly the remaining time.
     fn whole(&self) -> Pace {
         Pace { together: self.left(), alone: self.left() }
     }
 }
 
-/// A decision and the state after it.
+/// The result of one call, and the state after it.
 struct Step {
     decision: ScriptDecision,
     after: Tree,
 }
 
-/// Decides at least one call, one at a time, and keeps each state. The flag is set if a limit stopped the last
-/// call.
+/// Runs at least one of the calls, one at a time, and returns each result with the state after it. The flag is set if a
+/// resource limit stopped the last call.
 fn steps(
     engine: &Engine,
     before: &Tree,
@@ -417,9 +421,9 @@ fn actions_of(steps: &[Step]) -> u64 {
 
 /// The point at which two runs diverged.
 struct Parted {
-    /// Position of the call.
+    /// The position of the first call whose results differ.
     nth: usize,
-    /// The states differ, rather than the decisions.
+    /// Whether the call's two results agree and only the states after it differ.
     is_state: bool,
     differences: Vec<Difference>,
 }

@@ -4,7 +4,7 @@
 use crate::draft::access::Lent;
 use crate::draft::ffi::OwnedValue;
 
-/// At most one origin for an object, or one per range of items for a list.
+/// Records which views a shallow copy was made from: at most one for an object, or one per range of items for a list.
 #[derive(Clone, Default)]
 pub(super) struct Origins(Vec<Piece>);
 
@@ -12,19 +12,19 @@ pub(super) struct Origins(Vec<Piece>);
 struct Piece {
     /// Index of the first item. The piece ends where the next one starts.
     start: usize,
-    /// `None` for items that were added to the copy itself.
+    /// The source of these items, or `None` for items that were added to the copy itself.
     origin: Option<Origin>,
 }
 
-/// The source of a part of a copy.
+/// The view, and the position in it, from which a part of a shallow copy was taken.
 #[derive(Clone)]
 pub(super) struct Origin {
     pub(super) view: OwnedValue,
-    /// The access mode for the parts of that view.
+    /// The access mode for the objects and lists nested in the source view.
     pub(super) lent: Lent,
-    /// The item's index in that view.
+    /// The item's index in the source view.
     pub(super) nth: usize,
-    /// Number of edits to that view before the copy was made.
+    /// Number of splices of the source view before the copy was made.
     pub(super) version: usize,
 }
 
@@ -35,8 +35,8 @@ pub(super) struct Edit {
     pub(super) added: usize,
 }
 
-/// Follows the item that had index `nth` after `version` edits. Yields its version and index then and after each
-/// later edit, until it is removed.
+/// Follows the list item that had index `nth` after the first `version` splices in `edits`. Yields the splice count and
+/// the item's index at that point and after each later splice, until the item is removed.
 pub(super) fn places(edits: &[Edit], version: usize, nth: usize) -> impl Iterator<Item = (usize, usize)> {
     std::iter::successors(Some((version, nth)), |(version, nth)| {
         let edit = edits.get(*version)?;
@@ -63,13 +63,14 @@ impl Origins {
         Origins(vec![Piece { start: 0, origin: Some(Origin { view, lent, nth: 0, version }) }])
     }
 
-    /// Returns the origin of an item. All properties of an object share one origin.
+    /// Returns where item `nth` was copied from, or `None` if it was not copied. All properties of an object share one
+    /// source.
     pub(super) fn find(&self, nth: usize) -> Option<Origin> {
         let piece = &self.0[self.0.partition_point(|piece| piece.start <= nth).checked_sub(1)?];
         piece.origin.clone().map(|origin| Origin { nth: origin.nth + nth - piece.start, ..origin })
     }
 
-    /// Returns each origin with its start and exclusive end, for a list of `length` items.
+    /// Returns the start, exclusive end and source of each copied range, for a list of `length` items.
     pub(super) fn pieces(&self, length: usize) -> Vec<(usize, usize, Origin)> {
         let ends = self.0.iter().skip(1).map(|piece| piece.start).chain([length]);
         let pieces = self.0.iter().zip(ends);
@@ -80,7 +81,7 @@ impl Origins {
         self.0.iter().filter_map(|piece| piece.origin.as_ref()).for_each(|origin| see(&origin.view));
     }
 
-    /// Returns the origins of the items `from..to`.
+    /// Returns the sources of the items `from..to`, renumbered from 0.
     pub(super) fn part(&self, from: usize, to: usize) -> Origins {
         let first = Piece { start: 0, origin: self.find(from) };
         let rest = self.0.iter().filter(|piece| (from + 1..to).contains(&piece.start));
@@ -91,7 +92,8 @@ impl Origins {
         )
     }
 
-    /// Replaces `removed` items at `at` with `added` items that have `origins`. `self` covers `length` items.
+    /// Records that `removed` items at `at` were replaced by `added` items whose sources are `origins`. The list had
+    /// `length` items before.
     pub(super) fn splice(&mut self, length: usize, (at, removed): (usize, usize), (added, origins): (usize, &Origins)) {
         if self.0.is_empty() && origins.0.is_empty() {
             return;

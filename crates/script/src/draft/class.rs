@@ -1,4 +1,5 @@
-//! The two QuickJS classes of views: one for objects, one for lists.
+//! The two QuickJS classes through which a script sees its state: one for objects, one for lists. Their instances are
+//! called views.
 //!
 //! The engine calls the callbacks below. They only unpack their arguments; the logic is in `view.rs`.
 #![expect(unsafe_code, reason = "the engine is told of classes by pointers to functions; see also engine.rs")]
@@ -54,7 +55,7 @@ impl Classes {
         Ok(Classes { object: make(object_prototype)?, list: make(list_prototype)? })
     }
 
-    /// Wraps a view in a JavaScript object.
+    /// Creates the JavaScript object that owns `view` and forwards property accesses to it.
     pub(super) fn show(self, engine: Engine<'_>, view: View) -> Result<OwnedValue, Thrown> {
         let class = if view.is_list() { self.list } else { self.object };
         let (context, _) = engine.pointers();

@@ -16,7 +16,7 @@ use crate::tree::Tree;
 /// A copy is reported if the unchanged entries outnumber the changed ones by at least this factor.
 const KEPT_TIMES: usize = 10;
 
-/// The advice given so far, and the script locations needed to give more.
+/// Collects warnings about reducers that copy large parts of the state, or change a copy and discard it.
 #[derive(Default)]
 pub(super) struct Advice {
     is_watched: AtomicBool,
@@ -27,13 +27,13 @@ pub(super) struct Advice {
 struct Seen {
     told: BTreeSet<String>,
     said: Vec<String>,
-    /// Where the current action last iterated over a large value.
+    /// The `file:line` at which the current reducer run last iterated over a large value.
     walked_at: Option<String>,
-    /// Where the current action first changed a copy of an object.
+    /// The `file:line` at which the current reducer run first changed a copy of an object.
     copy_changed_at: Option<String>,
 }
 
-/// How the new entries differ from the old.
+/// Counts of how the entries of a new object or list differ from those of the one it replaces.
 #[derive(Default)]
 struct Difference {
     kept: usize,
@@ -60,7 +60,8 @@ impl Advice {
         }
     }
 
-    /// Ends an action. `did_nothing` means that the reducer returned nothing and the state is unchanged.
+    /// Ends a reducer run, and warns if it changed only a copy. `did_nothing` means that the reducer returned nothing
+    /// and the state is unchanged.
     pub(super) fn action_ends(&self, did_nothing: bool) {
         let mut seen = self.seen();
         seen.walked_at = None;
@@ -76,7 +77,8 @@ impl Advice {
         self.seen().walked_at = at;
     }
 
-    /// Checks whether the new object or list `made`, stored at `path`, is mostly a copy of the previous value.
+    /// Warns if the new object or list `made`, stored at `path`, is mostly a copy of the large value at that path in
+    /// the state `before`.
     pub(super) fn look(&self, engine: Engine<'_>, before: &Tree, path: &[Atom], made: &Tree) {
         let mut old = before;
         for name in path {
@@ -108,7 +110,7 @@ impl Advice {
         seen.tell(advice);
     }
 
-    /// Returns all advice given so far.
+    /// Returns all warnings so far.
     pub(super) fn said(&self) -> Vec<String> {
         self.seen().said.clone()
     }
@@ -176,5 +178,5 @@ fn step(engine: Engine<'_>, name: &Atom) -> String {
     shown.unwrap_or_default()
 }
 
-/// Number of entries from which a value counts as large. The development check reports copies of large values.
+/// Number of entries from which an object or list counts as large, so that copying it in a reducer causes a warning.
 pub(crate) const LARGE: usize = 1000;

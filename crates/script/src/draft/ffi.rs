@@ -17,7 +17,7 @@ use rquickjs::{Ctx, Object, Value};
 
 use crate::tree::Tree;
 
-/// An exception is pending in the engine.
+/// The error that means a JavaScript exception is pending in QuickJS.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Thrown;
 
@@ -27,7 +27,7 @@ impl From<Thrown> for rquickjs::Error {
     }
 }
 
-/// A handle to the engine, valid while this thread has exclusive access to it.
+/// A handle to QuickJS, valid while this thread has exclusive access to it.
 #[derive(Clone, Copy)]
 pub(super) struct Engine<'a> {
     context: NonNull<JSContext>,
@@ -35,7 +35,7 @@ pub(super) struct Engine<'a> {
     marker: PhantomData<&'a ()>,
 }
 
-/// An owned reference to an engine value.
+/// An owned reference to a JavaScript value.
 pub(super) struct OwnedValue {
     raw: JSValue,
     runtime: NonNull<JSRuntime>,
@@ -68,7 +68,7 @@ pub(super) enum Key<'a> {
     Symbol,
 }
 
-/// An atom with this bit is a number. See [`Engine::checks_numbers`].
+/// The bit that marks an atom as an array index rather than an interned name. See [`Engine::checks_numbers`].
 const IS_NUMBER: JSAtom = 1 << 31;
 
 const LENGTH: JSAtom = qjs::JS_ATOM_length as JSAtom;
@@ -171,7 +171,7 @@ impl<'a> Engine<'a> {
         unsafe { self.result(qjs::JS_NewStringLen(self.raw(), text.as_ptr().cast(), text.len() as _)) }
     }
 
-    /// Converts a tree that is neither an object nor a list.
+    /// Converts a JSON null, boolean, number or string to a JavaScript value. Panics on an object or list.
     pub(super) fn scalar(self, tree: &Tree) -> Result<OwnedValue, Thrown> {
         let raw = match tree {
             Tree::Null => qjs::JS_NULL,
@@ -378,7 +378,7 @@ impl<'a> Engine<'a> {
         Thrown
     }
 
-    /// Looks up a function of the prelude.
+    /// Looks up a function of the prelude, this crate's own JavaScript.
     pub(super) fn lent(self, name: &str) -> Result<OwnedValue, Thrown> {
         // SAFETY: the context is alive, and this thread has exclusive access to the engine.
         let ctx = unsafe { Ctx::from_raw(self.context) };
@@ -386,7 +386,7 @@ impl<'a> Engine<'a> {
         found.and_then(Result::ok).map(|found| self.take_value(found)).ok_or(Thrown)
     }
 
-    /// Calls a function of the prelude with one argument.
+    /// Calls a function of the prelude, this crate's own JavaScript, with one argument.
     pub(super) fn ask(self, name: &str, value: &OwnedValue) -> Result<OwnedValue, Thrown> {
         let function = self.lent(name)?;
         // SAFETY: both are alive; the engine only reads the one argument; we own the result.
@@ -493,7 +493,7 @@ impl Atom {
         (self.raw & IS_NUMBER != 0).then_some((self.raw & !IS_NUMBER) as usize)
     }
 
-    /// Returns the atom of the list index `raw`.
+    /// Returns the atom of the list index `raw`. `self` only supplies the runtime.
     pub(super) fn other_item(&self, raw: JSAtom) -> Atom {
         // Index atoms are not reference-counted.
         Atom { raw: raw | IS_NUMBER, runtime: self.runtime }

@@ -1,4 +1,5 @@
-//! Converts a script's values to a tree. At the end of an action, either all changes are applied or none.
+//! Converts a script's JavaScript values to a `Tree`, the Rust form of the state. When a reducer returns, either all
+//! its changes are applied or none.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -22,7 +23,8 @@ pub(crate) enum Refused {
     NotJson,
     /// An exception is pending.
     Thrown,
-    /// A draft was changed, but the returned value does not contain the change.
+    /// The reducer changed the state in place, but returned a value that lacks the change or is only a part of the
+    /// state.
     ChangeIsLost,
 }
 
@@ -44,7 +46,7 @@ type Changes = Vec<(Atom, Change)>;
 /// A snapshot of a view's changes. Reading a value can run script code, which may change the view further.
 struct Changed {
     tree: Tree,
-    /// Keys were added or removed.
+    /// Whether keys were added or removed.
     has_other_names: bool,
     changes: Changes,
 }
@@ -58,9 +60,10 @@ pub(super) struct Settling<'a> {
     pub(super) steps: usize,
     /// Approximate size of the tree so far, in bytes.
     bytes: usize,
-    /// The path to the current value. Tracked only while advice on large copies is enabled.
+    /// The path to the current value. Tracked only while warnings about large copies are enabled.
     path: Option<Path>,
-    /// Number of changed drafts visited.
+    /// Number of changed objects and lists of the state that were visited. Fewer than the reducer changed means that a
+    /// change would be lost.
     seen: u64,
 }
 
@@ -69,8 +72,8 @@ impl<'a> Settling<'a> {
         Settling { engine, drafts, is_limited, steps: 0, bytes: 0, path: None, seen: 0 }
     }
 
-    /// Computes the next state from the reducer's return value `said`, or from the draft if it returned nothing. If
-    /// the value is refused, the error contains `said`.
+    /// Computes the next state from the reducer's return value `said`, or from `draft`, its writable state argument, if
+    /// it returned nothing. If the value is not a valid state, the error contains `said`.
     pub(super) fn finish(&mut self, draft: &OwnedValue, said: OwnedValue) -> Result<Tree, (Refused, OwnedValue)> {
         let root = self.drafts.view(draft);
         self.path = self.drafts.advice.is_watched().then(|| Path::new(root));
@@ -200,7 +203,8 @@ impl<'a> Settling<'a> {
         gone
     }
 
-    /// Checks whether `made` is a copy of a large value.
+    /// Warns if the new object or list `made` is mostly a copy of a large part of the state, provided such warnings are
+    /// enabled.
     fn look(&self, made: &Tree) {
         if let Some(path) = &self.path
             && made.len() >= LARGE / 2
@@ -296,7 +300,7 @@ impl<'a> Settling<'a> {
         if self.steps / 1024 > before / 1024 { self.look_at_limits() } else { Ok(()) }
     }
 
-    /// Accounts for a string of `length` bytes.
+    /// Counts a string of `length` bytes toward the memory limit, and checks the limits if it is long.
     pub(super) fn takes(&mut self, length: usize) -> Result<(), Refused> {
         self.bytes += length;
         if length > TEXT_LONG { self.look_at_limits() } else { Ok(()) }
@@ -341,7 +345,8 @@ fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) ->
     changed.expect("the name came to the tree when it was written to")
 }
 
-/// Releases the references that a finished action's drafts hold to the state. Returns the original state.
+/// Releases the references to the state that `view` and its nested views hold, once the reducer has returned. Returns
+/// the view's original value, or `None` if it was not the reducer's to change.
 fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
     if !matches!(view.lent(), Lent::Draft(_)) {
         return None;
@@ -358,7 +363,7 @@ fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
     Some(before.unwrap_or(tree))
 }
 
-/// Context for advice on copies: the previous state and the path to the current value.
+/// Context for warnings about large copies: the previous state and the path to the current value.
 pub(super) struct Path {
     pub(super) before: Tree,
     pub(super) names: Vec<Atom>,

@@ -1,7 +1,7 @@
-//! Parses the JSON of actions and arguments into native engine values.
+//! Parses the JSON of actions and arguments into QuickJS values.
 //!
-//! Every node parses every action, so this path is optimized. Property names repeat, usually in the same order, so
-//! they are cached, as are the engine's shapes for objects with those names.
+//! Every node parses every action, so this path is optimized. Property names repeat, usually in the same order, so they
+//! are cached, as are QuickJS's shapes (hidden classes) for objects with those names.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +17,8 @@ use crate::tree::Tree;
 const NAMES_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 64;
 
-/// Maximum number of properties in a cached shape. A shape's time and memory grow with that number.
+/// Maximum number of properties of an object whose QuickJS shape (hidden class) is cached. The cost of caching grows
+/// with that number.
 const SHAPE_MAX: usize = 32;
 
 /// Property flags, as set by an assignment and as in a frozen object.
@@ -33,7 +34,7 @@ struct Known {
     names: Vec<(Box<[u8]>, JSAtom)>,
     /// Index of the name that is expected next: the one cached after the last match.
     next: usize,
-    /// Set when a name is added, and cleared when an action's shapes are cached.
+    /// Set when a name is added, and cleared once the object layouts of an action have been cached.
     is_new: bool,
 }
 
@@ -78,8 +79,8 @@ impl Names {
     }
 }
 
-/// Keeps alive the shapes that an object passes through as its properties are added. Otherwise the engine frees a
-/// shape with its last object, and rebuilds it for the next one.
+/// Keeps alive the QuickJS shapes (hidden classes) that an object passes through as its properties are added. Otherwise
+/// the engine frees a shape with its last object, and rebuilds it for the next one.
 fn remember_shapes(engine: Engine<'_>, object: &OwnedValue) -> Result<(), Thrown> {
     if engine.is_array(object) || object.kind() != crate::draft::ffi::Kind::Object {
         return Ok(());
@@ -100,7 +101,7 @@ fn remember_shapes(engine: Engine<'_>, object: &OwnedValue) -> Result<(), Thrown
     Ok(())
 }
 
-/// A `Maker` of engine values.
+/// Builds QuickJS values while JSON is parsed.
 struct Values<'a, 'e> {
     engine: Engine<'e>,
     known: &'a mut Known,

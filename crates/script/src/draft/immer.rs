@@ -1,18 +1,22 @@
-//! How drafts appear to a copy of Immer inside the script, such as that of Redux Toolkit.
+//! Controls how a reducer's state argument (its draft) appears to the Immer library, if the script bundles it, as Redux
+//! Toolkit does.
 //!
-//! At first they appear as frozen plain values, so that a Redux reducer returns a new state and leaves its input alone. If Immer looked
-//! at a draft and the reducer then throws or returns nothing, the reducer is written as an Immer recipe. It runs again, and drafts
-//! appear as Immer's own. Only that second run depends on Immer's private fields, and only for `current` and `original`.
+//! At first the draft appears as a frozen plain value, so that a Redux reducer returns a new state and leaves its input
+//! alone. If Immer inspected the draft and the reducer then throws or returns nothing, the reducer is taken to be an
+//! Immer recipe, which mutates its argument. It runs again, and the draft appears as one of Immer's own. Only that
+//! second run depends on Immer's private fields, and only for `current` and `original`.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The settings of one heap, and the progress of the current action.
+/// Decides, for one JavaScript heap, whether the Immer library sees the state as frozen or as one of its own drafts.
 #[derive(Default)]
 pub(crate) struct Immer {
-    /// `false` under the earlier rules, by which every reducer runs as a recipe.
+    /// Whether Immer sees a frozen state in a reducer's first run. `false` under the earlier script semantics, where
+    /// Immer always changes the state in place.
     starts_frozen: AtomicBool,
-    /// This build of Immer has renamed its private fields, so drafts never appear as its own.
+    /// Whether the script's build of Immer has renamed its private fields, so that the state cannot pose as an Immer
+    /// draft.
     is_mangled: AtomicBool,
     is_second_run: AtomicBool,
     was_probed: AtomicBool,
@@ -30,7 +34,8 @@ impl Immer {
         self.was_probed.store(false, Relaxed);
     }
 
-    /// Returns whether a run as a recipe could have another result than the current one.
+    /// Returns whether running the reducer again, with the state posing as an Immer draft, could give a different
+    /// result.
     pub(crate) fn allows_second_run(&self) -> bool {
         self.was_probed.load(Relaxed) && self.sees_frozen_state() && !self.is_mangled.load(Relaxed)
     }
@@ -39,7 +44,7 @@ impl Immer {
         self.starts_frozen.load(Relaxed) && !self.is_second_run.load(Relaxed)
     }
 
-    /// Records that Immer tests a draft, and returns whether the draft appears as Immer's own.
+    /// Records that Immer tested whether a part of the state is one of its drafts, and returns whether to answer yes.
     pub(super) fn probe(&self) -> bool {
         self.was_probed.store(true, Relaxed);
         !self.sees_frozen_state() && !self.is_mangled.load(Relaxed)

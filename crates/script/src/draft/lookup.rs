@@ -1,4 +1,4 @@
-//! Looks up engine property names in trees.
+//! Looks up JavaScript property names in a `Tree`, the Rust form of the state.
 
 use crate::draft::ffi::{Atom, Engine, Key, Thrown};
 use crate::tree::{Name, Tree};

@@ -1,4 +1,4 @@
-//! Lends states to scripts as views: JavaScript objects that are backed by a tree.
+//! Exposes states to scripts as views: JavaScript objects that are backed by a `Tree`, the Rust form of the state.
 //!
 //! A reducer gets a draft, which is a writable view. As in Immer, its changes count if the reducer returns nothing
 //! or the draft itself. A method gets a read-only view. The cost of either does not depend on the size of the
@@ -83,13 +83,13 @@ impl Drafts {
         }))
     }
 
-    /// Returns a read-only view of `state`.
+    /// Returns `state` as a read-only JavaScript value, without copying it.
     pub(crate) fn lend<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &Tree) -> rquickjs::Result<Value<'js>> {
         self.shown(ctx, state.clone(), Lent::Read)
     }
 
-    /// Returns a draft of `state`, valid until the action is [`over`](Self::over). An object or list is moved into
-    /// the draft, so that it can be changed in place.
+    /// Returns `state` as a writable JavaScript value for a reducer, valid until [`over`](Self::over) is called. An
+    /// object or list is moved out of `state`, so that it can be changed in place.
     pub(crate) fn draft<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &mut Tree) -> rquickjs::Result<Value<'js>> {
         let draft = self.shown(ctx, state.clone(), Lent::Draft(self.action.load(Relaxed)))?;
         if draft.is_object() {
@@ -116,7 +116,7 @@ impl Drafts {
         Ok(engine.value(ctx, shown?))
     }
 
-    /// Ends the current action, which invalidates its drafts.
+    /// Ends the current reducer run, which invalidates the writable values that it was given.
     pub(crate) fn over(&self) {
         self.action.fetch_add(1, Relaxed);
         self.changed.store(0, Relaxed);
@@ -129,7 +129,8 @@ impl Drafts {
         engine.is_array(&held) || self.view(&held).is_some_and(View::is_list)
     }
 
-    /// Copies a view of an object or, with `is_list`, of a list. Returns `undefined` for any other value.
+    /// Returns a shallow copy of `value` if it is a tree-backed object or, with `is_list`, a tree-backed list. Returns
+    /// `undefined` for any other value.
     pub(crate) fn copy<'js>(&self, value: &Value<'js>, is_list: bool) -> rquickjs::Result<Value<'js>> {
         let engine = Engine::of(value.ctx());
         let held = engine.hold_value(value);
@@ -194,8 +195,8 @@ impl Drafts {
         self.advice.said()
     }
 
-    /// Converts a large value to a view that the script may still change while it loads. Returns `undefined` for
-    /// any other value, which stays native.
+    /// Converts a large initial state to a tree-backed value, so that it is stored only once. The script may still
+    /// change it while it loads. Returns `undefined` for a small or invalid value, which stays as it is.
     pub(crate) fn initial<'js>(self: &Arc<Self>, value: &Value<'js>) -> rquickjs::Result<Value<'js>> {
         let ctx = value.ctx();
         let engine = Engine::of(ctx);
@@ -217,7 +218,8 @@ impl Drafts {
         }
     }
 
-    /// Makes a view a read-only view of `tree`. Returns `false` if `value` is not a view.
+    /// Makes the tree-backed `value` read-only, with `tree` as its contents. Returns `false` if it is an ordinary
+    /// JavaScript value.
     pub(crate) fn seal(&self, value: &Value<'_>, tree: &Tree) -> bool {
         let held = Engine::of(value.ctx()).hold_value(value);
         self.view(&held).map(|view| view.seal(tree.clone())).is_some()
@@ -228,14 +230,16 @@ impl Drafts {
         self.closely.store(true, Relaxed);
     }
 
-    /// Answers `Object.isFrozen` in constant time while Immer sees an immutable state. Returns `None` for all other values.
+    /// Answers `Object.isFrozen` in constant time for a tree-backed value, while the state poses as frozen for Immer.
+    /// Returns `None` otherwise.
     pub(crate) fn is_frozen(&self, value: &Value<'_>) -> Option<bool> {
         let held = Engine::of(value.ctx()).hold_value(value);
         let view = self.view(&held).filter(|_| self.immer.sees_frozen_state())?;
         Some(view.lent() != Lent::Copy || view.inner.borrow().is_frozen)
     }
 
-    /// Does `Object.freeze` on a copy in constant time while Immer sees an immutable state. Returns whether it did.
+    /// Implements `Object.freeze` in constant time for a tree-backed copy, while the state poses as frozen for Immer.
+    /// Returns whether it froze `value`.
     pub(crate) fn freeze(&self, value: &Value<'_>) -> bool {
         let engine = Engine::of(value.ctx());
         let held = engine.hold_value(value);
@@ -288,8 +292,8 @@ impl Drafts {
 
 /// Conversions from JSON text to engine values, and from engine values to trees and JSON.
 impl Drafts {
-    /// Computes the next state from a reducer's draft and its return value `said`. On error, returns `said` and
-    /// leaves the draft unchanged.
+    /// Computes the next state from `draft`, a reducer's writable state argument, and its return value `said`. On
+    /// error, returns `said` and leaves the draft unchanged.
     pub(crate) fn finish<'js>(
         &self,
         draft: &Value<'js>,

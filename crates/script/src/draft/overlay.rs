@@ -1,4 +1,5 @@
-//! The engine values that a view stores alongside its tree, by property name.
+//! The JavaScript values that overlay a view's tree, by property name: values that the script wrote, and the cached
+//! views of nested objects.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use rquickjs::qjs::JSAtom;
 
 use crate::draft::ffi::{Atom, Engine, OwnedValue};
 
-/// A value stored alongside the tree.
+/// A JavaScript value that overlays one property or item of a view's tree.
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) name: Atom,
@@ -15,10 +16,11 @@ pub(super) struct Entry {
     pub(super) is_written: bool,
 }
 
-/// The entries of a view. A splice renumbers only the side with fewer items, so a long queue stays cheap.
+/// The JavaScript values that overlay a view's tree. A splice renumbers only the side with fewer items, so a long queue
+/// stays cheap.
 #[derive(Clone, Default)]
 pub(super) struct Values {
-    /// Keyed by atom id plus `moved`.
+    /// The entries, keyed by their name's atom id plus the offset `moved`, which lets a splice renumber many at once.
     entries: BTreeMap<JSAtom, Entry>,
     moved: JSAtom,
 }

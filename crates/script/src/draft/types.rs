@@ -1,4 +1,5 @@
-//! The data types of drafts. Their behaviour is in the sibling modules.
+//! The data types of views, the JavaScript objects through which a script sees its state. Their behaviour is in the
+//! sibling modules.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,16 +19,17 @@ use crate::tree::Tree;
 use crate::world::memory::Memory;
 use crate::world::watchdog::Watch;
 
-/// State shared by all views of a heap.
+/// The context shared by all views of one JavaScript heap. A view is a JavaScript object backed by part of the state; a
+/// draft is a view that a reducer may change.
 pub(crate) struct Drafts {
     pub(super) classes: Classes,
     pub(super) memory: Arc<Memory>,
     pub(super) watch: Arc<Watch>,
     /// The number of the current action. Drafts of earlier actions are invalid.
     pub(crate) action: AtomicU64,
-    /// How many drafts of this action were changed.
+    /// How many objects and lists of the state the current reducer run has changed.
     pub(super) changed: AtomicU64,
-    /// Atom ids of the special properties.
+    /// Atom ids of the extra properties that views provide, such as `toJSON`.
     pub(crate) symbols: Symbols,
     pub(super) names: Names,
     /// Set if getters or non-enumerable properties may exist, so that every property must be checked.
@@ -39,13 +41,14 @@ pub(crate) struct Drafts {
 /// Atom ids of the special properties that views provide and plain values do not have.
 #[derive(Clone, Copy)]
 pub(crate) struct Symbols {
-    /// Immer recognizes its drafts by this symbol, and then leaves ours alone.
+    /// The symbol by which Immer recognizes its drafts. Immer does not wrap a value that has it.
     pub(super) immer: u32,
-    /// Makes `concat` spread a list view.
+    /// `Symbol.isConcatSpreadable`, which makes `concat` spread a tree-backed list like an array.
     pub(super) is_spread: u32,
-    /// The tag that `Object.prototype.toString` prints.
+    /// `Symbol.toStringTag`, which sets the type name that `Object.prototype.toString` prints.
     pub(super) tag: u32,
-    /// Needed because `JSON.stringify` treats only native arrays as arrays.
+    /// The name `toJSON`. Tree-backed lists need that method, because `JSON.stringify` treats only native arrays as
+    /// arrays.
     pub(super) to_json: u32,
     /// Array methods that natively visit every item, but are a single operation on a tree.
     pub(super) methods: [u32; METHODS.len()],
@@ -53,7 +56,7 @@ pub(crate) struct Symbols {
 
 pub(crate) const METHODS: [&str; 5] = ["shift", "unshift", "splice", "slice", "concat"];
 
-/// The memory of a view, charged to its heap.
+/// The bytes charged to the JavaScript heap's memory limit for one view. They are released on drop.
 pub(crate) struct Account {
     memory: Arc<Memory>,
     bytes: usize,
@@ -83,7 +86,7 @@ impl Drop for Account {
 pub(super) struct View {
     pub(crate) drafts: Arc<Drafts>,
     pub(super) lent: Cell<Lent>,
-    /// The view's nesting depth in the state at the time it was lent.
+    /// The view's nesting depth in the state when the view was created.
     pub(crate) depth: usize,
     pub(crate) inner: RefCell<Inner>,
 }
@@ -94,17 +97,18 @@ pub(super) struct Inner {
     /// The tree before any keys were added or removed.
     pub(super) before: Option<Tree>,
     pub(super) values: Values,
-    /// The sources of a copy, with which it shares its nested objects. A copy of a copy inherits the origins, so
-    /// the intermediate copy need not be kept alive.
+    /// For a shallow copy, the views that it was made from and shares its nested objects with. A copy of a copy
+    /// inherits them, so the intermediate copy need not be kept alive.
     pub(crate) origins: Origins,
-    /// Set for a copy, in which every value without an origin was written by the script.
+    /// Whether this is a shallow copy of another view. Every value in it that `origins` does not cover was written by
+    /// the script.
     pub(crate) is_copied: bool,
     /// The changes that copies of this view need to know about. `None` until the first copy is made.
     pub(crate) since: Option<Since>,
     pub(super) is_frozen: bool,
     /// The key that was last read from the tree. It is often written next.
     pub(super) found: Option<Atom>,
-    /// Number of reads, counted only while advice is enabled.
+    /// Number of property reads, counted only while warnings about large copies are enabled.
     pub(super) reads: usize,
     pub(super) is_changed: bool,
     /// Set while the view is being traversed, to detect cycles.
@@ -116,7 +120,8 @@ pub(super) struct Inner {
 #[derive(Default)]
 pub(super) struct Since {
     pub(crate) edits: Vec<Edit>,
-    /// Views of nested objects that were removed or replaced, keyed by the edit count and name they last had.
+    /// Views of nested objects that were removed or replaced, keyed by the length of `edits` at that time and their
+    /// last property name.
     pub(crate) gone: BTreeMap<(usize, JSAtom), (Atom, OwnedValue)>,
 }
 

@@ -1,4 +1,4 @@
-//! Property reads and writes on views.
+//! Property reads and writes on views, the JavaScript objects through which a script sees its state.
 //!
 //! A view stores written values, and the views of nested objects and lists, as engine values alongside its tree.
 //! They are merged into the tree when the action ends (`finalize.rs`), so a reducer that throws changes nothing. Only
@@ -30,7 +30,8 @@ const READ_ONLY: u32 = qjs::JS_PROP_ENUMERABLE;
 
 const HOLES: &str = "a list in the state cannot have holes: push items, or write null";
 
-/// The largest gap at the end of a list: the engine passes no more arguments to a function.
+/// The most items by which one write may extend a list past its end. Native `splice` and `unshift` need no more,
+/// because QuickJS passes no more arguments to a function.
 const GAP_MAX: usize = 1 << 16;
 
 impl View {
@@ -88,7 +89,7 @@ impl View {
         inner.since.iter().for_each(|since| since.each_held(&mut see));
     }
 
-    /// Throws if the view is a draft of a finished action.
+    /// Throws if the view was given to a reducer run that has ended.
     pub(super) fn holds(&self, engine: Engine<'_>) -> Result<(), Thrown> {
         match self.lent() {
             Lent::Draft(action) if action != self.drafts.action.load(Relaxed) => Err(engine.throw(
@@ -169,7 +170,8 @@ impl View {
         Ok(part)
     }
 
-    /// Releases an entry that was removed or replaced.
+    /// Releases an entry that was removed or replaced. If it is a nested view and this view has copies, remembers it
+    /// for them.
     fn leave(&self, gone: Option<Entry>) {
         if let Some(since) = &mut self.inner.borrow_mut().since {
             since.leave(gone.as_slice());
@@ -178,7 +180,8 @@ impl View {
         drop(gone);
     }
 
-    /// Stores a value alongside the tree.
+    /// Stores the JavaScript value of property `name` alongside the tree. `is_written` is `false` if it is only the
+    /// cached view of a nested object or list.
     fn keep(&self, engine: Engine<'_>, name: &Atom, value: OwnedValue, is_written: bool) -> Result<(), Thrown> {
         let is_granted = {
             let inner = &mut *self.inner.borrow_mut();
@@ -300,8 +303,8 @@ impl View {
         Ok(true)
     }
 
-    /// Extends a list to `length` items with `undefined`, as native `splice` and `unshift` do before they fill the gap. The state
-    /// cannot hold what is left unfilled.
+    /// Extends a list to `length` items with `undefined`, as native `splice` and `unshift` do before they fill the gap.
+    /// The state cannot hold what is left unfilled.
     fn grow(&self, engine: Engine<'_>, length: usize) -> Result<(), Thrown> {
         let present = self.inner.borrow().tree.len();
         let gap = length.saturating_sub(present);
@@ -421,7 +424,7 @@ impl View {
         Ok(format!("'{shown}' is read-only"))
     }
 
-    /// Marks the view as changed, if it is a draft.
+    /// Marks the view as changed, if it is part of a reducer's writable state.
     fn changes(&self) {
         if matches!(self.lent(), Lent::Draft(_)) && !std::mem::replace(&mut self.inner.borrow_mut().is_changed, true) {
             self.drafts.changed.fetch_add(1, Relaxed);

@@ -1,8 +1,8 @@
 //! Runs a batch in the JavaScript heap, one call or action at a time.
 //!
-//! The loop is in Rust because the engine would take several times as long to interpret it. All script functions
-//! are called from here at the same stack depth. The prelude (`batch.js`) handles rare cases, such as errors and
-//! values that are not plain.
+//! The loop is in Rust because QuickJS would take several times as long to interpret it. All script functions are
+//! called from here at the same stack depth. This crate's own JavaScript (`batch.js`) handles rare cases, such as
+//! errors and values that are not plain.
 
 use std::sync::Arc;
 
@@ -19,18 +19,18 @@ use crate::runtime::host::Chance;
 use crate::tree::Tree;
 use crate::world::watchdog::Turn;
 
-/// The decision on one call.
+/// The result of running one method: an action, nothing to do, a rejection or a failure.
 pub(crate) type ScriptDecision = Decision<Action, Reject>;
 
-/// The decisions on a sequence of calls.
+/// The results of the methods of a sequence of calls.
 #[derive(Default)]
 pub(crate) struct Outcomes {
     pub(crate) decisions: Vec<ScriptDecision>,
-    /// Total length of their text, in bytes.
+    /// Total length of the results as text, in bytes, which limits the size of a batch.
     pub(crate) written: usize,
 }
 
-/// A running batch.
+/// The context for running one batch of calls or actions inside the JavaScript heap.
 pub(crate) struct Running<'js, 'a> {
     ctx: Ctx<'js>,
     world: Object<'js>,
@@ -45,7 +45,8 @@ pub(crate) struct Running<'js, 'a> {
     methods: Vec<Option<Function<'js>>>,
     reduce: Function<'js>,
     lent: Lent<'js>,
-    /// `this` for methods in the 2016 form, which receive only their arguments.
+    /// The value of `this` if the script has the older CommonJS form, whose methods receive only their arguments and no
+    /// context. Otherwise `None`.
     plain_this: Option<Object<'js>>,
     /// The last calling node and its name as a JavaScript string. Consecutive calls usually come from one node.
     origin: Option<(&'a NodeName, Value<'js>)>,
@@ -79,9 +80,9 @@ impl<'js, 'a> Running<'js, 'a> {
         })
     }
 
-    /// Decides calls in order. `first` is the position of the first call in its batch. If `reduces` is set, also
-    /// applies each action. An error is one that cannot be the current call's outcome; earlier decisions stay
-    /// valid.
+    /// Runs the methods of `calls` in order and appends the results to `outcomes`. `first` is the position of the first
+    /// call in its batch. If `reduces` is set, also applies each action. An error means that the current call was
+    /// aborted, as by a limit; earlier results stay valid.
     pub(crate) fn decide(
         &mut self,
         calls: &'a [Call<Method>],
@@ -245,7 +246,8 @@ impl<'js, 'a> Running<'js, 'a> {
         self.settle("migrate", &draft, next)
     }
 
-    /// Calls a function on a draft of the state, a second time if it is an Immer recipe. Returns the draft and the result.
+    /// Calls a function with the state as a writable JavaScript value (a draft), and again if it turns out to mutate
+    /// the state through Immer. Returns the draft and the result.
     fn on_draft(
         &mut self,
         nth: usize,
@@ -300,7 +302,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Err(placed(failure(&failed?), place)))
     }
 
-    /// Returns the encoded failure for a function that threw.
+    /// Describes the exception that the script's function `name` threw, in the encoding that `failure` parses.
     fn broke(&self, name: &str, error: rquickjs::Error) -> rquickjs::Result<String> {
         let error = self.thrown(error)?;
         function(&self.ctx, "broke")?.call((name, error))
@@ -335,7 +337,7 @@ struct Lent<'js> {
     time: Atom<'js>,
     elapsed: Atom<'js>,
     origin: Atom<'js>,
-    /// The clocks of the batch.
+    /// The batch's wall-clock time and the cluster's elapsed time, in milliseconds.
     times: (f64, f64),
 }
 
@@ -365,7 +367,7 @@ fn milliseconds(batch: &BatchContext) -> f64 {
     number(u64::try_from(batch.stamps.elapsed.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Parses a rejection or failure as the prelude encodes it: a tag letter followed by JSON.
+/// Parses a rejection or failure from this crate's JavaScript: the letter `R` or `F`, followed by JSON.
 fn decision(line: &str) -> ScriptDecision {
     match line.strip_prefix('R').map(serde_json::from_str) {
         Some(Ok(rejection)) => Decision::Rejected(rejection),

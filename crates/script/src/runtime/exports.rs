@@ -14,7 +14,7 @@ use crate::world::watchdog::{Limit, Turn};
 pub(crate) struct Script {
     /// The names of the methods, in the order of the file.
     pub(crate) methods: Vec<String>,
-    /// Where each of them begins, as `file:line`.
+    /// The `file:line` at which each method begins, in the order of `methods`.
     pub(crate) places: Vec<Option<String>>,
     /// The number of arguments that each method declares.
     pub(crate) lengths: Vec<u32>,
@@ -22,7 +22,7 @@ pub(crate) struct Script {
     pub(crate) invariant_place: Option<String>,
     /// The version that the script declares.
     pub(crate) version: u32,
-    /// An exported `version` without `migrate`.
+    /// The exported `version`, if it is ignored because the script does not export `migrate`.
     pub(crate) ignored_version: Option<u32>,
     pub(crate) has_invariant: bool,
     pub(crate) migrator_place: Option<String>,
@@ -36,7 +36,8 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// Builds the failure that the caller of `method` receives.
+    /// Builds the failure for a call of `method` that was stopped. `turn` says whether the method or the reducer was
+    /// running.
     pub(crate) fn failure_of(&self, cut: Cut, method: &str, turn: Turn, options: &Options) -> Failure {
         let who = match turn {
             Turn::Method => method.to_owned(),
@@ -71,7 +72,7 @@ pub(crate) fn over(limit: Limit, options: &Options, time: Duration) -> String {
     }
 }
 
-/// Parses a failure as the prelude encodes it: a tag letter followed by JSON.
+/// Parses a failure from this crate's JavaScript: the letter `F`, followed by JSON.
 pub(crate) fn failure(line: &str) -> Failure {
     #[derive(serde::Deserialize)]
     struct Written {
@@ -93,17 +94,17 @@ pub(crate) fn name(exception: &Exception<'_>) -> String {
     exception.as_object().get("name").unwrap_or_else(|_| "Error".into())
 }
 
-/// Returns the object that the prelude exports to Rust.
+/// Returns the object that the prelude, this crate's own JavaScript, exports to Rust.
 pub(crate) fn world<'js>(ctx: &Ctx<'js>) -> rquickjs::Result<Object<'js>> {
     ctx.userdata::<Object>().map(|world| world.clone()).ok_or(rquickjs::Error::Unknown)
 }
 
-/// Looks up a function of the prelude.
+/// Looks up a function of the prelude, this crate's own JavaScript.
 pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Function<'js>> {
     world(ctx)?.get(name)
 }
 
-/// Returns whether a call failed by exceeding its time limit or its memory limit, which takes as long to reach.
+/// Returns whether a call failed by exceeding its time or memory limit. Either kind of failure is slow to reach.
 #[must_use]
 pub fn went_over_a_limit(failure: &Failure) -> bool {
     let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|said| failure.message.contains(said));

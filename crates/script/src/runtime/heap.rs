@@ -21,7 +21,8 @@ use crate::tree::Tree;
 use crate::world::memory::{Counting, Memory};
 use crate::world::watchdog::{Hit, Turn, Watch};
 
-/// A QuickJS runtime and its single context. States are lent to the heap; no pointer into it ever escapes.
+/// A QuickJS runtime and its single context, with a script loaded. States are stored outside the heap, and no pointer
+/// into it ever escapes.
 pub(crate) struct Heap {
     context: Context,
     runtime: Runtime,
@@ -32,7 +33,7 @@ pub(crate) struct Heap {
     pub(crate) drafts: Arc<Drafts>,
     pub(crate) script: Script,
     is_limited: bool,
-    /// Duration of the last `decide`, measured in engine steps.
+    /// Duration of the last `decide`, estimated from the number of interpreter steps instead of the clock.
     pub(crate) counted: Duration,
 }
 
@@ -42,8 +43,8 @@ pub(crate) enum Ended {
     Whole(Outcomes),
     /// A call was stopped. The state is as the earlier calls left it.
     Short { outcomes: Outcomes, cut: Cut, turn: Turn },
-    /// An unknown call hit a limit and continued. No result can be trusted, so the state was reset to before the
-    /// calls. Never returned for a single call.
+    /// One of the calls hit a limit and continued, and it is not known which. No result can be trusted, so the state
+    /// was reset to before the calls. Never returned for a single call.
     Unsure,
 }
 
@@ -177,7 +178,7 @@ impl Heap {
         (done, self.watch.hit(), turn)
     }
 
-    /// Calls the script's invariant. Returns an empty string if it holds.
+    /// Calls the script's invariant. Returns its violation message, or an empty string if it holds.
     pub(crate) fn holds(&mut self, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(|ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
@@ -201,18 +202,20 @@ impl Heap {
         done
     }
 
-    /// Calls the script's `wake`. Returns a tag letter followed by JSON, or an empty string for no wake-up.
+    /// Calls the script's `wake`. Returns `S` plus the timer as JSON, `F` plus a failure as JSON, or an empty string
+    /// for no timer.
     pub(crate) fn next_wake(&mut self, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(|ctx| function(ctx, "nextWake")?.call((drafts.lend(ctx, state)?,)))
     }
 
-    /// Calls the script's `sample`. Returns a tag letter followed by JSON, or an empty string for no call.
+    /// Calls the script's `sample`. Returns `S` plus the call as JSON, `F` plus a failure as JSON, or an empty string
+    /// for no call.
     pub(crate) fn invent(&mut self) -> Result<String, Cut> {
         self.ask(|ctx| function(ctx, "invent")?.call(()))
     }
 
-    /// Runs code that is not part of a call, within the limits of a call.
+    /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call.
     fn ask<T>(&mut self, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
         self.enter(Some(self.options.method_time));
         let said = self.context.with(|ctx| run(&ctx).catch(&ctx).map_err(|error| cut(&error)));
@@ -228,8 +231,8 @@ impl Heap {
         self.memory.used()
     }
 
-    /// Sets the limits for the next run and starts the watch. With `time` of `None`, no limits apply, because every
-    /// node must reach the same result.
+    /// Sets the time, memory and stack limits for the next run and starts its timer. With `time` of `None`, no limits
+    /// apply, because every node must reach the same result.
     fn enter(&mut self, time: Option<Duration>) {
         self.memory.allow(if time.is_some() { self.options.memory_bytes } else { usize::MAX });
         self.watch.start(time);
@@ -248,7 +251,8 @@ fn unless_hit<T>(said: Result<T, Cut>, hit: Option<Hit>) -> Result<T, Cut> {
     }
 }
 
-/// Converts an error that escaped from the prelude. The caller checks separately for limits.
+/// Converts an error that this crate's JavaScript did not catch. The caller checks separately whether a limit caused
+/// it.
 fn cut(error: &CaughtError<'_>) -> Cut {
     let CaughtError::Exception(exception) = error else {
         return Cut::Other(Failure { message: error.to_string(), at: None });

@@ -1,4 +1,4 @@
-//! The host functions that Rust provides to the prelude: randomness, files, math and logging.
+//! The functions that Rust provides to the prelude, this crate's own JavaScript: randomness, files, math and logging.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -16,16 +16,16 @@ use crate::source::spread;
 use crate::world::math;
 use crate::world::watchdog::{Turn, Watch};
 
-/// The source of the random streams for the current calls.
+/// The source of the random numbers that the script's methods and reducer draw.
 #[derive(Clone, Debug)]
 pub(crate) enum Streams {
-    /// One for each call of a batch.
+    /// A separate generator for each call, seeded from the batch.
     Batch(BatchContext),
-    /// A single existing stream.
+    /// One existing generator, from whose current position each function starts.
     One(Random),
 }
 
-/// The currently running function and its random stream.
+/// Tracks which script function is running, and supplies its deterministic random numbers.
 #[derive(Debug)]
 pub(crate) struct Chance(Mutex<Drawing>);
 
@@ -35,7 +35,7 @@ struct Drawing {
     turn: Turn,
     /// Position of the current call or action in its batch.
     nth: usize,
-    /// Seeded on first use, because most calls never need it.
+    /// The running function's generator. It is seeded on first use, because most calls never need it.
     stream: Option<Random>,
 }
 
@@ -88,7 +88,7 @@ impl Streams {
     }
 }
 
-/// Creates the `host` object that is passed to the prelude.
+/// Creates the `host` object, through which this crate's JavaScript calls Rust.
 pub(crate) fn object<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
@@ -287,9 +287,9 @@ fn log(level: u8, text: String, stack: String) {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A node's heap, whose results take effect.
+    /// The heap is a node's own, and its results take effect.
     Node,
-    /// A heap of the development check, which does not log. Limits always apply, because it also runs code that no
-    /// node would.
+    /// The heap reruns code for the determinism check, and does not log. Limits always apply, because it also runs code
+    /// that no node would.
     Comparison,
 }

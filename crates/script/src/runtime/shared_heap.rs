@@ -1,4 +1,4 @@
-//! A heap shared between threads, which runs one batch at a time.
+//! A JavaScript heap that is shared between threads and runs one batch at a time.
 
 #![expect(clippy::disallowed_methods, reason = "a batch has a limit of real time")]
 
@@ -21,10 +21,10 @@ use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world::watchdog::{Limit, Turn};
 
-/// The decisions on a sequence of calls.
+/// The results of the methods of a sequence of calls.
 pub(crate) struct Judged {
     pub(crate) decisions: Vec<ScriptDecision>,
-    /// A limit stopped one of them.
+    /// Whether a resource limit stopped one of the calls.
     pub(crate) cut: bool,
 }
 
@@ -45,7 +45,7 @@ impl Pace {
     }
 }
 
-/// The heap behind its lock.
+/// A loaded script that threads can share: its JavaScript heap behind a lock, and its metadata.
 pub(crate) struct Engine {
     heap: Mutex<Heap>,
     options: Options,
@@ -65,8 +65,9 @@ impl Engine {
         Ok((Engine { heap: Mutex::new(heap), options: options.clone(), script, purpose }, initial))
     }
 
-    /// Decides calls in order, at least one. Stops early when the time is used up or the batch's size limit is
-    /// reached. A comparison heap also stops at the first limit that is hit.
+    /// Runs the methods of at least one call, in order, and applies their actions. Stops early when the time is used up
+    /// or the batch's size limit is reached. A heap with `Purpose::Comparison` also stops at the first limit that is
+    /// hit.
     pub(crate) fn decide(
         &self,
         state: &mut Tree,
@@ -143,7 +144,7 @@ impl Engine {
         Judged { decisions, cut: was_cut }
     }
 
-    /// Decides one call without reducing.
+    /// Runs the method of one call, without applying its action.
     pub(crate) fn judge(
         &self,
         state: &Tree,
@@ -195,7 +196,7 @@ impl Engine {
         heap.reduce(state, batch, actions, true)
     }
 
-    /// Whether the script's invariant holds, if it has one.
+    /// Checks the script's invariant on `state`. Succeeds if the script has none.
     pub(crate) fn holds(&self, state: &Tree) -> Result<(), Broken> {
         if !self.script.has_invariant {
             return Ok(());

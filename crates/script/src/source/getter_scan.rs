@@ -1,8 +1,8 @@
 //! Detects whether a script can create getters at all.
 //!
 //! Checking a new value for getters, property by property, costs more than the rest of its conversion. The check
-//! therefore runs only if the source contains a getter, or once the script defines properties through a function
-//! (the prelude detects that). The script sees no difference.
+//! therefore runs only if the source contains a getter, or once the script defines properties through a function (this
+//! crate's JavaScript detects that). The script sees no difference.
 
 /// Returns whether `text` may define a getter or setter, or compile code from strings. Only false positives are
 /// possible: a comment can look like a getter.
@@ -39,7 +39,7 @@ fn begins_an_accessor(after: &str) -> bool {
     without_space(rest).starts_with('(')
 }
 
-/// Escapes (`\u0061`) and non-ASCII characters count as part of a name.
+/// Returns whether `c` may be part of a property name. Escapes (`\u0061`) and non-ASCII characters count.
 fn is_part_of_a_name(c: char) -> bool {
     c.is_ascii_alphanumeric()
         || matches!(c, '_' | '$' | '\\' | '{' | '}' | '.')

@@ -28,19 +28,20 @@ pub(crate) struct Sources {
     root: Option<PathBuf>,
     entry: String,
     texts: Mutex<BTreeMap<String, Text>>,
-    /// The rewritten texts that the engine runs instead.
+    /// The files with their spread syntax rewritten into function calls, which QuickJS runs instead of the originals.
     pub(crate) rewritten: Arc<spread::Texts>,
-    /// Set for a history that an earlier release began, which never has [`IMMER_RULES`].
+    /// Whether the files run under the script semantics of earlier releases, never [`IMMER_RULES`]. Set for a cluster
+    /// history that such a release began.
     keeps_earlier_rules: bool,
     lines: OnceLock<Option<LineTable>>,
 }
 
-/// A script's files, as stored in a history.
+/// A script's files, in the form in which a cluster stores and replicates them.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Edition<T: Ord> {
     entry: T,
     files: BTreeMap<T, T>,
-    /// Omitted for [`RULES`], which matches releases that had no other rules.
+    /// The version of the script semantics. Omitted for [`RULES`], to match releases that had no other version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules: Option<u32>,
 }
@@ -117,18 +118,19 @@ impl Sources {
         }
     }
 
-    /// Copies the files, to be run under the rules of earlier releases.
+    /// Copies the files, to be run under the script semantics of earlier releases.
     pub(crate) fn with_earlier_rules(&self) -> Sources {
         Sources { keeps_earlier_rules: true, ..self.copy() }
     }
 
-    /// Returns the rules by which the loaded files run.
+    /// Returns the version of the script semantics under which the loaded files run.
     pub(crate) fn rules(&self) -> u32 {
         let has_immer = || self.texts().values().any(|text| text.runs.contains("immer-state"));
         if !self.keeps_earlier_rules && has_immer() { IMMER_RULES } else { RULES }
     }
 
-    /// Replaces the lines of a bundle in a text by their original files and lines. Returns `None` if the script is not a bundle.
+    /// Replaces each bundle location (`file:line`) in `text` with the original one. Returns `None` if the script is not
+    /// a bundle.
     pub(crate) fn unbundled(&self, text: &str) -> Option<String> {
         let lines = self.lines.get_or_init(|| LineTable::of(&self.texts().get(&self.entry)?.runs));
         Some(lines.as_ref()?.translate(&self.entry, text))
@@ -167,8 +169,8 @@ impl Sources {
         self.texts().keys().cloned().collect()
     }
 
-    /// Returns the script's identity: a digest of its rules, the entry file's text, and the names and texts of the
-    /// other files in name order. The entry file's name and line endings do not count.
+    /// Returns the script's identity: a digest of its semantics version, the entry file's text, and the names and texts
+    /// of the other files in name order. The entry file's name and line endings do not count.
     pub(crate) fn digest(&self) -> Digest {
         self.digest_by(self.rules())
     }
@@ -185,7 +187,7 @@ impl Sources {
         hashed.digest()
     }
 
-    /// Returns the digests that earlier releases computed for these files, under earlier rules (see
+    /// Returns the digests that earlier releases computed for these files, under earlier script semantics (see
     /// [`with_earlier_rules`](Self::with_earlier_rules)). Release d724e57 also hashed the entry file's name and the
     /// line endings. Those may have changed since, so there is one digest for each kind of line ending.
     pub(crate) fn earlier_digests(&self) -> Vec<Digest> {
@@ -256,7 +258,7 @@ impl Sources {
         Ok(runs)
     }
 
-    /// Returns whether the files loaded so far may create getters. See [`accessors`].
+    /// Returns whether the files loaded so far may create getters. See `getter_scan`.
     pub(crate) fn may_have_accessors(&self) -> bool {
         self.texts().values().any(|text| getter_scan::may_be_in(&text.runs))
     }
@@ -267,7 +269,8 @@ impl Sources {
         self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
     }
 
-    /// Returns the location of the first `**` with a fraction. See [`powers`].
+    /// Returns the `file:line` of the first `**` with a fractional operand, whose result may differ between machines.
+    /// See `pow_lint`.
     pub(crate) fn power_of_a_fraction(&self) -> Option<String> {
         let texts = self.texts();
         let place = texts

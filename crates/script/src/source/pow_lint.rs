@@ -1,8 +1,8 @@
 //! Finds uses of `**` with fractions.
 //!
-//! The engine computes `**` with the platform's `pow`. Integer results that fit a double are the same everywhere.
-//! For fractions, a few results in ten thousand differ in the last digit between glibc and musl, and between
-//! processors. The prelude cannot override the operator, so the script's author is advised to use `Math.pow`.
+//! QuickJS computes `**` with the platform's `pow`. Integer results that fit a double are the same everywhere. For
+//! fractions, a few results in ten thousand differ in the last digit between glibc and musl, and between processors.
+//! The operator cannot be overridden, so the script's author is advised to use `Math.pow`.
 
 /// Returns the line of the first `**` with a fractional operand. This is a textual heuristic with false positives
 /// and negatives, so use it only for advice.

@@ -1,15 +1,18 @@
 //! The version number of the script semantics, called the rules.
 
-/// Increment this whenever the same script may produce different results, such as after a change to the engine,
-/// `libm` or the prelude. It is part of a script's identity, so nodes with different rules refuse each other
-/// instead of silently diverging. `tests/fixtures/rules.txt` holds the current results, and the test below fails if
-/// one changes.
+/// The version of the script semantics (the "rules") for scripts without Immer.
+///
+/// Increment this whenever the same script may produce different results, such as after a change to QuickJS, `libm` or
+/// this crate's JavaScript. It is part of a script's identity, so nodes with different rules refuse each other instead
+/// of silently diverging. `tests/fixtures/rules.txt` holds the current results, and the test below fails if one
+/// changes.
 ///
 /// Under rules 2, a reducer's writes to its state take effect. Under rules 1, they threw an error.
 pub(crate) const RULES: u32 = 2;
 
-/// The rules of a script that contains Immer: a reducer that returns a state sees an immutable one, as in Redux. Under [`RULES`],
-/// Immer changed the draft in place. A history keeps its rules until its next upgrade.
+/// The version of the script semantics for scripts that contain Immer: a reducer that returns a state sees an immutable
+/// one, as in Redux. Under [`RULES`], Immer changed the state in place. A cluster keeps its version until its next
+/// upgrade.
 pub(crate) const IMMER_RULES: u32 = 3;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! JSON patches between trees. Shared parts are skipped, so the cost follows the change.
+//! Computes JSON patches between trees. Shared parts are skipped, so the cost depends on the size of the change.
 
 use conflux_core::json_patch::{Diff, Patch, TooLarge};
 

@@ -1,4 +1,4 @@
-//! The property names of an object, shared between objects of the same shape.
+//! The property names of an object, shared between objects that have the same names in the same order.
 
 use std::cell::RefCell;
 use std::sync::OnceLock;
@@ -135,13 +135,13 @@ impl Keys {
     }
 }
 
-/// Number of shapes that each thread caches.
+/// Number of key lists that each thread caches for sharing between objects.
 const SHAPES: usize = 256;
-/// Larger shapes are not cached, because the cache keeps them alive.
+/// Maximum size of a cached key list, in bytes. Larger ones are not cached, because the cache keeps them alive.
 const SHAPE_BYTES_MAX: usize = 1024;
 
 thread_local! {
-    /// Recently created shapes, indexed by the hashes of their names.
+    /// Recently created key lists, indexed by the hashes of their names.
     static KNOWN: RefCell<Vec<Option<Keys>>> = const { RefCell::new(Vec::new()) };
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Map<V> {
 
 #[derive(Clone)]
 enum Node<V> {
-    /// Sorted by hash.
+    /// Properties, sorted by the hash of their names.
     Leaf(Slots<V>),
     Branch(Arc<Branch<V>>),
 }
@@ -177,8 +177,8 @@ impl<V: Clone + Default> Map<V> {
         }
     }
 
-    /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None` unless `after`
-    /// results from changing, removing and appending properties.
+    /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None`
+    /// unless `after` results from changing, removing and appending properties.
     pub(super) fn changes<'a>(&'a self, after: &'a Map<V>) -> Option<Vec<(Name<'a>, Change<'a, V>)>> {
         let [old, mut new] = unshared([&self.root, &after.root]).map(|leaves| {
             let mut properties = BTreeMap::new();
@@ -272,7 +272,7 @@ impl<V: Clone + Default> Branch<V> {
         self.nodes.insert(way + 1, node);
     }
 
-    /// Merges two adjacent nodes if they are small.
+    /// Merges the child at index `way` with a neighbour if both are small.
     fn join(&mut self, way: usize) {
         let first = way.min(self.nodes.len().saturating_sub(2));
         let Some([left, right]) = self.nodes.get_mut(first..first + 2) else { return };

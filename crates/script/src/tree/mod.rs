@@ -1,7 +1,7 @@
 //! States as persistent trees. Cloning takes constant time, and clones share their unchanged parts.
 //!
-//! Unshared parts are changed in place. An object takes little more memory than its JSON: objects of the same shape
-//! share their key names ([`keys`]), and a value takes 16 bytes.
+//! Unshared parts are changed in place. An object takes little more memory than its JSON: objects with the same keys
+//! share them ([`keys`]), and a value takes 16 bytes.
 
 mod diff;
 mod json;
@@ -27,7 +27,7 @@ pub(crate) enum Tree {
     #[default]
     Null,
     Bool(bool),
-    /// Finite, and never -0.
+    /// A number that is finite and never -0.
     Number(f64),
     /// A short string stored inline: its length and bytes.
     Short(u8, [u8; SHORT_MAX]),
@@ -60,7 +60,7 @@ impl Tree {
         }
     }
 
-    /// A finite number.
+    /// Creates a number, which must be finite. Turns -0 into 0.
     pub(crate) fn number(number: f64) -> Tree {
         debug_assert!(number.is_finite(), "JSON has no {number}");
         // -0 becomes 0.

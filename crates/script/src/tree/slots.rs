@@ -9,7 +9,7 @@ use super::keys::{Keys, Name};
 pub(crate) struct Slots<V>(ThinArc<Keys, V>);
 
 impl<V: Clone + Default> Slots<V> {
-    /// There must be one value for each name.
+    /// Pairs names with their values. Panics unless there is one value for each name.
     pub(super) fn new(keys: Keys, values: impl IntoIterator<Item = V, IntoIter: ExactSizeIterator>) -> Slots<V> {
         let values = values.into_iter();
         assert_eq!(keys.len(), values.len(), "each name has a value");
@@ -37,7 +37,8 @@ impl<V: Clone + Default> Slots<V> {
         })
     }
 
-    /// Returns the slots with `value` inserted at `nth` or, for `None`, with that value removed.
+    /// Returns new slots with the names `keys`, and with `value` inserted at `nth` or, for `None`, the value at `nth`
+    /// removed. May move the values out of `self`.
     pub(super) fn resized(&mut self, keys: Keys, nth: usize, value: Option<V>) -> Slots<V> {
         let mut values = self.take();
         match value {

@@ -1,13 +1,13 @@
-//! Portable implementations of the functions whose last digit differs between math libraries.
+//! Portable implementations of the `Math` functions whose last digit differs between math libraries.
 //!
-//! The `**` operator is not covered. See [`powers`](crate::source::pow_lint).
+//! The `**` operator is not covered. See [`pow_lint`](crate::source::pow_lint).
 
 use rquickjs::{Ctx, Function, Object, Result};
 
 type One = fn(f64) -> f64;
 type Two = fn(f64, f64) -> f64;
 
-/// Creates an object with the functions, for the prelude.
+/// Creates a JavaScript object with the portable functions, which replace those of `Math`.
 pub(crate) fn object<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     let object = Object::new(ctx.clone())?;
     let one: [(&str, One); 20] = [

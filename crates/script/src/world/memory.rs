@@ -76,8 +76,8 @@ impl Memory {
         self.count(self.used().wrapping_sub(bytes));
     }
 
-    /// A plain store suffices, because only the thread that holds the heap counts. An atomic add would cost more
-    /// than the rest of a small allocation.
+    /// Sets the number of bytes in use. A plain store suffices, because only the thread that holds the heap counts. An
+    /// atomic add would cost more than the rest of a small allocation.
     fn count(&self, used: usize) {
         self.used.store(used, Relaxed);
     }

@@ -9,10 +9,11 @@ use conflux_core::long;
 
 use crate::world::memory::Memory;
 
-/// How long applying one batch may take before that is reported.
+/// How long applying one batch may take before a warning is logged.
 const APPLY_REPORT: Duration = Duration::from_secs(5);
 
-/// Running code is flagged as long-running after this time, and again each time its duration doubles.
+/// After this time, and again each time its duration doubles, running code notifies the node's runtime that it is
+/// blocking the thread.
 const LONG: Duration = Duration::from_millis(1);
 
 /// The time charged per interrupt check when steps are counted. The fastest steps take about this long, so counting
@@ -22,14 +23,15 @@ const COUNTED: Duration = Duration::from_micros(20);
 /// The real-time limit that still applies when steps are counted, because some steps are slow.
 const COUNTED_REAL_MAX: Duration = Duration::from_secs(20);
 
-/// The state behind the engine's error hook and its interrupt handler, which runs every few thousand steps.
+/// Enforces the resource limits on running script code. QuickJS consults it from its error hook, and from its interrupt
+/// handler every few thousand steps.
 ///
-/// A limit stays hit until the next run starts, even if the script catches the exception. The effects of a limit
-/// must not become part of an outcome.
+/// A limit stays hit until the next run starts, even if the script catches the exception. The effects of a limit must
+/// not become part of an outcome.
 #[derive(Debug)]
 pub(crate) struct Watch {
     memory: Arc<Memory>,
-    /// Time is counted in steps: see [`Options::count_steps`](crate::Options::count_steps).
+    /// Whether time is measured in interpreter steps: see [`Options::count_steps`](crate::Options::count_steps).
     counts: bool,
     task: Mutex<Task>,
 }
@@ -38,11 +40,11 @@ pub(crate) struct Watch {
 #[derive(Clone, Copy, Debug)]
 struct Task {
     started: Instant,
-    /// The duration after which the run is next flagged as long-running.
+    /// The duration after which the run next reports that it is blocking the thread.
     long_after: Duration,
-    /// Set only on the leader. Without a limit the code must not be stopped, or nodes would diverge.
+    /// The time limit. `None` for committed actions, which must not be stopped, or nodes would diverge.
     limit: Option<Duration>,
-    /// The warning about a very slow run was logged.
+    /// Whether the warning about a very slow run was logged.
     is_reported: bool,
     /// Number of interrupt checks so far.
     asked: u32,
@@ -60,7 +62,7 @@ pub(crate) enum Limit {
     Stack,
 }
 
-/// The kind of script function that is running. The prelude uses the same numbers (`turn.js`).
+/// The kind of script function that is running. `turn.js` uses the same numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Turn {
@@ -85,7 +87,7 @@ impl Turn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hit {
     pub(crate) limit: Limit,
-    /// The code stopped immediately. Otherwise, what it did afterwards cannot be trusted.
+    /// Whether the code stopped as soon as it hit the limit. Otherwise, what it did afterwards cannot be trusted.
     pub(crate) is_last: bool,
     pub(crate) turn: Turn,
 }
@@ -139,7 +141,7 @@ impl Watch {
         task.limit.is_some_and(|limit| ran >= limit)
     }
 
-    /// Returns the duration of the run, measured in steps.
+    /// Returns the duration of the run, estimated from the number of interpreter steps instead of the clock.
     pub(crate) fn counted(&self) -> Duration {
         COUNTED.saturating_mul(self.task().asked)
     }

@@ -9,7 +9,7 @@ use crate::draft::types::{ENTRY_BYTES, Since, View};
 use crate::tree::Tree;
 
 impl Since {
-    /// Records entries that were removed or replaced.
+    /// Remembers the nested views among removed or replaced entries, because copies may still share them.
     pub(super) fn leave(&mut self, gone: &[Entry]) {
         let version = self.edits.len();
         let views = gone.iter().filter(|entry| !entry.is_written);
@@ -79,8 +79,8 @@ impl View {
         Ok(())
     }
 
-    /// Returns the view of a nested value that a copy shares with this view. `name` and `from` are its name and
-    /// origin in the copy.
+    /// Returns the view of the nested value `tree` that a copy shares with this view, so that both yield the same
+    /// JavaScript object. `name` is its name in the copy, and `from` says where it was copied from.
     pub(super) fn common_part(
         &self,
         engine: Engine<'_>,
@@ -128,7 +128,8 @@ impl View {
         Ok(Some(part))
     }
 
-    /// Adds to a copy all existing views of the nested objects that it shares, so that it includes their changes.
+    /// Makes this copy hold every existing view of the nested objects that it shares with its sources, so that changes
+    /// made through those views count for the copy too.
     pub(in crate::draft) fn gather(&self, engine: Engine<'_>) -> Result<(), Thrown> {
         let (pieces, is_list) = {
             let inner = self.inner.borrow();

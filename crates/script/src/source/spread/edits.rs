@@ -54,5 +54,6 @@ impl Edited {
     }
 }
 
-/// The global through which rewritten code calls the functions. A file that contains this name is not rewritten.
+/// The global object whose functions rewritten code calls in place of spread syntax. A file that contains this name is
+/// not rewritten.
 pub(crate) const GLOBAL: &str = "__conflux_spread";

@@ -1,4 +1,5 @@
-//! Finds the copies in a program's syntax tree, and produces the edits that rewrite them.
+//! Finds the expressions that copy objects or arrays, such as spreads, in a program's syntax tree, and produces the
+//! edits that rewrite them into function calls.
 
 use std::ops::ControlFlow;
 
@@ -11,8 +12,8 @@ use super::edits::Edit;
 const ITEMS_MAX: usize = 64;
 /// Maximum number of calls that replace one literal.
 const CALLS_MAX: usize = 8;
-/// Copies deeper in the syntax tree are not rewritten: calls nest deeper than literals, and the engine's parser
-/// recurses.
+/// Expressions deeper than this in the syntax tree are not rewritten: calls nest deeper than literals, and QuickJS's
+/// parser recurses.
 const DEPTH_MAX: usize = 300;
 
 /// The syntactic position of an expression, which determines whether a call may replace it or its start.
@@ -25,8 +26,8 @@ enum SyntaxPosition {
     Target,
 }
 
-/// Returns the edits that rewrite a program's copies, or `None` if any part is not understood. `is_quiet` means
-/// that reading a property never runs script code.
+/// Returns the edits that rewrite a program's spreads and other copying expressions into calls, or `None` if any part
+/// is not understood. `is_quiet` means that reading a property never runs script code.
 pub(super) fn edits(text: &str, is_quiet: bool) -> Option<Vec<Edit>> {
     let mut parser = Parser::new();
     parser.set_language(&tree_sitter_javascript::LANGUAGE.into()).ok()?;
@@ -50,7 +51,7 @@ struct Finder<'t> {
     edits: Vec<Edit>,
 }
 
-/// A part of a literal.
+/// An element of an object or array literal.
 enum Item<'n> {
     Spread(Node<'n>),
     /// A value, with its key-value pair if it is an object property that is not shorthand.
@@ -98,7 +99,7 @@ impl Finder<'_> {
         }
     }
 
-    /// Makes all edits of an expression, or none.
+    /// Runs `rewrite`, and discards the edits that it made if it returns `None`.
     fn attempt(&mut self, rewrite: impl FnOnce(&mut Self) -> Option<()>) {
         let before = self.edits.len();
         if rewrite(self).is_none() {
@@ -164,7 +165,8 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// Rewrites to a single call, if evaluating the values before the copy is unobservable.
+    /// Rewrites `{ ...a, k: v }`, with one or two values, to a single call, if evaluating the values before copying `a`
+    /// is unobservable.
     fn set(&mut self, object: Node<'_>, items: &[Item<'_>]) -> Option<()> {
         let [Item::Spread(spread), values @ ..] = items else { return None };
         let call = *["set", "set2"].get(values.len().checked_sub(1)?)?;
@@ -223,7 +225,8 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// `Object.assign({}, ...)`, also with another name for `Object`, as Immer has. The function is checked when it is called.
+    /// Rewrites `Object.assign({}, ...)`, also with another name for `Object`, as in Immer. Whether the function is the
+    /// real `Object.assign` is checked at run time.
     fn assign(&mut self, call: Node<'_>) -> Option<()> {
         let (function, arguments) = (call.child_by_field_name("function")?, call.child_by_field_name("arguments")?);
         let (object, name) = (function.child_by_field_name("object")?, function.child_by_field_name("property")?);
@@ -254,7 +257,7 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// `{ [id]: gone, ...rest } = state` in a declaration.
+    /// Rewrites a declaration with a rest pattern, such as `{ [id]: gone, ...rest } = state`.
     fn rest(&mut self, declarator: Node<'_>) -> Option<()> {
         let (pattern, value) = (declarator.child_by_field_name("name")?, declarator.child_by_field_name("value")?);
         if pattern.kind() != "object_pattern" || pattern.start_position().row != value.end_position().row {
@@ -360,7 +363,7 @@ impl Finder<'_> {
         }
     }
 
-    /// Opens nested calls, with the last one outermost.
+    /// Replaces `place` with the starts of the nested `calls`, the last one outermost, followed by `then`.
     fn open(&mut self, place: std::ops::Range<usize>, calls: &[&str], then: &str) {
         let before = self.text[..place.start].chars().next_back();
         let mut with = String::new();
@@ -429,7 +432,7 @@ fn parts(literal: Node<'_>) -> Option<Vec<Node<'_>>> {
     Some(parts)
 }
 
-/// Returns the `Place` of a node, given its field name and its parent's kind and `Place`.
+/// Returns the syntactic position of a node, given its field name and its parent's kind and position.
 fn place(part: Option<&str>, (kind, place): (&str, SyntaxPosition)) -> SyntaxPosition {
     match (kind, part) {
         ("new_expression", Some("constructor")) => SyntaxPosition::Class,
@@ -469,7 +472,8 @@ fn is_chain(mut node: Node<'_>) -> bool {
     matches!(node.kind(), "identifier" | "string" | "number" | "this")
 }
 
-/// Returns whether an expression has no side effects and calls nothing, assuming a quiet program.
+/// Returns whether an expression has no side effects and calls nothing, assuming that property reads and conversions
+/// never run script code.
 fn is_still(expression: Node<'_>) -> bool {
     let mut cursor = expression.walk();
     let mut left = 200;

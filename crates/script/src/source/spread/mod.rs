@@ -64,8 +64,8 @@ impl Texts {
     }
 }
 
-/// Rewrites the copies in `text`. Returns `None` if there are none, or if the parser does not understand the whole
-/// text.
+/// Rewrites the spreads and other copying expressions in `text` into calls. Returns `None` if there are none, or if the
+/// parser does not understand the whole text.
 fn rewrite(text: &str, is_quiet: bool) -> Option<Edited> {
     let may_copy = ["...", ".assign", "initialState"].iter().any(|part| text.contains(part));
     if !may_copy || text.contains(GLOBAL) {
