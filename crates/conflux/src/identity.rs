@@ -1,4 +1,5 @@
-//! The persistent identity of a node: its incarnation, its cluster and its founding pledge.
+//! The persistent identity of a node: its incarnation (a random id for one life of its data), its cluster, and its
+//! promise to found a cluster with certain other nodes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,27 +14,29 @@ use crate::stop::Stop;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) incarnation: Incarnation,
-    /// The number of times the node was opened. Each start uses its own sessions.
+    /// The number of times the node was opened. It is part of the session number, so calls from different starts have
+    /// different ids.
     pub(crate) starts: u64,
-    /// The proposal that this node is pledged to. If `cluster` is its id, the founding must still be written to the
-    /// log.
+    /// The proposal to found a cluster that this node has accepted. If `cluster` is that proposal's id, the initial
+    /// membership must still be written to the Raft log.
     pub(crate) pledge: Option<Propose>,
-    /// The pledge from which a new incarnation of the proposer released this node. The previous incarnation may still
-    /// have founded the cluster with the other founders, which then wait for this node.
+    /// The last accepted proposal that its proposer reported as gone. If the proposer only lost its data, it may still
+    /// have founded that cluster with the other founders, which then wait for this node.
     pub(crate) freed: Option<Propose>,
     /// The id of the node's cluster, or 0 for none.
     pub(crate) cluster: u64,
-    /// The source that the node ran when it joined. This is the only record of it until the log has a batch.
+    /// The container version and code digest that the node joined with. This is the only record of them until the log
+    /// has a batch.
     pub(crate) source: Option<Source>,
-    /// Whether the cluster's history carries its script, so that any member's state includes it.
+    /// Whether the cluster replicates its script along with the state, so that this node can get it from any member.
     pub(crate) is_carried: bool,
 }
 
 const VERSION: u8 = 2;
-/// Same layout as `VERSION`, for a cluster whose history carries its script. The previous release cannot be a member of
-/// such a cluster.
+/// The encoding version that marks `is_carried`; the layout is that of `VERSION`. The previous release cannot be a
+/// member of such a cluster.
 const CARRIED: u8 = 3;
-/// The layout without `source`.
+/// The older encoding version, which lacks `source`.
 const VERSION_1: u8 = 1;
 
 impl Identity {
@@ -41,8 +44,8 @@ impl Identity {
         Identity { incarnation, starts: 0, pledge: None, freed: None, cluster: 0, source: None, is_carried: false }
     }
 
-    /// Returns the identity of a node that takes over this node's data. It inherits the cluster, but no pledges. If the
-    /// log is empty, the founding was never written, so it inherits nothing.
+    /// Returns the identity of a node that takes over this node's data. It inherits the cluster, but no accepted
+    /// founding proposal. If the log is empty, the founding was never written, so it inherits nothing.
     pub(crate) fn successor(&self, incarnation: Incarnation, log_is_empty: bool) -> Identity {
         let Identity { cluster, source, is_carried, .. } = *self;
         let new = Identity::new(incarnation);
@@ -54,7 +57,7 @@ impl Identity {
         Identity { cluster, ..Identity::new(incarnation) }
     }
 
-    /// Fails if the container's source differs from the one that the node joined with. As leader, such a node would
+    /// Fails if the container's version or code differs from what the node joined with. As leader, such a node would
     /// write batches that stop all other nodes.
     pub(crate) fn check_source<C: Container>(&self, container: &C) -> Result<(), Halt> {
         match self.source.filter(|_| self.cluster != 0 && !(self.is_carried && follows(container))) {
@@ -63,7 +66,7 @@ impl Identity {
         }
     }
 
-    /// Returns the proposal for `cluster`, if it is the last one that this node pledged itself to.
+    /// Returns the proposal to found `cluster`, if it is the last one that this node accepted.
     pub(crate) fn promised(&self, cluster: u64) -> Option<&Propose> {
         self.pledge.as_ref().or(self.freed.as_ref()).filter(|propose| propose.id() == cluster)
     }
@@ -107,8 +110,8 @@ impl Identity {
     }
 }
 
-/// Returns whether the container runs whichever script its history carries. A Rust program can only run its compiled-in
-/// versions.
+/// Returns whether the container can switch to whichever script the cluster replicates. A Rust program can only run its
+/// compiled-in versions.
 pub(crate) fn follows<C: Container>(container: &C) -> bool {
     container.edition().is_some() && container.other_version().is_none()
 }
@@ -119,8 +122,8 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    /// Loads the identity from the disk and counts a start. `incarnation` is used only if the node is new or its data
-    /// were `moved`.
+    /// Loads the identity from the disk, and durably increments its start count. `incarnation` is used only if the node
+    /// is new or its data were `moved`.
     pub(crate) fn open(
         contents: &Contents,
         incarnation: Incarnation,

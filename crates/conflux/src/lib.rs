@@ -63,15 +63,15 @@
 //! ```
 //!
 //! # Costs
-//! Concurrent calls share a batch, so many callers cost little more than a few. A perform takes one round trip from the
-//! leader to a majority, plus two messages if it was called on a follower.
+//! Concurrent calls share one Raft log entry (a *batch*), so many callers cost little more than a few. A call takes one
+//! round trip from the leader to a majority, plus two messages if it was made on a follower.
 //!
 //! The node copies the state when something else holds the old one: a [`Snapshot`], a retained [`Change`], a new
 //! leader, or the node's history, which keeps two states. Use persistent collections for a large state that changes
 //! often. [`state`](Node::state) briefly takes a lock and clones an `Arc`. Each subscription runs the reducer once more
 //! for each action.
 //!
-//! Snapshots keep the log short, so memory does not grow with the number of performs.
+//! Snapshots keep the log short, so memory does not grow with the number of calls.
 //!
 //! # Durability
 //! With a [`FileDisk`] on each node, every acknowledged call survives even if all nodes lose power at once, as soon as
@@ -84,7 +84,7 @@
 //!
 //! # Observing a node
 //! [`Node::metrics`] returns counters and timings, and needs no set-up. [`Node::incident`] records everything that a
-//! node holds. With a `tracing` subscriber for the target `conflux::perform` at `DEBUG`, you can follow each perform by
+//! node holds. With a `tracing` subscriber for the target `conflux::perform` at `DEBUG`, you can follow each call by
 //! its request id:
 //!
 //! - the span `perform` on the node that was called, ending with the event `answered`;

@@ -5,8 +5,8 @@ use std::fmt;
 
 use conflux_core::{Incarnation, NodeName};
 
-/// One incarnation of a node. A node that lost its data is a different member, so it never votes in place of its
-/// previous incarnation.
+/// A node's name, with a random id (the incarnation) for the current life of its data. A node that lost its data is a
+/// different member, so it never votes in place of its previous incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Member {
     pub(crate) name: NodeName,

@@ -15,10 +15,11 @@ use crate::member::Member;
 
 pub(crate) const FOUNDERS_MAX: usize = 64;
 
-/// Maximum length of the text that describes what a node's data lack.
+/// Maximum length of the text that tells a node restarted from outdated data which votes or entries it lacks.
 const WHY_BYTES_MAX: usize = 1024;
 
-/// Identifies the container that a node runs. Nodes with different sources do not work together.
+/// Identifies the container that a node runs, by version and code digest. Nodes that differ in these do not work
+/// together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) version: u32,
@@ -37,15 +38,16 @@ pub(crate) struct Hello {
     pub(crate) leads: bool,
 }
 
-/// Describes the sender's container types. Sent to a node whose frames carry a different shape mark.
+/// Describes the structure of the sender's container types. Sent to a node whose frames carry a different hash of that
+/// structure, so that it can report the differences.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TheirShape {
     pub(crate) source: Source,
-    /// The encoded shape, or empty if it is too large.
+    /// The encoded description of the types, or empty if it is too large.
     pub(crate) shape: Vec<u8>,
 }
 
-/// Proposes founding a cluster. The lowest founder sends it to the others, which answer with a pledge or a refusal.
+/// Proposes founding a cluster. The founder with the lowest name sends it to the others, which accept or refuse it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Propose {
     pub(crate) founders: BTreeSet<Member>,
@@ -70,7 +72,7 @@ pub(crate) enum Welcome {
     Removed,
 }
 
-/// The status of a proposal, according to its proposer.
+/// The status of a proposal to found a cluster, according to its proposer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Waiting,
@@ -79,7 +81,7 @@ pub(crate) enum Standing {
     Gone,
 }
 
-/// How far a node's vote and log reach.
+/// A summary of a node's persistent Raft state, used to detect a restart from outdated data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extent {
     /// The term of the node's vote.
@@ -89,8 +91,8 @@ pub(crate) struct Extent {
     pub(crate) committed: Option<EntryId>,
 }
 
-/// Asks the other voters whether the sender's data are complete. A restarted node sends it before it takes part in
-/// Raft.
+/// Asks the other voters whether the sender still has all votes and entries that it acknowledged. A restarted node
+/// sends it before it takes part in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Resume {
     pub(crate) incarnation: Incarnation,
@@ -103,9 +105,10 @@ pub(crate) struct Resume {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Resumed {
-    /// The data are complete as far as the responder knows. Holds the responder's own extent.
+    /// The restarted node lacks nothing, as far as the responder knows. Holds the responder's own term and log
+    /// position.
     Complete(Extent),
-    /// The data are an older copy. Holds a description of what is missing.
+    /// The restarted node has an outdated copy of its data. Holds a description of what is missing.
     Older(String),
 }
 
@@ -113,16 +116,18 @@ pub(crate) enum Resumed {
 /// acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Older {
-    /// The addressed incarnation. A node that gave up its vote has a different one.
+    /// The incarnation that the report is about. A node that already gave up its vote has a new one, and ignores this.
     pub(crate) incarnation: Incarnation,
     pub(crate) why: String,
 }
 
-/// Calls of one session, sent to the leader. Methods are encoded, unless the origin is the leader itself.
+/// Consecutively numbered calls from one node (their origin) to the leader. Methods are encoded, unless the origin is
+/// the leader itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Calls<M = Bytes> {
     pub(crate) session: SessionId,
-    /// The elapsed time of the origin's store when it sent this. Set until the origin has seen the session open.
+    /// Asks the leader to open the session, and holds the cluster time of the sender's state. `None` once the sender
+    /// has seen the session open.
     pub(crate) open: Option<Duration>,
     pub(crate) floor: CallNumber,
     /// The number of the first of `calls`.
@@ -136,28 +141,29 @@ pub(crate) enum SentCall<M = Bytes> {
     Run {
         method: M,
         chosen: Option<Box<ChosenId>>,
-        /// The cluster's elapsed time at the caller's first try.
+        /// The cluster time at which the caller first tried this call, if the caller gave one.
         first_try: Option<Duration>,
-        /// Whether the origin wants the leader's decision before the commit.
+        /// Whether the sender wants the leader's decision before the commit.
         predict: bool,
     },
-    /// A call that its origin abandoned.
+    /// A placeholder for a call that the sender abandoned. It keeps the call numbers contiguous.
     Void,
 }
 
-/// The call number that the leader expects next in a session. Sent when the leader finds a gap.
+/// Asks a node to resend its calls from number `next`. The leader sends it when it finds a gap in the numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expect {
     pub(crate) session: SessionId,
     pub(crate) next: CallNumber,
 }
 
-/// Reports that calls are committed. The leader sends it to an origin that resends them because its own log is behind.
+/// Reports that calls are committed. The leader sends it to a node that resends them because its own log is behind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DecidedCalls {
     pub(crate) session: SessionId,
     pub(crate) first: CallNumber,
-    /// The index at which each call from `first` on was decided. `None` for a void or a request id conflict.
+    /// The index at which each call from `first` on was decided. `None` for a call that was skipped or had a request id
+    /// conflict.
     pub(crate) places: Vec<Option<Index>>,
 }
 
@@ -169,7 +175,7 @@ pub(crate) struct Predicted {
     pub(crate) verdict: Vec<u8>,
 }
 
-/// A point at which states are compared: just before `batch`, at `index`.
+/// A point in the history at which replicas compare their state digests: just before `batch`, at `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Checkpoint {
     pub(crate) batch: BatchId,
@@ -186,7 +192,8 @@ pub(crate) struct Compared {
 
 /// Asks the leader for its state, because the sender's state diverged.
 ///
-/// Broadcast as [`kind::RESHAPED`], it instead requests a comparison after the sender's state changed shape.
+/// Broadcast as [`kind::RESHAPED`], it instead asks the replicas to compare their state digests, because the sender
+/// converted its state to changed types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StateWanted {
     pub(crate) incarnation: Incarnation,
@@ -443,7 +450,7 @@ impl Message for Older {
     }
 }
 
-/// The id of a cluster or proposal: the body of [`kind::IS_ON`] and of a pledge.
+/// The id of a cluster or founding proposal: the body of [`kind::IS_ON`], and of the answer that accepts a proposal.
 impl Message for u64 {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_u64(*self);
@@ -496,7 +503,7 @@ const PREDICT: u8 = 4;
 const HAS_FIRST_TRY: u8 = 8;
 
 impl Calls {
-    /// Removes the first-try times. A leader of the previous release rejects a whole message that contains one.
+    /// Removes `first_try` from every call. A leader of the previous release rejects a whole message that contains one.
     pub(crate) fn leave_out_first_tries(&mut self) {
         for call in &mut self.calls {
             if let SentCall::Run { first_try, .. } = call {

@@ -7,10 +7,10 @@ use crate::disk::DiskError;
 /// The reason a node stopped by itself. A node never ignores one of these errors.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
-    /// A batch cannot be applied here.
+    /// A committed batch of calls cannot be applied to this node's state.
     #[error(transparent)]
     Halt(#[from] Halt),
-    /// A batch cannot be read.
+    /// A batch of calls in the log cannot be decoded.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A snapshot cannot be used.
@@ -31,14 +31,14 @@ pub enum Stop {
     /// Data on the disk are intact, but not what this version writes. Holds the item's name and the reason.
     #[error("{0} on the disk cannot be used: {1}")]
     Contents(String, String),
-    /// The engine stopped.
+    /// The Raft engine or another background task of the node ended. Holds the reason.
     #[error("the engine stopped: {0}")]
     Engine(String),
 }
 
 impl Stop {
-    /// Returns whether to record an incident, which helps only if the node's data can explain the stop. A failed disk
-    /// must not be written to.
+    /// Returns whether to dump the node's snapshot and log to an incident file, which helps only if they can explain
+    /// the stop. A failed disk must not be written to.
     pub(crate) fn leaves_incident(&self) -> bool {
         !matches!(self, Stop::Removed | Stop::Disk(_))
     }

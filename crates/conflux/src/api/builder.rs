@@ -20,7 +20,8 @@ use crate::node::instance::Instance;
 use crate::raft::{Compaction, DiskImage, Unfit};
 use crate::stop::Stop;
 
-/// Minimum session lifetime. Calls must finish before their session can expire.
+/// Minimum for `Retention::session`, the time for which the cluster remembers an idle node's calls. Calls must finish
+/// within it.
 const SESSION_LIFE_MIN: Duration = Duration::from_secs(1);
 
 /// An error from opening a node.
@@ -125,7 +126,7 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Sets the deadline for performs that have no timeout of their own. Defaults to 10 s.
+    /// Sets the deadline for calls that have no timeout of their own. Defaults to 10 s.
     pub fn default_deadline(mut self, deadline: Duration) -> Self {
         self.options.deadline = deadline;
         self
@@ -148,10 +149,10 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Sets how long sessions and caller-chosen request ids are kept, and the maximum number of those ids. Defaults to
-    /// one hour, five minutes and 1,048,576.
+    /// Sets how long the cluster remembers calls to detect duplicates: the lifetime of a node's session, that of a
+    /// caller-chosen request id, and the maximum number of those ids. Defaults to one hour, five minutes and 1,048,576.
     ///
-    /// The leader's setting applies. While the maximum is reached, a perform with a new id fails with `NeverProposed`.
+    /// The leader's setting applies. While the maximum is reached, a call with a new id fails with `NeverProposed`.
     pub fn retention(mut self, retention: Retention) -> Self {
         self.options.retention = retention;
         self
@@ -178,15 +179,15 @@ impl<C: Container> NodeBuilder<C> {
 
     /// Derives all of the node's randomness from `seed`.
     ///
-    /// For tests only: the random numbers are predictable, and a node that is opened twice with the same seed and no
-    /// disk is mistaken for the same incarnation.
+    /// For tests only: the random numbers are predictable, and if a node is opened twice with the same seed and no
+    /// disk, its peers cannot tell that it lost its data.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self.options.is_seeded = true;
         self
     }
 
-    /// Founds a cluster at the lowest format level, as earlier releases do. For tests.
+    /// Founds a cluster with the oldest supported disk and message formats, as earlier releases do. For tests.
     #[doc(hidden)]
     pub fn lowest_format_level(mut self) -> Self {
         self.options.starts_at_lowest_level = true;

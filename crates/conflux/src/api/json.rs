@@ -22,7 +22,7 @@ use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 
-/// Options for a perform through the JSON interface.
+/// Options for a method call through the JSON interface.
 #[derive(Clone, Debug, Default)]
 pub struct JsonPerform {
     /// Overrides the node's default deadline.
@@ -31,7 +31,7 @@ pub struct JsonPerform {
     pub request_id: Option<String>,
 }
 
-/// The outcome of a perform, in JSON.
+/// The outcome of a method call, in JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonOutcome {
     /// The call took effect, or there was nothing to do (`action` is `None`).
@@ -121,13 +121,13 @@ pub struct JsonChange {
     pub index: Index,
     /// The action.
     pub action: Value,
-    /// The node that performed it.
+    /// The name of the node on which the method was called.
     pub origin: String,
     /// The leader's wall-clock time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
-/// An event for a subscriber in this process, in JSON.
+/// An event of `JsonNode::subscribe`. Unlike `JsonEvent`, its reset does not include the state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonNews {
     /// The next action.
@@ -137,7 +137,7 @@ pub enum JsonNews {
     Reset(Index),
 }
 
-/// An event for a subscriber, in JSON.
+/// An event for a subscriber, in JSON. Unlike `JsonNews`, its reset includes the state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonEvent {
     /// The next action.
@@ -151,7 +151,7 @@ pub enum JsonEvent {
     },
 }
 
-/// A committed state that a later one can be compared with.
+/// A type-erased state that can be written as JSON, whole or as a patch from an earlier state.
 #[doc(hidden)]
 pub trait JsonState: Any + Send + Sync {
     /// Appends the JSON of the whole state.
@@ -194,8 +194,8 @@ pub trait JsonNode: Send + Sync {
         options: JsonPerform,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError>;
 
-    /// Performs a method that may have been tried before with the same request id. `first_try` is the cluster time of
-    /// the first try. If the cluster may have forgotten the id since, the outcome is
+    /// Performs a method that may have been tried before with the same request id. `first_try` is what `time` returned
+    /// before the first try. If the cluster may have forgotten the id since, the outcome is
     /// [`Forgotten`](JsonOutcome::Forgotten) and this try has no effect.
     ///
     /// The default implementation ignores `first_try`.
@@ -227,13 +227,14 @@ pub trait JsonNode: Send + Sync {
         options: JsonPerform,
     ) -> Result<BoxFuture<'static, Result<JsonProposal, JsonOutcome>>, CallError>;
 
-    /// Looks up the outcome of an earlier perform.
+    /// Looks up the outcome of an earlier call by its request id.
     fn outcome(&self, request_id: &str) -> BoxFuture<'static, JsonOutcome>;
 
     /// Returns the committed state and its index.
     fn state(&self) -> (Index, Value);
 
-    /// Like [`state`](JsonNode::state), without converting a state that can be compared by identity.
+    /// Like [`state`](JsonNode::state), but in a form from which JSON patches can be computed. A state that shares its
+    /// unchanged parts with earlier ones is not converted to JSON.
     #[doc(hidden)]
     fn comparable_state(&self) -> (Index, Arc<dyn JsonState>) {
         let (index, state) = self.state();
@@ -271,30 +272,30 @@ pub trait JsonNode: Send + Sync {
         None
     }
 
-    /// As [`Node::editions`](crate::Node::editions).
+    /// Returns the versions of the code that the cluster has run. See [`Node::editions`](crate::Node::editions).
     fn editions(&self) -> Vec<Edition> {
         Vec::new()
     }
 
-    /// As [`Node::edition`](crate::Node::edition).
+    /// Returns the running code, if the cluster replicates it. See [`Node::edition`](crate::Node::edition).
     fn edition(&self) -> Option<Arc<[u8]>> {
         None
     }
 
-    /// As [`Node::upgrade`](crate::Node::upgrade).
+    /// Switches the cluster to other container code. See [`Node::upgrade`](crate::Node::upgrade).
     fn upgrade(&self, edition: NewEdition) -> BoxFuture<'static, Result<Edition, UpgradeError>> {
         drop(edition);
         Box::pin(std::future::ready(Err(own_code())))
     }
 
-    /// As [`Node::try_upgrade`](crate::Node::try_upgrade).
+    /// Reports what an upgrade would change. See [`Node::try_upgrade`](crate::Node::try_upgrade).
     fn try_upgrade(&self, edition: NewEdition) -> BoxFuture<'static, Result<UpgradeTrial, UpgradeError>> {
         drop(edition);
         Box::pin(std::future::ready(Err(own_code())))
     }
 
-    /// Checks that this node can serve performs: a leader with a majority must answer within `time`. The error gives
-    /// the reason otherwise.
+    /// Checks that this node can serve calls: a leader with a majority must answer within `time`. The error gives the
+    /// reason otherwise.
     ///
     /// The default implementation always succeeds.
     fn serves(&self, time: Duration) -> BoxFuture<'static, Result<(), String>> {
@@ -310,7 +311,8 @@ pub trait JsonNode: Send + Sync {
         (index, Arc::new(state))
     }
 
-    /// As [`Node::raise_format_level`](crate::Node::raise_format_level).
+    /// Switches the cluster to this release's disk and message formats. See
+    /// [`Node::raise_format_level`](crate::Node::raise_format_level).
     fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
         Box::pin(std::future::ready(Err(UpgradeError::Refused("this node has no format level".into()))))
     }
@@ -330,7 +332,7 @@ pub trait JsonNode: Send + Sync {
     /// Takes a snapshot now: see [`Node::compact`](crate::Node::compact).
     fn compact(&self) -> BoxFuture<'static, Result<Compacted, CompactError>>;
 
-    /// Records everything that this node holds. See [`Node::incident`](crate::Node::incident).
+    /// Captures this node's snapshot, log and status for replay. See [`Node::incident`](crate::Node::incident).
     fn incident(&self) -> BoxFuture<'static, Result<Incident, RecordError>>;
 
     /// Returns the members of the cluster. See [`Node::members`](crate::Node::members).

@@ -37,7 +37,7 @@ fn json(value: &impl Payload) -> Value {
     value.to_json().unwrap_or_else(|error| serde_json::json!({ "unprintable": error.to_string() }))
 }
 
-/// Appends the text of [`json`].
+/// Appends `value` to `text` as JSON, with the same placeholder as [`json`] if that fails.
 fn write_json(value: &impl Payload, text: &mut Vec<u8>) {
     let start = text.len();
     if value.write_json(text).is_err() {
@@ -96,7 +96,7 @@ impl JsonChange {
     }
 }
 
-/// A state that shares its unchanged parts with earlier ones.
+/// A state that is kept as it is, and serialized or diffed only on demand.
 struct SharedState<S>(Snapshot<S>);
 
 impl<S: Payload> JsonState for SharedState<S> {
@@ -109,7 +109,7 @@ impl<S: Payload> JsonState for SharedState<S> {
     }
 }
 
-/// The JSON of a state that does not share its parts.
+/// A state that is kept as JSON text, because holding the state itself would force the next batch to copy it.
 struct StateText(String);
 
 impl JsonState for StateText {
@@ -122,7 +122,7 @@ impl JsonState for StateText {
     }
 }
 
-/// Builds a perform without starting it.
+/// Builds the future for a method call from its name and JSON arguments, without starting it.
 fn described<C: Container>(
     node: &Node<C>,
     method: &str,

@@ -82,16 +82,16 @@ impl<C: Container> Drop for Handle<C> {
     }
 }
 
-/// The result of looking up an earlier perform.
+/// The result of looking up an earlier call by its request id.
 pub enum PastOutcome<C: Container> {
-    /// The call was decided.
+    /// The call is in the committed log, with this outcome.
     Decided(Performed<C>),
     /// The log has no record of the call. It may be in flight and still take effect, it was never made, or it was
     /// forgotten long ago. The last applies to a caller-chosen id after its retention time, and to a generated id once
-    /// 4,096 sessions have expired after its own.
+    /// 4,096 sessions (each a node's numbered sequence of calls) have expired after its own.
     Undecided,
-    /// The call's outcome is no longer held, or its session has expired. The call either took effect or never will, and
-    /// the cluster no longer knows which.
+    /// The cluster has discarded its record of the call. The call either took effect or never will, and the cluster no
+    /// longer knows which.
     Forgotten,
 }
 
@@ -125,7 +125,7 @@ impl<C: Container> Node<C> {
         Perform::new(self.handle.handles.here(), method)
     }
 
-    /// Looks up the outcome of a perform by its request id. The perform may have been made on any node.
+    /// Looks up the outcome of a call by its request id. The call may have been made on any node.
     ///
     /// A caller-chosen id refers to the first call that was decided with it. A caller that reused the id and got
     /// [`Conflict`](crate::PerformError::Conflict) also gets that first call's outcome.
@@ -187,8 +187,8 @@ impl<C: Container> Node<C> {
         Ok(self.handle.instance.local.store().index())
     }
 
-    /// Returns a copy of the state, the sessions and the index, at least as new as anything that any node reported
-    /// before this call.
+    /// Returns a copy of the state, its index and the records that detect duplicate calls. It is at least as new as
+    /// anything that any node reported before this call.
     ///
     /// # Errors
     /// Fails if no leader answers before the default deadline, or the state cannot be serialized.
@@ -214,8 +214,8 @@ impl<C: Container> Node<C> {
         self.core().record_incident().await
     }
 
-    /// Returns the cluster time that this node has reached. A caller that reads it before the first try of a call can
-    /// safely retry at any later time: see [`Perform::first_tried`].
+    /// Returns the cluster's own clock, as of this node's committed state. A caller that reads it before the first try
+    /// of a call can safely retry at any later time: see [`Perform::first_tried`].
     #[must_use]
     pub fn time(&self) -> ClusterTime {
         let core = self.core();
@@ -249,7 +249,7 @@ impl<C: Container> Node<C> {
     }
 
     /// Subscribes to every action after `last`. The subscription waits if this node has not reached `last`. If those
-    /// actions are no longer held, the first event is a reset.
+    /// actions are no longer held, the first event is an `Event::Reset` with the current state.
     #[must_use]
     pub fn subscribe_from(&self, last: Index) -> Subscription<C> {
         Subscription::from(self.handle.instance.local.clone(), last)
@@ -260,7 +260,7 @@ impl<C: Container> Node<C> {
         Guard::new(self.subscribe(), callback)
     }
 
-    /// Checks that this node can serve performs now.
+    /// Checks that this node can serve calls now.
     ///
     /// # Errors
     /// Fails, with the reason, unless a leader with a majority answers within `time`.
@@ -286,15 +286,15 @@ impl<C: Container> Node<C> {
         self.core().metrics()
     }
 
-    /// Returns the cluster's members sorted by name, including names that have a seat but have not joined yet.
+    /// Returns the cluster's members sorted by name, including nodes that were added as voters but have not joined yet.
     /// Replication progress is available only on the leader.
     #[must_use]
     pub fn members(&self) -> Vec<MemberStatus> {
         self.core().membership.members()
     }
 
-    /// Gives `name` a seat: the node with that name becomes a voter once it has joined and caught up. Waits for that
-    /// until the default deadline. Nodes join as learners automatically.
+    /// Makes the node called `name` a voter once it has joined and caught up, and waits for that until the default
+    /// deadline. Nodes join as learners automatically.
     ///
     /// # Errors
     /// Fails if the leader refuses, there is no leader, or the node has not joined or caught up in time. In the last
@@ -313,7 +313,7 @@ impl<C: Container> Node<C> {
     }
 
     /// Removes a node permanently. The node reports its removal and stops. It can rejoin only with an empty disk, as a
-    /// new incarnation. A leader transfers leadership first.
+    /// new member. A leader transfers leadership first.
     ///
     /// # Errors
     /// As [`demote_member`](Self::demote_member).
@@ -377,7 +377,7 @@ impl<C: Container> Node<C> {
         &self.core().node.me().name
     }
 
-    /// Returns the default deadline of a perform.
+    /// Returns how long a call without a timeout of its own waits for its outcome.
     #[must_use]
     pub fn deadline(&self) -> Duration {
         self.core().node.options.deadline
@@ -400,8 +400,8 @@ impl<C: Container> Node<C> {
     }
 
     /// Closes the node. A leader first transfers leadership, if another node can lead. The node then refuses new calls,
-    /// ends subscriptions, stops the engine and leaves the channel. Further calls to `close`, from any clone, wait for
-    /// the same shutdown.
+    /// ends subscriptions, stops Raft and leaves the channel. Further calls to `close`, from any clone, wait for the
+    /// same shutdown.
     ///
     /// Dropping the last clone also closes the node, but does not transfer leadership. The other nodes are then without
     /// a leader for an election timeout.

@@ -213,9 +213,9 @@ impl<C: Container> PerformHandle<C> {
 
     /// Returns the id for querying the call's outcome, or `None` if the call was never queued.
     ///
-    /// A node that is disconnected for longer than the session lifetime starts a new session, which changes the
-    /// generated ids of its pending calls. A call whose id was read here then fails with
-    /// [`NeverProposed`](PerformError::NeverProposed); the other calls continue.
+    /// If the node is disconnected for longer than `Retention::session`, its pending calls get new generated ids. A
+    /// call whose id was read here then fails with [`NeverProposed`](PerformError::NeverProposed) instead; the other
+    /// calls continue.
     #[must_use]
     pub fn request_id(&self) -> Option<&RequestId> {
         match &self.numbers {

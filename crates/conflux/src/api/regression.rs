@@ -1,5 +1,5 @@
-//! Regression tests made from incidents. A test file, kept beside the incident, lists the expected state after each
-//! action.
+//! Regression tests made from incidents, which are captures of a node's snapshot and log. A test file, kept beside the
+//! incident, lists the expected state after each action.
 //!
 //! ```text
 //! {"replay":"monday.incident","index":2,"digest":"8c0e...","state":["one","two"]}      what it begins with
@@ -78,7 +78,7 @@ pub fn assert_replays<C: Container>(container: C, file: impl AsRef<Path>) {
     }
 }
 
-/// An incident, and the expected result of each of its actions.
+/// A regression test: a node's captured snapshot and log, and the expected state after each action in that log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Regression {
     incident: Incident,
@@ -89,7 +89,7 @@ pub struct Regression {
     broken: Option<String>,
 }
 
-/// The part of an incident that a test covers.
+/// Selects the recorded actions that a test covers, and says whether the code has changed since the recording.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Scope {
     /// The last action to include. Defaults to the last committed action.
@@ -101,7 +101,7 @@ pub struct Scope {
     pub code: Code,
 }
 
-/// The expectation at one index.
+/// One line of a test file: the action at an index, and the expected state or digest after it.
 #[derive(Clone, Debug, PartialEq)]
 struct Expected {
     index: Index,
@@ -352,8 +352,8 @@ impl Regression {
         self.steps.is_empty()
     }
 
-    /// Describes where the container that [created](Self::of) this test failed, if it did. The test fails at that
-    /// point.
+    /// If the reducer failed or the invariant broke while this test was [created](Self::of), describes where. The test
+    /// fails at that point.
     #[must_use]
     pub fn broken(&self) -> Option<&str> {
         self.broken.as_deref()

@@ -11,8 +11,8 @@ use crate::node::instance::Instance;
 /// The number of handles. Few machines run more threads at once; further threads share handles.
 const THREADS: usize = 16;
 
-/// A reference-counted handle to a node. Every perform clones and drops one. With a single `Arc`, the count's cache
-/// line would move between cores on every call.
+/// A reference-counted handle to a node. Every call clones and drops one. With a single `Arc`, the count's cache line
+/// would move between cores on every call.
 pub(crate) struct ThreadHandle<C: Container>(Arc<Apart<C>>);
 
 /// Aligned so that no two reference counts share a cache line.

@@ -1,4 +1,4 @@
-//! The API for upgrading a running cluster to another edition of its container.
+//! The API for upgrading a running cluster to another edition, that is, another version of its container's code.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::node::upgrade::UpgradeError;
 use crate::node::upgrade::request::UpgradeWanted;
 use crate::replica::fit;
 
-/// The edition to upgrade to, and the options for [`Node::upgrade`].
+/// The container code (the *edition*) to upgrade to, and the options for [`Node::upgrade`].
 #[derive(Clone, Debug)]
 pub struct NewEdition {
     what: What,
@@ -46,28 +46,28 @@ impl NewEdition {
         NewEdition::of(What::Code(code))
     }
 
-    /// Selects the edition before the current one.
+    /// Selects the code that the cluster ran before its last upgrade, for a rollback.
     #[must_use]
     pub fn former() -> NewEdition {
         NewEdition::of(What::Former)
     }
 
-    /// Selects the edition that the called node was started with. Use it after a deploy that did not upgrade the
-    /// cluster automatically.
+    /// Selects the code that the called node was started with. Use it if restarting the nodes with new code did not
+    /// upgrade the cluster automatically.
     #[must_use]
     pub fn started_with() -> NewEdition {
         NewEdition::of(What::StartedWith)
     }
 
-    /// Refuses the upgrade unless the cluster still runs `code`.
+    /// Refuses the upgrade unless the code that the cluster runs still has the digest `code`.
     #[must_use]
     pub fn tested_on(mut self, code: Digest) -> NewEdition {
         self.tested_on = Some(code);
         self
     }
 
-    /// Sets the [index](Edition::index) of the edition to replace. A repeated request then does nothing, even if its
-    /// upgrade has since been rolled back.
+    /// Names the code to replace by the [index](Edition::index) at which it took effect. A repeated request then does
+    /// nothing, even if its upgrade has since been rolled back.
     #[must_use]
     pub fn since(mut self, index: Index) -> NewEdition {
         self.since = Some(index);
@@ -81,8 +81,8 @@ impl NewEdition {
         self
     }
 
-    /// Upgrades without waiting for these members. One whose program does not support editions stops at the upgrade. A
-    /// majority of the voters must remain.
+    /// Upgrades without waiting for these members. One whose release of conflux does not support upgrades stops when it
+    /// reaches the upgrade. A majority of the voters must remain.
     #[must_use]
     pub fn without(mut self, members: impl IntoIterator<Item = NodeName>) -> NewEdition {
         self.without = members.into_iter().collect();
@@ -98,7 +98,8 @@ pub struct UpgradeTrial {
     pub code: Digest,
     /// The version that the new code declares.
     pub version: u32,
-    /// An estimate of the longest wait for calls, while first the leader and then their own node convert the state.
+    /// An estimate of the longest time that the upgrade delays a call, while first the leader and then the caller's
+    /// node convert the state.
     pub took: Duration,
     /// The methods that would be added.
     pub new_methods: Vec<String>,
@@ -106,8 +107,9 @@ pub struct UpgradeTrial {
     pub gone_methods: Vec<String>,
     /// The first hundred paths at which the state would change.
     pub differences: Vec<Difference>,
-    /// The number of recent actions that were tried and have an effect under the current code. A node holds no actions
-    /// from before the last upgrade, or from before the snapshot that it started from.
+    /// The number of recent actions that were replayed with the new code, counting only those that have an effect under
+    /// the current code. A node holds no actions from before the last upgrade, or from before the snapshot that it
+    /// started from.
     pub tried: u64,
     /// The types and counts of recent actions that have an effect under the current code, but none under the new code.
     pub ignored: Vec<(String, u64)>,
@@ -116,7 +118,7 @@ pub struct UpgradeTrial {
     pub untried: Vec<(String, u64)>,
     /// Why the new code's invariant does not hold on the state, if so.
     pub broken: Option<String>,
-    /// Why the new code's `wake` fails on the state, if so.
+    /// Why the new code's `wake`, which schedules timer calls, fails on the state, if so.
     pub wake_failure: Option<String>,
     /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
@@ -125,23 +127,25 @@ pub struct UpgradeTrial {
 }
 
 impl<C: Container> Node<C> {
-    /// Returns the editions that the cluster has run, as far as this node knows. The current one is last.
+    /// Returns the versions of the container's code that the cluster has run, as far as this node knows. The current
+    /// one is last.
     #[must_use]
     pub fn editions(&self) -> Vec<Edition> {
         self.core().node.published.running().editions.clone()
     }
 
-    /// Returns the running code, if the history carries it. See [`Container::edition`].
+    /// Returns the code that the cluster runs, if it is replicated along with the state, as a script is. See
+    /// [`Container::edition`].
     #[must_use]
     pub fn edition(&self) -> Option<Arc<[u8]>> {
         self.core().node.published.running().carried.clone()
     }
 
-    /// Upgrades the cluster to another edition, and waits until this node runs it. Does nothing if the cluster already
-    /// runs that code.
+    /// Upgrades the cluster to other container code, and waits until this node runs it. Does nothing if the cluster
+    /// already runs that code.
     ///
-    /// No perform fails because of the upgrade: calls wait while the new code converts the state. Subscribers get a
-    /// reset.
+    /// No call fails because of the upgrade: calls wait while the new code converts the state. Subscribers get an
+    /// `Event::Reset` with the converted state.
     ///
     /// # Errors
     /// Fails without any change if the code does not load, it cannot convert the state, or a member's program cannot
@@ -185,15 +189,15 @@ impl<C: Container> Node<C> {
         Ok(UpgradeTrial { obstacle: self.core().upgrades.upgrade_obstacle(to, &edition.without).await, ..trial })
     }
 
-    /// Returns the [format level](crate::level) of the history as far as this node knows, or `None` before the first
-    /// batch.
+    /// Returns the version of the cluster's disk and message formats (its [format level](crate::level)) as far as this
+    /// node knows, or `None` before the first batch of calls.
     #[must_use]
     pub fn format_level(&self) -> Option<u8> {
         self.core().node.published.news_now().level
     }
 
-    /// Raises the history to [`FORMAT_LEVEL`](crate::FORMAT_LEVEL) now. Earlier releases of conflux cannot run the
-    /// cluster after that.
+    /// Switches the cluster to this release's disk and message formats, [`FORMAT_LEVEL`](crate::FORMAT_LEVEL), now.
+    /// Earlier releases of conflux cannot run the cluster after that.
     ///
     /// A new cluster starts at that level. An older cluster reaches it a day after all members run this release, or
     /// with an explicit upgrade.
@@ -206,7 +210,8 @@ impl<C: Container> Node<C> {
         self.catch_up().await
     }
 
-    /// Waits for a read barrier. A lagging node would mistake an earlier edition for the current one.
+    /// Waits until this node has applied everything committed so far. A lagging node would mistake earlier code for the
+    /// code that the cluster runs.
     async fn catch_up(&self) -> Result<(), UpgradeError> {
         let patience = self.core().node.options.deadline;
         self.core().reader.read_barrier(patience).await.map_err(|error| match error {
@@ -270,7 +275,8 @@ impl<C: Container> Node<C> {
     }
 }
 
-/// Loads the container of an edition. Fails if it appears to belong to a different application.
+/// Builds a container from `code`. Fails if it has none of the methods of `running`, which suggests a different
+/// application.
 fn load<C: Container>(running: &C, code: &[u8]) -> Result<C, String> {
     let new = running.of_edition(code)?;
     let (before, after) = (running.methods(), new.methods());

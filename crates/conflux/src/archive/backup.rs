@@ -10,18 +10,19 @@ use crate::archive::{BACKUP, INCIDENT};
 
 const VERSION: u8 = 1;
 
-/// A cluster's state, sessions and index at one point in time. The encoded form is protected by a digest.
+/// A copy of a cluster's state, its index and the records that detect duplicate calls. The encoded form is protected by
+/// a digest.
 ///
 /// If a call was performed before the backup and is retried after a restore, it is recognized and not performed again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
     /// The id of the cluster that was backed up.
     pub cluster: u64,
-    /// The generation of that cluster's history.
+    /// The generation of that cluster's history: an id that changes with each restore or recovery.
     pub generation: u64,
     /// The index of the state.
     pub index: Index,
-    /// The store, in snapshot format.
+    /// The state and its replicated metadata, in snapshot format.
     pub(crate) store: Vec<u8>,
 }
 
@@ -109,7 +110,7 @@ impl Backup {
         Ok(Backup { cluster, generation, index, store })
     }
 
-    /// Restores the store from the backup.
+    /// Decodes the backed-up state and its metadata into a `Store` for `container`.
     ///
     /// # Errors
     /// Fails if the backup belongs to another container, or the restored state differs from the saved one.

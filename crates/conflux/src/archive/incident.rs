@@ -71,11 +71,11 @@ pub struct Incident {
     pub program: String,
     /// The node's name.
     pub node: NodeName,
-    /// The node's incarnation.
+    /// The random id of the node's data, which changes if the node loses them.
     pub incarnation: Incarnation,
     /// The id of the node's cluster, or 0 if it had none.
     pub cluster: u64,
-    /// The generation of the cluster's history.
+    /// The generation of the cluster's history: an id that changes with each restore or recovery.
     pub generation: u64,
     /// The container's version.
     pub container_version: u32,
@@ -104,9 +104,9 @@ pub struct Incident {
 pub struct IncidentSnapshot {
     /// The last log entry that the snapshot includes.
     pub last: Option<EntryId>,
-    /// Further metadata, defined by the engine.
+    /// Further snapshot metadata, encoded by the Raft layer.
     pub meta: Bytes,
-    /// The store, in snapshot format.
+    /// The state and its replicated metadata, in snapshot format.
     pub store: Bytes,
 }
 
@@ -306,7 +306,8 @@ impl Incident {
         }
     }
 
-    /// Returns the store from which a replay starts: the snapshot's store, or a new one if there is no snapshot.
+    /// Returns the state from which a replay starts, as a `Store`: the snapshot's, or the initial one if there is no
+    /// snapshot.
     ///
     /// # Errors
     /// Fails if the snapshot belongs to another container, if the restored state differs from the saved one, or if
@@ -362,7 +363,7 @@ impl Incident {
 /// An error that ended a replay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// The initial store could not be loaded.
+    /// The state from which the replay starts could not be loaded.
     #[error(transparent)]
     Incident(#[from] IncidentError),
     /// A batch cannot be read.

@@ -10,7 +10,8 @@ use crate::raft;
 pub use crate::raft::{MemberId, Vote, is_batch, snapshot_voters, vote, voters};
 use crate::wire::{Frame, Limits, Role, kind};
 
-/// Decodes the disk owner's incarnation from the content of [`Change::Identity`](crate::disk::Change::Identity).
+/// Decodes the incarnation, the random id of a node's data, from the content of
+/// [`Change::Identity`](crate::disk::Change::Identity).
 #[must_use]
 pub fn incarnation(bytes: &Bytes) -> Option<Incarnation> {
     Identity::decode(bytes).ok().map(|identity| identity.incarnation)

@@ -1,8 +1,8 @@
 //! Offline recovery of a cluster that cannot continue. While all nodes are stopped, a new cluster is created from a
 //! backup, or from one node's disk after the majority was lost.
 //!
-//! The result is a new single-node cluster with a new generation of the history. It rejects returning nodes of the old
-//! cluster. Other nodes join with empty disks as usual, and former voters regain their vote once they have caught up.
+//! The result is a new single-node cluster with a new id. It rejects returning nodes of the old cluster. Other nodes
+//! join with empty disks as usual, and former voters regain their vote once they have caught up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +29,8 @@ pub struct Recovered {
     pub was: u64,
     /// The id of the new cluster.
     pub cluster: u64,
-    /// The randomly chosen id of the new generation.
+    /// A random id that distinguishes the history from here on from the old cluster's, which may have other actions at
+    /// the same indexes.
     pub generation: u64,
     /// The index up to which the history was recovered.
     pub index: Index,
@@ -44,7 +45,7 @@ pub struct Recovered {
     /// Whether the node's own log shows that it was permanently removed from the cluster. If so, it lacks everything
     /// committed after its removal.
     pub removed: bool,
-    /// Set if other code produced the data. See [`Recovery::changed`].
+    /// Set if a different version or code of the container produced the data. See [`Recovery::changed`].
     pub changed: Option<Changed>,
 }
 
@@ -68,17 +69,17 @@ impl<C: Container> Preview<C> {
         &self.state
     }
 
-    /// Returns the kinds of actions from other code that never have an effect under the current code, with the number
-    /// of actions of each. Recovery would lose their effects. A kind is a type, such as `ITEM`, or a type with a string
-    /// field, such as `ITEM with op "remove"`.
+    /// Returns the kinds of logged actions that earlier code produced and that never have an effect under the current
+    /// code, with the number of actions of each. Recovery would lose their effects. A kind is a type, such as `ITEM`,
+    /// or a type with a string field, such as `ITEM with op "remove"`.
     #[must_use]
     pub fn ignored(&self) -> &[(String, u64)] {
         &self.ignored.kinds
     }
 
-    /// Returns the other types in which some actions have no effect, with the number of such actions and the total
-    /// number. This may be harmless, because those actions may have had no effect before either. If the state is large,
-    /// only a sample of the actions is checked.
+    /// Returns the action types of which only some actions have no effect under the current code, with the number of
+    /// such actions and the total number. This may be harmless, because those actions may have had no effect before
+    /// either. If the state is large, only a sample of the actions is checked.
     #[must_use]
     pub fn partly_ignored(&self) -> &[(String, u64, u64)] {
         &self.ignored.some
@@ -101,7 +102,7 @@ pub struct Changed {
     pub code: Digest,
     /// The index of the last state that the old code saved.
     pub saved: Index,
-    /// The number of later actions, which the current code reduces.
+    /// The number of actions after `saved`, which the recovery replays with the current reducer.
     pub reduced: u64,
 }
 
@@ -311,7 +312,8 @@ impl<C: Container> Recovery<C> {
         }
     }
 
-    /// `was` is the old cluster's id, and `removed` is whether the node was removed from it.
+    /// Prepares the new cluster's state and identity from `held`, without writing to a disk. `was` is the old cluster's
+    /// id, and `removed` is whether the node was removed from it.
     fn planned(&self, mut held: DiskImage<C>, was: u64, removed: bool) -> Result<Planned<C>, RecoverError> {
         #[expect(clippy::disallowed_methods, reason = "a cluster that begins anew is like no other")]
         let mut random = Random::new(rand::random());

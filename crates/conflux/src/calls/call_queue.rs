@@ -38,7 +38,8 @@ pub(crate) trait AnyCalls: Send + Sync {
     /// Abandons the calls whose deadline has passed. `waiting_for` explains why a call was never sent.
     fn expire(&self, now: Instant, waiting_for: &dyn Fn() -> String);
 
-    /// Resends from `next`, or from the oldest call without an outcome.
+    /// Resends the calls from `next`, or from the oldest one without an outcome. Does nothing if `session` is given and
+    /// is not the current one.
     fn rewind(&self, session: Option<&SessionId>, next: Option<CallNumber>);
 
     fn is_waiting(&self) -> bool;
@@ -46,7 +47,8 @@ pub(crate) trait AnyCalls: Send + Sync {
     /// Returns the number of the oldest call without an outcome.
     fn first(&self) -> CallNumber;
 
-    /// Returns the next calls as a message for a remote leader, or `None` if there are none.
+    /// Returns the next calls as a message for a remote leader, or `None` if there are none. `as_of` is the cluster
+    /// time of this node's state.
     fn take_remote(&self, as_of: Duration, cluster: u64) -> Option<Calls>;
 
     /// Planted bug: abandons the calls already sent, and queues them again as new calls.
@@ -60,7 +62,8 @@ pub(crate) trait AnyCalls: Send + Sync {
     fn close(&self);
 }
 
-/// The sending side of this node's session.
+/// Numbers the calls made on this node, and keeps them until their outcomes are known. One such numbered sequence is a
+/// *session*.
 pub(crate) struct CallQueue<C: Container> {
     queued: Mutex<Queued<C>>,
     node: NodeName,
@@ -156,8 +159,8 @@ impl<C: Container> CallQueue<C> {
         Ok((numbers, receiver))
     }
 
-    /// Answers this session's calls from their outcomes, which must be in order. Chosen ids decided up to
-    /// `chosen_forgotten` may have been forgotten.
+    /// Answers the waiting callers with `outcomes`, which must be in call order. The cluster may have forgotten
+    /// caller-chosen request ids that were decided up to the time `chosen_forgotten`.
     pub(crate) fn resolve(&self, outcomes: Vec<(CallNumber, Outcome<C>)>, chosen_forgotten: Duration) {
         if outcomes.is_empty() {
             return;
@@ -178,16 +181,16 @@ impl<C: Container> CallQueue<C> {
         told.into_iter().for_each(send::<C>);
     }
 
-    /// Synchronizes this session with the store. Called after a batch that opened or expired the session, and after a
-    /// snapshot, which may have skipped both.
+    /// Answers the calls that `store` shows as decided, or starts a new session if this one has expired. Called after a
+    /// batch that opened or expired the session, and after a snapshot, which may have skipped both.
     pub(crate) fn reconcile(&self, store: &Store<C>, after_snapshot: bool) {
         if self.lock().window.reconcile(store, after_snapshot) {
             self.wake.notify_one();
         }
     }
 
-    /// Checks the unsent calls again, because the cluster runs a different version than the one that first checked
-    /// them.
+    /// Recomputes the digests of the unsent calls with `running`, the container version that the cluster turned out to
+    /// run. Fails the calls that this version does not accept.
     pub(crate) fn check_unsent(&self, running: &C) {
         let Window { pending, answers, .. } = &mut self.lock().window;
         for call in pending.iter_mut().filter(|call| !call.left) {
@@ -203,7 +206,7 @@ impl<C: Container> CallQueue<C> {
         }
     }
 
-    /// Returns the key of this session, if it is open in the store.
+    /// Returns the key under which `store` tracks this node's calls, or `None` if the session is not open there.
     pub(crate) fn key(&self, store: &Store<C>) -> Option<SessionKey> {
         store.sessions().key(&self.lock().window.session)
     }
@@ -219,7 +222,7 @@ impl<C: Container> CallQueue<C> {
         RequestId::Call(SessionId { node: self.node.clone(), incarnation, number: session }, number)
     }
 
-    /// Returns the late outcome of a call whose caller got `Unknown`.
+    /// Returns the outcome of a call that was decided only after its deadline had passed, if it is still kept.
     pub(crate) fn late(&self, session: &SessionId, number: CallNumber) -> Option<Outcome<C>> {
         let window = &self.lock().window;
         if window.session == *session { window.late.get(&number).cloned() } else { None }
@@ -234,7 +237,7 @@ impl<C: Container> CallQueue<C> {
         has
     }
 
-    /// Returns the next calls for this node's own sequencer, or `None` if there are none.
+    /// Returns up to `max` calls, unencoded, for this node to decide as the leader. Returns `None` if there are none.
     pub(crate) fn take_local(&self, max: usize, as_of: Duration, cluster: u64) -> Option<Calls<C::Method>> {
         let mut queued = self.lock();
         queued.wake_at = Some(0);

@@ -1,4 +1,4 @@
-//! The outcome of a perform, and the leader's prediction of it.
+//! The outcome of a method call, and the leader's prediction of it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use conflux_core::{
     CallNumber, ChosenId, Container, Failure, Incarnation, Index, Outcome, RequestId, SessionId, SharedAction, Verdict,
 };
 
-/// A perform that succeeded: it is committed, durable, and visible on this node.
+/// A method call that succeeded: it is committed, durable, and visible on this node.
 #[derive(Debug)]
 pub struct Done<A> {
     /// The index of the action or, without one, of the state that the method ran on.
@@ -22,7 +22,7 @@ impl<A> Clone for Done<A> {
     }
 }
 
-/// An error from a perform. After [`Unknown`](PerformError::Unknown), or [`Closed`](PerformError::Closed) with a
+/// An error from a method call. After [`Unknown`](PerformError::Unknown), or [`Closed`](PerformError::Closed) with a
 /// request id, the call may or may not take effect.
 #[derive(Debug, thiserror::Error)]
 pub enum PerformError<R: fmt::Debug + fmt::Display> {
@@ -102,13 +102,13 @@ impl<R: fmt::Debug + fmt::Display> Clone for PerformError<R> {
 /// The result of performing a method of container `C`.
 pub type Performed<C> = Result<Done<<C as Container>::Action>, PerformError<<C as Container>::Rejection>>;
 
-/// The first try was so long ago that the cluster may have forgotten its outcome. This try had no effect.
+/// The answer to a retry that came so late that the cluster may have forgotten the first try. The retry had no effect.
 pub(crate) struct Forgotten;
 
 /// The answer delivered to a caller.
 pub(crate) type Heard<C> = Result<Performed<C>, Forgotten>;
 
-/// Counts of a node's answered performs, by outcome.
+/// Counts of the calls that were made on a node and answered, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Answers {
     /// Committed, with an action.
@@ -159,7 +159,7 @@ pub(super) fn request_id(session: &SessionId, number: CallNumber, chosen: Option
     }
 }
 
-/// Converts an outcome from the log into the result of a perform.
+/// Converts an outcome from the log into the result that the caller gets.
 pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce() -> RequestId) -> Performed<C> {
     match outcome {
         outcome if outcome.is_forgotten() => Err(PerformError::Unknown { request_id: request_id() }),
@@ -196,7 +196,8 @@ impl<C: Container> fmt::Debug for Prediction<C> {
     }
 }
 
-/// Converts a verdict into a prediction. Returns `None` if only the log has the outcome.
+/// Converts the leader's uncommitted decision into a prediction. Returns `None` for a reused request id, whose outcome
+/// only the log has.
 pub(crate) fn prediction<C: Container>(verdict: &Verdict<C>) -> Option<Prediction<C>> {
     Some(match verdict {
         Verdict::Action(action) => Prediction::Action(action.clone()),
@@ -208,11 +209,11 @@ pub(crate) fn prediction<C: Container>(verdict: &Verdict<C>) -> Option<Predictio
     })
 }
 
-/// The numbers that identify a call on its node when it is first queued.
+/// The parts of a call's generated request id, apart from the node's name, as assigned when the call was first queued.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Numbers {
     pub(crate) incarnation: Incarnation,
-    /// The number of the session.
+    /// The number of the session, the sequence of this node's calls within which `number` counts.
     pub(crate) session: u64,
     pub(crate) number: CallNumber,
 }

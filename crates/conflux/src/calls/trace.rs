@@ -1,6 +1,6 @@
-//! `tracing` spans and events that follow a perform across nodes by its request id.
+//! `tracing` spans and events that follow a call across nodes by its request id.
 //!
-//! All have the target `conflux::perform` and the level `DEBUG`:
+//! All have the target `conflux::perform` and the level `DEBUG`. The *origin* is the node on which the call was made.
 //!
 //! | | where | span or event | fields |
 //! |-|-------|---------------|--------|
@@ -11,7 +11,7 @@
 //! | 5 | origin, in the span `perform` | event `answered` | `outcome` |
 //!
 //! While disabled, tracing creates no spans and costs one check of statics per batch, message and call. The check takes
-//! 1.3 ns without a subscriber and 1.5 ns with one for warnings only; a perform takes about 4 us.
+//! 1.3 ns without a subscriber and 1.5 ns with one for warnings only; a call takes about 4 us.
 
 use conflux_core::{Batch, CallNumber, Container, NodeName, Record, RequestId, SessionKey, Store, Verdict};
 use tracing::{Level, Span};
@@ -51,7 +51,7 @@ pub(crate) fn sent(node: &NodeName, leader: &NodeName, calls: &Calls) {
     }
 }
 
-/// Returns the request id and verdict of each call in a batch.
+/// Returns the request id of each call in a batch, with a label for the leader's decision on it.
 fn calls<'a, C: Container>(
     batch: &'a Batch<C>,
     store: &'a Store<C>,

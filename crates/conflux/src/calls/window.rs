@@ -1,4 +1,5 @@
-//! The pending calls of one session, ordered by call number.
+//! This node's pending calls, ordered by call number. They belong to one session: a numbered sequence of calls by which
+//! the cluster keeps their order and detects duplicates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,13 +16,13 @@ use crate::calls::outcome::{
 use crate::calls::trace;
 use crate::message::{Calls, SentCall};
 
-/// Maximum number of late outcomes kept for `outcome`, for calls whose callers got `Unknown`.
+/// Maximum number of outcomes that are kept for `Node::outcome` because they arrived after the caller's deadline.
 const LATE_MAX: usize = 4096;
 /// Approximate size limit of one message.
 const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
-/// The reason why a leader voids a call with a chosen id. The other cause of a void, an undecodable method, cannot
-/// occur within a cluster.
+/// The error text for a call with a caller-chosen request id that the leader skipped. The other cause of a skip, an
+/// undecodable method, cannot occur within a cluster.
 const NO_ROOM_FOR_IDS: &str = "the cluster already stores the maximum number of chosen request ids \
     (`Retention::chosen_ids_max`, --request-ids-max), and forgets none before it expires (`Retention::chosen_id`): \
     perform the call later, or without an id of your own";
@@ -43,9 +44,9 @@ pub(super) type PendingAnswer<C> = (oneshot::Sender<Heard<C>>, Heard<C>);
 /// front.
 pub(super) struct Window<C: Container> {
     pub(super) session: SessionId,
-    /// This node's store has seen the session open.
+    /// Whether this node has applied the log record that opens `session`.
     opened: bool,
-    /// The store's elapsed time when this node first asked to open the session.
+    /// The cluster time of this node's state when it first asked the leader to open the session.
     asked: Option<Duration>,
     pub(super) first: CallNumber,
     pub(super) pending: VecDeque<PendingCall<C>>,
@@ -56,7 +57,7 @@ pub(super) struct Window<C: Container> {
 }
 
 pub(super) struct PendingCall<C: Container> {
-    /// `None` once the call is abandoned. It is then sent as a void.
+    /// `None` once the call is abandoned. A placeholder, `SentCall::Void`, is then sent under its number.
     pub(super) method: Option<C::Method>,
     pub(super) chosen: Option<Box<ChosenId>>,
     pub(super) first_try: Option<Box<ClusterTime>>,
@@ -69,7 +70,7 @@ pub(super) struct PendingCall<C: Container> {
     pub(super) decided: Option<Index>,
     /// Whether the generated request id was read. If so, the call must fail rather than be renumbered.
     pub(super) is_named: bool,
-    /// The call's original numbers, if its session has been renewed since.
+    /// The numbers under which the call was first queued, if it was renumbered since because its session expired.
     pub(super) first_numbers: Option<Box<Numbers>>,
     /// The tracing span, if enabled. Taken when the call is answered.
     pub(super) span: Option<Box<Span>>,
@@ -83,8 +84,8 @@ impl<C: Container> PendingCall<C> {
         Some(time.elapsed())
     }
 
-    /// Returns whether a sent call is known to have had no effect: its chosen id is not in `sessions`, and is too
-    /// recent to have been forgotten. Once its session is over, it cannot take effect either.
+    /// Returns whether a sent call is known to have had no effect: its caller-chosen request id is not in `sessions`,
+    /// and is too recent to have been forgotten. Once its session has expired, it cannot take effect either.
     fn never_took_effect(&self, sessions: &Sessions<C>) -> bool {
         let (Some(chosen), Some(first_try)) = (&self.chosen, &self.first_try) else { return false };
         first_try.elapsed() >= sessions.chosen_forgotten() && sessions.find_chosen(&chosen.id).is_none()
@@ -137,7 +138,7 @@ impl<C: Container> Window<C> {
         self.position(number).map(|at| &mut self.pending[at])
     }
 
-    /// Finds a call by its original numbers, and returns it with its current number.
+    /// Finds a call by the numbers under which it was first queued, and returns it with its current number.
     pub(super) fn began_with(&mut self, numbers: &Numbers) -> Option<(CallNumber, &mut PendingCall<C>)> {
         let at = match numbers.session == self.session.number {
             true => self.position(numbers.number),
@@ -190,8 +191,8 @@ impl<C: Container> Window<C> {
         Some(Calls { session: self.session.clone(), open, floor: self.first, first, calls })
     }
 
-    /// Removes the oldest call, now decided, and returns the answer to deliver. Chosen ids decided after
-    /// `chosen_forgotten` are still remembered.
+    /// Removes the oldest call, now decided, and returns the answer to deliver. The cluster still remembers
+    /// caller-chosen request ids that were decided after the time `chosen_forgotten`.
     pub(super) fn resolve(
         &mut self,
         number: CallNumber,
@@ -229,7 +230,8 @@ impl<C: Container> Window<C> {
         Some((sender, heard))
     }
 
-    /// Synchronizes this session with the store. Returns `true` if it has expired and a new session was started.
+    /// Answers the calls that `store` shows as decided. If the session has expired, starts a new one instead and
+    /// returns `true`.
     pub(super) fn reconcile(&mut self, store: &Store<C>, after_snapshot: bool) -> bool {
         let sessions = store.sessions();
         let Some(key) = sessions.key(&self.session) else {

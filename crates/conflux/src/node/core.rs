@@ -35,7 +35,8 @@ pub(crate) struct Core {
     pub(crate) upgrades: Arc<Upgrades>,
     pub(super) discovery: Arc<Discovery>,
     pub(super) proposer: Arc<Proposer>,
-    /// The last entry of the snapshot that was taken only to save the code. Cleared when another snapshot is requested.
+    /// The last log entry in the snapshot that a new node takes only to persist the cluster's script. Cleared when
+    /// another snapshot is requested.
     pub(super) first_snapshot: Mutex<Option<EntryId>>,
     pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Set when the node is being closed, so its tasks are expected to end.

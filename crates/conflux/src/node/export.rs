@@ -1,4 +1,4 @@
-//! Taking backups, snapshots and incidents of a running node.
+//! Taking backups, snapshots and incidents (captures of snapshot, log and status for replay) of a running node.
 
 use std::path::PathBuf;
 use std::sync::PoisonError;
@@ -17,7 +17,7 @@ use crate::node::core::Core;
 use crate::node::read::ReadError;
 use crate::raft::{Recorded, off_task};
 
-/// Maximum size of the incident that a node writes automatically when it stops.
+/// Maximum size of the incident file, a capture of snapshot and log, that a node writes when an error stops it.
 const LEFT_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 /// An error from taking a backup.
@@ -93,7 +93,8 @@ impl Core {
         kept.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
-    /// `why` is the reason for a stop that the status does not show yet.
+    /// Captures the node's snapshot, log and status, unless they exceed `bytes_max`. `why` is the reason for a stop
+    /// that the status does not show yet.
     async fn record_within(&self, bytes_max: u64, why: Option<&str>) -> Result<Incident, RecordError> {
         let status = self.status();
         let (recorded, store) = self.node.engine.record(|| self.node.replica.freeze());

@@ -1,4 +1,4 @@
-//! The handle through which every component of a node reaches the engine, the wire, the replica and the identity.
+//! The handle through which every component of a node reaches Raft, the network, the replica and the node's identity.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,13 +33,13 @@ pub(crate) struct Options {
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,
     pub(crate) wall_clock: WallClock,
-    /// Whether batch keys derive from a test's seed instead of the operating system's randomness.
+    /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
     pub(crate) starts_at_lowest_level: bool,
 }
 
-/// The layers below `node`, and the node's identity. It holds no component, so components cannot call each other
-/// through it.
+/// The services that all components of a node share: Raft, messaging, the replica and the node's identity. It holds no
+/// component, so components cannot call each other through it.
 pub(crate) struct Handle {
     pub(crate) options: Options,
     pub(crate) program: Program,
@@ -51,7 +51,8 @@ pub(crate) struct Handle {
     pub(crate) replica: Arc<dyn AnyReplica>,
     pub(crate) calls: Arc<dyn AnyCalls>,
     pub(crate) cluster: ClusterId,
-    /// Wakes the sequencer or the task that forwards calls to a remote leader. Only one of them has work at a time.
+    /// Wakes the task that decides calls while this node leads, or the one that forwards them to a remote leader. Only
+    /// one of them has work at a time.
     pub(crate) wake: Arc<Notify>,
     pub(super) batches: Mutex<(u64, Random)>,
     /// The reason that the node has stopped, once it has.
@@ -75,14 +76,15 @@ impl Handle {
         self.keeper.journal().failure().map(Stop::Disk)
     }
 
-    /// Returns the counter and the seed for the next batch.
+    /// Returns the next batch's sequence number and a random seed for it. The seed also serves as a general random
+    /// number.
     pub(crate) fn next_batch(&self) -> (u64, u64) {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
         batches.0 += 1;
         (batches.0, batches.1.next_u64())
     }
 
-    /// Generates the random key of a batch.
+    /// Generates the secret from which the calls of one batch draw their random numbers.
     pub(crate) fn next_key(&self) -> RandomKey {
         let mut key = [0; 32];
         if self.options.is_seeded {
@@ -114,8 +116,8 @@ impl Handle {
         self.keeper.get()
     }
 
-    /// Returns the source that the cluster runs, as far as this node knows. Without a cluster, returns the startup
-    /// source.
+    /// Returns the container version and code digest that the cluster runs, as far as this node knows. Without a
+    /// cluster, returns those that the node was started with.
     pub(crate) fn source(&self) -> Source {
         if self.cluster() == 0 { self.program.source } else { self.published.running().source }
     }
@@ -132,7 +134,8 @@ impl Handle {
         }
     }
 
-    /// Returns `false` if the node is already halting.
+    /// Stops serving calls and shuts down Raft, but does not publish the reason yet. Returns `false` if the node is
+    /// already halting.
     pub(super) fn begin_halt(&self, stop: &Stop) -> bool {
         let first = !self.halting.swap(true, Ordering::AcqRel);
         if first {

@@ -44,12 +44,12 @@ pub(crate) enum LeaderReply {
     NotLeading(String),
 }
 
-/// A component that handles some kinds of requests on the leader.
+/// A component that handles requests that only the leader can serve, such as membership changes or upgrades.
 pub(crate) trait LeaderService: Send + Sync {
     fn answer<'a>(&'a self, kind: Kind, body: &'a [u8]) -> BoxFuture<'a, LeaderReply>;
 }
 
-/// Sends such requests, and serves those of other nodes.
+/// Sends membership and upgrade requests to the leader, and serves those of other nodes while this node leads.
 pub(crate) struct LeaderRequests {
     node: Arc<Handle>,
     served: Arc<Semaphore>,

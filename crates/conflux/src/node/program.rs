@@ -1,4 +1,4 @@
-//! The code that a node was started with. If the history carries its code, the cluster may run other code.
+//! The code that a node was started with. A cluster that replicates its script may run different code.
 
 use std::sync::Arc;
 
@@ -10,18 +10,19 @@ use crate::message::Source;
 /// Properties of the startup container. They are cached because every hello needs them, and reducers hold the store
 /// lock.
 pub(crate) struct Program {
-    /// The source by which the other members know this code.
+    /// The container version and code digest by which the other members know this code.
     pub(crate) source: Source,
-    /// Whether the container runs whichever code the history carries.
+    /// Whether the container can switch to whichever script the cluster replicates.
     pub(crate) follows: bool,
     pub(crate) methods: Vec<String>,
     /// The digest that this release computes for the code.
     pub(crate) code: Digest,
     /// Every digest by which this or an earlier release knows the code.
     pub(crate) codes: Vec<Digest>,
-    /// The code itself, if the history can carry it.
+    /// The code itself, if it can be replicated; `None` if it is compiled into the program.
     pub(crate) edition: Option<Arc<[u8]>>,
-    /// If the program has earlier versions of its container: returns whether a source is one of them.
+    /// Set if the program includes earlier versions of its container. Returns whether a version and code digest belong
+    /// to one of them.
     pub(crate) is_earlier: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
 }
 
@@ -46,7 +47,8 @@ impl Program {
         }
     }
 
-    /// Returns the source with the digest that this release computes.
+    /// Returns the container version with the code digest that this release computes. `source` may instead hold an
+    /// earlier release's digest.
     pub(crate) fn own_source(&self) -> Source {
         Source { code: self.code, ..self.source }
     }

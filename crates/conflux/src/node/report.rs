@@ -13,7 +13,8 @@ use crate::raft::{Role, View};
 use crate::replica::published::StateInfo;
 
 impl Core {
-    /// Returns the obstacle, plus notices that block no calls: problems with `wake`, and a deploy in progress.
+    /// Returns the text of `Status::notice`: whatever keeps the node from serving calls, followed by timer problems and
+    /// the progress of a deploy.
     fn notice(&self) -> Option<String> {
         let notices = [self.health.obstacle(), self.proposer.waking_notice.get(), self.upgrades.notice.get()];
         notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)

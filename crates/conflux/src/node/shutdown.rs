@@ -13,8 +13,8 @@ use crate::raft::{View, off_task};
 use crate::stop::Stop;
 
 impl Core {
-    /// Like `Handle::halt`, but also writes an incident beside the data if the disk supports that. The node cannot be asked for
-    /// one later.
+    /// Like `Handle::halt`, but also dumps the snapshot and log to an incident file beside the data, if the disk
+    /// supports that. The node cannot be asked for one later.
     pub(crate) fn halt_and_record(self: &Arc<Self>, stop: &Stop) {
         if !stop.leaves_incident() || self.node.keeper.journal().incidents().is_none() {
             return self.node.halt(stop);

@@ -17,11 +17,12 @@ use crate::node::core::Core;
 use crate::node::discovery::peers::REFUSED_HEARTBEATS;
 use crate::stop::Stop;
 
-/// The delay before a new node without any calls takes its first snapshot.
+/// The delay before a new node without any calls takes its first snapshot, which persists the cluster's script.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 impl Core {
-    /// Starts all tasks. The sequencer is passed in because it depends on the container type.
+    /// Starts all background tasks. `sequencer`, which decides calls on the leader, is passed in because it depends on
+    /// the container type.
     pub(super) fn start(self: &Arc<Self>, inbox: Inbox, sequencer: BoxFuture<'static, Result<(), Stop>>) {
         let tasks = vec![
             process::spawn(self.clone().supervise(self.clone().receive_messages(inbox))),

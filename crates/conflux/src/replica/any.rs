@@ -11,7 +11,7 @@ use crate::raft::Ignored;
 
 /// The operations on a replica that do not depend on the container type.
 pub(crate) trait AnyReplica: Send + Sync {
-    /// Returns how often the state was replaced other than by applying actions.
+    /// Returns how often the state was replaced as a whole, for example by a snapshot or an upgrade.
     fn resets(&self) -> u64;
 
     /// Computes the digest of the state sampled for comparison. Returns `None` if there is no sample, or the state was
@@ -27,7 +27,8 @@ pub(crate) trait AnyReplica: Send + Sync {
     /// Returns the lowest index whose state is still held.
     fn history_begins(&self) -> Index;
 
-    /// Switches a replica without any batch to its cluster's code. Returns `false` if the program lacks that code.
+    /// Switches a replica that has applied nothing yet to the container version and code in `source`. Returns `false`
+    /// if this program lacks that code.
     fn begin_as(&self, source: Source) -> bool;
 
     /// Loads the code of an upgrade in advance, so that calls need not wait for it. Slow.
@@ -40,26 +41,27 @@ pub(crate) trait AnyReplica: Send + Sync {
 
     fn settled_files(&self) -> SettledFiles;
 
-    /// Returns an immutable copy of the store.
+    /// Returns an immutable copy of the state and its metadata, which can be serialized without holding a lock.
     fn freeze(&self) -> Box<dyn Frozen>;
 }
 
 /// The digest of a state sampled for comparison with other replicas.
 pub(crate) struct SampleDigest {
     pub(crate) place: Checkpoint,
-    /// The replica's reset count when the sample was taken.
+    /// How often the replica's state had been replaced as a whole when the sample was taken.
     pub(crate) resets: u64,
     pub(crate) digest: Result<Digest, PayloadError>,
     pub(crate) took: Duration,
 }
 
-/// An immutable copy of a store.
+/// An immutable, type-erased copy of a `Store`: the state and its replicated metadata.
 pub(crate) trait Frozen: Send {
     fn generation(&self) -> u64;
     fn index(&self) -> Index;
     fn digest(&self) -> Result<Digest, Halt>;
     fn save(&self) -> Result<Vec<u8>, PayloadError>;
-    /// Serializes the initial store, if the history carries its code and was never upgraded.
+    /// Serializes the store as it was before the first action. Returns `None` unless the cluster replicates its code
+    /// and was never upgraded.
     fn save_beginning(&self) -> Option<Result<Vec<u8>, PayloadError>>;
 }
 

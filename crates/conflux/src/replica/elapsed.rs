@@ -1,4 +1,4 @@
-//! A node's estimate of the cluster's elapsed time between two batches.
+//! Estimates how long the cluster has served, between the batches that record that time.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// It is never ahead of real time, because a batch is stamped before it is applied.
 #[derive(Default)]
 pub(crate) struct ElapsedClock {
-    /// The time of the last batch.
+    /// The cluster's elapsed time, as recorded in the last applied batch.
     stamp: Duration,
     /// The reading at `running_since`.
     base: Duration,

@@ -33,12 +33,12 @@ pub(crate) struct Past<C: Container> {
     action: Option<Committed<C>>,
 }
 
-/// The current state.
+/// The current state, with its index and the container that reduces the actions after it.
 pub(crate) struct Present<C: Container> {
     pub(crate) container: Arc<C>,
     pub(crate) state: Arc<C::State>,
     pub(crate) index: Index,
-    /// The reset count of the history.
+    /// How often the state has been replaced as a whole, for example by a snapshot.
     pub(crate) resets: u64,
 }
 
@@ -54,22 +54,24 @@ const HOLD_MAX: Duration = Duration::from_millis(5);
 /// Time limit for trying recent actions with new code.
 const REHEARSAL_MAX: Duration = Duration::from_secs(10);
 
-/// The precomputed state after a batch.
+/// The state after a batch, computed in advance so that applying the batch need not run the reducer again.
 pub(crate) struct Made<C: Container> {
     pub(crate) batch: BatchId,
     pub(crate) state: Arc<C::State>,
-    /// The replica's reset count at the fork. `state` is invalid once the count has changed.
+    /// How often the replica's state had been replaced as a whole when this computation began. A further replacement
+    /// invalidates `state`.
     pub(crate) resets: u64,
 }
 
 pub(crate) struct Sample<C: Container> {
     pub(crate) place: Checkpoint,
     pub(crate) state: Arc<C::State>,
-    /// The replica's reset count. The sample is invalid once the count has changed.
+    /// How often the replica's state had been replaced as a whole. A further replacement invalidates the sample.
     pub(crate) resets: u64,
 }
 
-/// Locks are taken in this order: store, history, calls.
+/// This node's replica: the committed state and its recent actions. Locks are taken in this order: `store`, `history`,
+/// `calls`.
 pub(crate) struct Local<C: Container> {
     store: RwLock<Store<C>>,
     history: Mutex<History<C>>,
@@ -111,7 +113,8 @@ impl<C: Container> Local<C> {
         self.made.lock().unwrap_or_else(PoisonError::into_inner).push_back(made);
     }
 
-    /// Discards the precomputed states when a fork ends. Batches still in flight are then reduced normally.
+    /// Discards the precomputed states when the leader drops its working copy of the state. Batches still in flight are
+    /// then reduced normally.
     pub(crate) fn expect_nothing(&self) {
         self.made.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
@@ -126,7 +129,8 @@ impl<C: Container> Local<C> {
         (made.resets == self.resets()).then_some(made.state)
     }
 
-    /// Declares that only the engine's tasks apply batches from now on.
+    /// Declares that only runtime tasks apply batches from now on, so a slow reducer may move its thread's other tasks
+    /// to another thread.
     pub(crate) fn let_go_aside(&self) {
         self.applying.let_go();
     }
@@ -153,11 +157,11 @@ impl<C: Container> Local<C> {
         look(&self.history.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns what a subscriber must receive after `last`. `resets` is the reset count at which this node delivered
-    /// `last`, if it did.
+    /// Returns what a subscriber must receive after index `last`. `resets` is the value of `Local::resets` when this
+    /// node delivered `last`, if it did.
     ///
-    /// Also returns the current reset count, but only once the history has reached `last`. Until then, `last` does not
-    /// refer to this history.
+    /// Also returns the current value of `Local::resets`, but only once the history has reached `last`. Until then,
+    /// `last` does not refer to this history.
     pub(crate) fn since(&self, last: Index, resets: Option<u64>, max: usize) -> (Owed<C>, Option<u64>) {
         self.history(|history| {
             let now = history.resets();
@@ -167,7 +171,7 @@ impl<C: Container> Local<C> {
         })
     }
 
-    /// Returns how often the state was replaced other than by applying actions.
+    /// Returns how often the state was replaced as a whole, for example by a snapshot or an upgrade.
     pub(crate) fn resets(&self) -> u64 {
         self.history(History::resets)
     }
@@ -178,7 +182,7 @@ impl<C: Container> Local<C> {
         Present { container, state, index: store.index(), resets: self.history(History::resets) }
     }
 
-    /// Replays the held actions with `new`, and returns the types that no longer have an effect.
+    /// Replays the recent actions with the container `new`, and returns the action types that no longer have an effect.
     pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Ignored {
         let running = &**store.container();
         let (begins, actions) = self.history(|history| {
@@ -210,7 +214,8 @@ impl<C: Container> Local<C> {
         effects.ignored()
     }
 
-    /// Returns a copy of the store with all uncommitted batches applied that extend the chain.
+    /// Returns a copy of the store with the `uncommitted` batches applied. A batch that was not decided directly after
+    /// the last applied one is skipped.
     pub(crate) fn ahead(&self, uncommitted: &[Proposal]) -> Store<C> {
         let mut store = self.store().clone();
         for proposal in uncommitted {
@@ -224,7 +229,7 @@ impl<C: Container> Local<C> {
     }
 }
 
-/// Returns the batch of a proposal: the original if it was made here, or else a decoded one.
+/// Returns the batch in a Raft proposal: the original if this node proposed it, or else a decoded one.
 fn batch<C: Container>(
     proposal: &Proposal,
     made: impl FnOnce(&Proposal) -> Option<Arc<dyn Any + Send + Sync>>,

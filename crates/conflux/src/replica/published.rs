@@ -20,13 +20,13 @@ use crate::stop::Stop;
 pub(crate) struct StateInfo {
     pub(crate) index: Index,
     pub(crate) generation: u64,
-    /// The replicated clock.
+    /// How long the cluster had served at this state.
     pub(crate) elapsed: Duration,
     /// When this node reached this state.
     pub(crate) at: Instant,
-    /// The history's wall-clock time, in milliseconds since the Unix epoch.
+    /// The leader's wall-clock time in the last applied batch, in milliseconds since the Unix epoch.
     pub(crate) time_ms: u64,
-    /// The format level; `None` before the first batch.
+    /// The version of the cluster's disk and message formats; `None` before the first batch.
     pub(crate) level: Option<u8>,
     pub(crate) closed: bool,
 }
@@ -40,14 +40,14 @@ impl StateInfo {
     }
 }
 
-/// The code that the history currently runs.
+/// The container code that the cluster currently runs, as far as this replica has applied the log.
 pub(crate) struct Running {
     pub(crate) source: Source,
-    /// The code, if the history carries it.
+    /// The code itself, if the cluster replicates it along with the state.
     pub(crate) carried: Option<Arc<[u8]>>,
-    /// The code of the previous edition.
+    /// The code that ran before the last upgrade.
     pub(crate) former: Option<Arc<[u8]>>,
-    /// All editions so far. The current one is last.
+    /// All versions of the code that the cluster has run. The current one is last.
     pub(crate) editions: Vec<Edition>,
     pub(crate) methods: Vec<String>,
 }
@@ -71,16 +71,18 @@ impl Running {
 
 pub(crate) struct Published {
     running: Mutex<Arc<Running>>,
-    /// The index of the last upgrade whose code is in a snapshot; 0 for the first code.
+    /// The index at which the newest code in a local snapshot took effect: 0 for the cluster's first code, and `None`
+    /// if no snapshot contains code.
     saved: Mutex<Option<Index>>,
     news: watch::Sender<StateInfo>,
     clock: Mutex<ElapsedClock>,
-    /// The intended voters.
+    /// The names that are meant to vote, and the removed members.
     roster: watch::Sender<Roster>,
     stopped: OnceLock<Stop>,
-    /// Whether the state was read into another shape (see [`Store::is_reshaped`]) or converted by an upgrade.
+    /// Whether the state was loaded from a snapshot with different types (see [`Store::is_reshaped`]) or converted by
+    /// an upgrade. It may then differ from the other replicas' states.
     reshaped: AtomicBool,
-    /// Times each batch, or each run of short batches.
+    /// Detects a batch that takes too long to apply.
     pub(crate) watchdog: Watchdog,
     /// Notified when a state was sampled for comparison.
     pub(crate) sampled: Notify,
@@ -152,7 +154,7 @@ impl Published {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the running code, if the history carries it and no local snapshot contains it yet.
+    /// Returns the running code, if the cluster replicates it and no local snapshot contains it yet.
     pub(crate) fn unsaved(&self) -> Option<Arc<Running>> {
         let (running, saved) = (self.running(), *self.saved.lock().unwrap_or_else(PoisonError::into_inner));
         (running.carried.is_some() && saved < Some(running.since())).then_some(running)
@@ -162,7 +164,7 @@ impl Published {
         *self.saved.lock().unwrap_or_else(PoisonError::into_inner) = Some(running.since());
     }
 
-    /// Records the source of the cluster that this node joined, before its state arrives.
+    /// Records the container version and code digest of the cluster that this node joined, before its state arrives.
     pub(crate) fn join(&self, source: Source) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if running.source != source {

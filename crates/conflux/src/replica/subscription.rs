@@ -25,9 +25,9 @@ pub struct Change<C: Container> {
     pub action: SharedAction<C::Action>,
     /// The index of the action, always `previous` plus one.
     pub index: Index,
-    /// The origin of the call.
+    /// The node and the call that produced the action.
     pub origin: Origin,
-    /// The clocks of its batch.
+    /// The leader's wall-clock time and the cluster's elapsed time when the action was decided.
     pub stamps: Stamps,
 }
 
@@ -72,7 +72,8 @@ pub(crate) struct Actions<C: Container> {
     news: watch::Receiver<StateInfo>,
     /// The last index delivered.
     last: Index,
-    /// The history's reset count when `last` was delivered. `None` while `last` still comes from outside this node.
+    /// How often the state had been replaced as a whole when `last` was delivered. `None` until this node has reached
+    /// the index that the subscriber asked to start after.
     resets: Option<u64>,
     fetched: VecDeque<Committed<C>>,
 }

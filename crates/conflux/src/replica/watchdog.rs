@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::base::notice::Notice;
 use crate::base::options::Timing;
 
-/// The start time of the current apply, and the notice about it.
+/// Times the batch that is being applied, and holds the status warning for when it takes too long.
 #[derive(Default)]
 pub(crate) struct Watchdog {
     begun: Mutex<Option<Instant>>,

@@ -1,8 +1,9 @@
 //! Founding a cluster from nodes that start together, and joining an existing one.
 //!
-//! A node pledges itself to one founder set. Only that set's proposer can release it, by reporting that the proposal is
-//! gone. The proposer founds the cluster only when it has all pledges, so no node ever founds two clusters. A node that
-//! hears of an existing cluster asks its leader to join, and founds nothing.
+//! The founder with the lowest name proposes a set of founders, and each of them durably accepts (*pledges* itself to)
+//! one proposal. Only the proposer can release a node, by reporting that the proposal is gone. The proposer founds the
+//! cluster only when it has all pledges, so no node ever founds two clusters. A node that hears of an existing cluster
+//! asks its leader to join, and founds nothing.
 //!
 //! Every founder writes the founding to its own log before it takes part. If only one node had the record, it could be
 //! lost with that node, and the others would belong to a dead cluster forever.
@@ -35,7 +36,8 @@ impl Discovery {
         hello.encode()
     }
 
-    /// Takes one step towards founding or joining a cluster, and waits up to `pause` for news.
+    /// Takes one step towards founding or joining a cluster. Then waits for `pause`, or until a message shows that the
+    /// cluster was founded.
     pub(crate) async fn seek_cluster(&self, pause: Duration) {
         self.node.broadcast(kind::HELLO, self.hello());
         self.look_at_other_edition().await;
@@ -48,7 +50,8 @@ impl Discovery {
         }
     }
 
-    /// Sends the leader's hello, or checks that a leader still replicates to this node. Called periodically.
+    /// On the leader, broadcasts a `Hello`. On another node, asks to join again if no leader replicates to it. Called
+    /// periodically.
     pub(crate) async fn keep_contact(&self, cluster: u64) {
         self.show_shape_of(self.node.source());
         if self.node.engine.leading().is_some() {
@@ -58,14 +61,15 @@ impl Discovery {
         }
     }
 
-    /// Marks this node's future frames with the shape of the version in `source`.
+    /// Makes this node's future frames carry the type hash of the container version in `source`. Peers use that hash to
+    /// detect incompatible programs.
     fn show_shape_of(&self, source: Source) {
         self.node.wire.set_group(self.shapes.of_version(source.version).mark);
     }
 
     /// Asks to join again if no leader replicates to this node. The first request may have been lost with a leader, or
-    /// the seat may have gone to another incarnation while this node was away, which its own log does not show. A
-    /// leader that has this node as a member reaches its engine; any other leader only broadcasts hellos.
+    /// another node of the same name may have replaced this one while it was away, which its own log does not show. A
+    /// leader that has this node as a member sends it Raft messages; any other leader only broadcasts hellos.
     async fn rejoin(&self, cluster: u64) {
         if self.node.engine.heard_leader() {
             return;
@@ -79,7 +83,8 @@ impl Discovery {
         }
     }
 
-    /// Takes one step towards founding: proposes, collects pledges, founds, or checks whether a pledge still binds.
+    /// Takes one step towards founding a cluster: proposes one, collects the other founders' acceptance, or asks the
+    /// proposer what became of the proposal that this node accepted.
     async fn try_found(&self) {
         let me = self.node.me().clone();
         let patience = self.node.options.timing.election_timeout_max * 2;
@@ -159,8 +164,8 @@ impl Discovery {
         }
     }
 
-    /// Requests pledges for this node's proposal, and founds the cluster once all have arrived. Abandons the proposal
-    /// if a founder is silent or pledged elsewhere.
+    /// Asks the other founders to accept this node's proposal, and founds the cluster once all have. Abandons the
+    /// proposal if a founder is silent or refuses.
     async fn collect_pledges(&self) {
         let Some(propose) = self.node.identity().pledge else { return };
         let id = propose.id();
@@ -227,7 +232,8 @@ impl Discovery {
         self.belong(id, propose.source);
     }
 
-    /// Writes a founding to the log if a shutdown or crash interrupted it. Must run before any message is received.
+    /// Writes the initial membership to the Raft log, if a shutdown or crash interrupted the founding of the cluster.
+    /// Must run before any message is received.
     pub(crate) async fn finish_founding(&self) -> Result<(), Stop> {
         let Identity { pledge, cluster, .. } = self.node.identity();
         if let Some(propose) = pledge.filter(|pledge| pledge.id() == cluster) {
@@ -308,15 +314,15 @@ impl Discovery {
         }
     }
 
-    /// Returns whether a cluster with this source carries its script. A cluster that knows the script by an earlier
-    /// release's digest does not.
+    /// Returns whether a cluster that runs `source` replicates its script along with the state. A cluster that knows
+    /// the script by an earlier release's digest does not.
     fn is_carried(&self, source: Source) -> bool {
         self.node.program.follows
             && (source.code == self.node.program.code || !self.node.program.codes.contains(&source.code))
     }
 
-    /// Switches a replica without any batch from its startup code to the cluster's code, because it may become leader.
-    /// If the program lacks that code, the replica waits for another member's state.
+    /// Switches a replica that has applied nothing yet from its startup code to the cluster's code, because it may
+    /// become leader. If the program lacks that code, the replica waits for another member's state.
     pub(crate) fn begin_as(&self, source: Source) {
         self.node.engine.diverge(|| !self.node.replica.begin_as(source));
         self.show_shape_of(self.node.published.running().source);
@@ -340,7 +346,8 @@ impl Discovery {
         self.meeting.note(None);
     }
 
-    /// Notes the first message from the cluster that this node pledged itself to, which shows that it was founded.
+    /// Notes a message from `cluster`. If this node agreed to found that cluster, the message shows that it was
+    /// founded, and this node can complete its part.
     pub(crate) fn welcome(&self, cluster: u64) {
         if cluster != 0 && self.node.cluster() == 0 && self.promised(cluster).is_some() {
             self.meeting.lock().welcomed = Some(cluster);
@@ -348,7 +355,7 @@ impl Discovery {
         }
     }
 
-    /// Returns the proposal for `cluster`, if it is the last one that this node pledged itself to.
+    /// Returns the proposal to found `cluster`, if it is the last one that this node accepted.
     fn promised(&self, cluster: u64) -> Option<Propose> {
         self.node.identity().promised(cluster).cloned()
     }

@@ -20,7 +20,7 @@ pub(crate) struct Discovery {
     health: Arc<Health>,
     membership: Arc<Membership>,
     pub(crate) meeting: Meeting,
-    /// The shapes of the container's types.
+    /// The structure of the container's types, used to detect incompatible peers.
     pub(crate) shapes: Shapes,
 }
 

@@ -43,7 +43,7 @@ impl Founders {
 pub(crate) struct Meeting {
     pub(crate) founders: Founders,
     inner: Mutex<Heard>,
-    /// Notified when a message arrives from the cluster that this node pledged itself to.
+    /// Notified when a message arrives from the cluster that this node agreed to found.
     pub(crate) wake: Notify,
     obstacles: Mutex<Obstacles>,
     notice: Arc<Notice>,
@@ -52,7 +52,7 @@ pub(crate) struct Meeting {
 /// The obstacles to founding or joining. Lock this after `Heard`.
 #[derive(Default)]
 struct Obstacles {
-    /// What this node waits for.
+    /// The status text that says what this node waits for.
     waiting: Option<String>,
     /// The reason and time of each node's last refusal. Entries expire when the node falls silent.
     refused: LiteMap<NodeName, (String, Instant)>,
@@ -74,15 +74,17 @@ pub(crate) struct Heard {
     pub(crate) formed: Option<u64>,
     /// That cluster's leader, if one sent a hello recently.
     pub(crate) leader: Option<NodeName>,
-    /// The source as the leader announced it. An earlier release knows the same script by another digest.
+    /// The container version and code digest that the leader announced. An earlier release knows the same script by
+    /// another digest.
     pub(crate) leader_source: Option<Source>,
-    /// The id, leader and source of a cluster that runs different code than this node was started with.
+    /// The id, leader, and container version and code digest of a cluster that runs different code than this node was
+    /// started with.
     pub(crate) other_edition: Option<(u64, NodeName, Source)>,
     /// The leader's name, if it runs an earlier release.
     pub(crate) earlier_leader: Option<NodeName>,
-    /// The pledges collected for this node's own proposal.
+    /// The founders that have accepted this node's own proposal to found a cluster.
     pub(crate) pledges: BTreeSet<Member>,
-    /// The cluster that this node pledged itself to, once a message from it has arrived.
+    /// The id of the cluster that this node agreed to found, once a message from that cluster has arrived.
     pub(crate) welcomed: Option<u64>,
     /// When this node sent its first hello.
     pub(crate) listening_since: Option<Instant>,
@@ -132,7 +134,7 @@ impl Meeting {
         done
     }
 
-    /// Sets or clears the notice of what this node waits for.
+    /// Sets or clears the status text that says what this node waits for.
     pub(crate) fn note(&self, waiting: Option<String>) {
         self.change(|obstacles| obstacles.waiting = waiting);
     }
@@ -158,7 +160,7 @@ impl Meeting {
         }
     }
 
-    /// Clears the refusal of a node.
+    /// Removes the recorded reason for refusing `name` from the status.
     pub(crate) fn accept(&self, name: &NodeName) {
         self.change(|obstacles| obstacles.refused.remove(name));
     }
@@ -178,7 +180,7 @@ pub(crate) const REFUSED_HEARTBEATS: u32 = 60;
 pub(crate) const FREE_MAX: usize = 1024;
 
 impl Heard {
-    /// Returns whether `cluster` can be the one that this node is about to join.
+    /// Returns whether this node may join `cluster`, which requires that it has heard of no other.
     pub(crate) fn may_be(&self, cluster: u64) -> bool {
         self.formed.is_none_or(|formed| formed == cluster)
     }

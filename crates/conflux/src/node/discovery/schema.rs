@@ -1,6 +1,6 @@
 //! Tracks container *shapes*, the structure of their types, so that incompatible programs refuse each other.
 //!
-//! Every frame carries a mark derived from its sender's shape. A message with a different mark counts as lost, as in a
+//! Every frame carries a *mark*, a hash of its sender's shape. A message with a different mark counts as lost, as in a
 //! network partition: the program on a majority of the voters serves, and the other waits and keeps its data. Each side
 //! sends its shape to the other, and reports the differences.
 //!
@@ -16,22 +16,22 @@ use tokio::time::Instant;
 
 use crate::wire::Head;
 
-/// The interval for resending this node's shape to an incompatible node that keeps sending.
+/// The interval for resending the description of this node's types to an incompatible node that keeps sending.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
 
 /// How long a node counts as incompatible after its last message.
 const UNLIKE_TIME: Duration = Duration::from_secs(3);
 
-/// Bounded because names come from the network.
+/// Maximum number of tracked incompatible nodes. Bounded because names come from the network.
 const UNLIKE_MAX: usize = 1024;
 
-/// The mark of an unknown shape.
+/// The type hash of a container whose type structure is unknown. It is compatible with every other hash.
 const UNKNOWN: u32 = 1;
 
-/// The shapes of this node's container, and the known incompatible nodes.
+/// The structure of this node's container types, and the peers whose types are known to differ.
 pub(crate) struct Shapes {
     mine: Marked,
-    /// The shape of the other version, if the program has two.
+    /// The type structure of the container's other version, if the program has two.
     other: Option<Marked>,
     unlike: Mutex<LiteMap<NodeName, Unlike>>,
 }
@@ -49,10 +49,10 @@ impl Marked {
     }
 }
 
-/// A node with a different shape.
+/// A peer whose container types differ from this node's.
 struct Unlike {
     heard: Instant,
-    /// When this node last sent it its shape.
+    /// When this node last sent the peer a description of its own types.
     told: Option<Instant>,
 }
 
@@ -62,12 +62,12 @@ impl Shapes {
         Shapes { mine, other, unlike: Mutex::default() }
     }
 
-    /// Returns the shape of the given container version.
+    /// Returns the type structure and its hash for the given container version.
     pub(crate) fn of_version(&self, version: u32) -> &Marked {
         self.other.as_ref().filter(|other| other.version == version).unwrap_or(&self.mine)
     }
 
-    /// Returns whether a frame comes from a compatible program. Unknown shapes count as compatible.
+    /// Returns whether a frame comes from a program with the same container types. Unknown types count as the same.
     pub(crate) fn is_like(&self, head: Head) -> bool {
         let mut marks = self.other.iter().chain([&self.mine]).map(|it| it.mark);
         head.is_of_before() || head.group == UNKNOWN || marks.any(|mark| mark == head.group || mark == UNKNOWN)
@@ -77,7 +77,8 @@ impl Shapes {
         self.unlike.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a message from an incompatible node. Returns whether to send it this node's shape now.
+    /// Records a message from an incompatible node. Returns whether to send it the description of this node's types
+    /// now.
     pub(crate) fn hear(&self, name: &NodeName) -> bool {
         let now = Instant::now();
         let mut unlike = self.unlike();
@@ -94,12 +95,12 @@ impl Shapes {
         due
     }
 
-    /// Returns whether the node recently sent a different shape mark, and so would drop this node's calls.
+    /// Returns whether the node recently showed different container types, and so would drop this node's calls.
     pub(crate) fn is_unlike(&self, name: &NodeName) -> bool {
         self.unlike().get(name).is_some_and(|it| it.heard.elapsed() < UNLIKE_TIME)
     }
 
-    /// Records a hello from a compatible node.
+    /// Stops treating `name` as incompatible, after it has sent a compatible hello.
     pub(crate) fn meet(&self, name: &NodeName) {
         self.unlike().remove(name);
     }

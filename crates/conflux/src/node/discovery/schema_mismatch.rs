@@ -1,4 +1,4 @@
-//! Refuses messages from programs whose container types have a different shape, and reports the differences.
+//! Refuses messages from programs whose container types have a different structure, and reports the differences.
 
 use bytes::Bytes;
 use conflux_core::{NodeName, Shape};
@@ -7,7 +7,8 @@ use crate::message::{Hello, Message, TheirShape};
 use crate::node::discovery::Discovery;
 use crate::wire::{Arrival, Head, kind};
 
-/// Maximum size of a shape that is sent. A larger shape is still distinguished by its mark.
+/// Maximum size of a type description that is sent. With a larger one, peers still detect a mismatch by its hash, but
+/// cannot list the differences.
 const SHAPE_BYTES_MAX: usize = 1 << 20;
 
 impl Discovery {
@@ -41,7 +42,7 @@ impl Discovery {
         }
     }
 
-    /// Handles the shape sent by an incompatible node.
+    /// Compares an incompatible node's type description with this node's, and reports the differences in the status.
     fn hear_shape(&self, from: &NodeName, head: Head, body: &Bytes) {
         if self.shapes.is_like(head) {
             return;

@@ -1,10 +1,10 @@
 //! Detects and repairs diverged replicas while the cluster runs.
 //!
-//! The leader periodically marks a batch. Each replica computes the digest of the state before that batch in the
-//! background, and broadcasts it. The majority's state is taken as correct. A diverged replica stops applying, logs the
-//! first differing action if it can be determined, and copies the state of a correct replica.
+//! The leader periodically flags a batch for comparison. Each replica computes the digest of the state before that
+//! batch in the background, and broadcasts it. The majority's state is taken as correct. A diverged replica stops
+//! applying, logs the first differing action if it can be determined, and copies the state of a correct replica.
 //!
-//! After a program change, replicas may differ without a fault: each read its own snapshot into the new shape, and
+//! After a program change, replicas may differ without a fault: each read its own snapshot into the changed types, and
 //! reduced later actions with the new code. The leader compares them at once. If no state has a majority, the leader's
 //! wins. Replicas first wait for silent voters, which may complete a majority.
 
@@ -31,13 +31,15 @@ use crate::replica::any::SampleDigest;
 use crate::stop::Stop;
 use crate::wire::{Arrival, kind};
 
-/// Maximum number of repairs in a row without a successful comparison. After that, the node stops.
+/// Maximum number of times in a row that a diverged state is replaced without a matching comparison in between. After
+/// that, the node stops.
 const MENDED_MAX: u32 = 3;
 
 /// Timeout for requesting the digest of a past state.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// How long a member's report of a changed shape stays valid. The member repeats it twice a second.
+/// How long a member's report that it converted its state to changed types stays valid. The member repeats it twice a
+/// second.
 const RESHAPED_TIME: Duration = Duration::from_secs(5);
 
 const LACKS_CODE: &str = "this node lacks the code that its log begins with, and waits for the leader's state. If all nodes wait, \
@@ -48,7 +50,7 @@ pub(crate) struct Divergence {
     health: Arc<Health>,
     membership: Arc<Membership>,
     pub(crate) comparison: Comparison,
-    /// Computes digests.
+    /// Runs digest computations, which may be slow, without stalling the thread's other tasks.
     comparing: Offload,
 }
 
@@ -57,7 +59,8 @@ impl Divergence {
         Divergence { node, health, membership, comparison: Comparison::default(), comparing: Offload::in_tasks() }
     }
 
-    /// The task that compares and repairs. Fails if the replica cannot be repaired.
+    /// The task that compares this replica's state digests with the voters', and replaces its state if it has diverged.
+    /// Fails if the replica cannot be repaired.
     pub(crate) async fn compare(self: Arc<Self>) -> Result<(), Stop> {
         let mut diverged = self.node.engine.watch_diverged();
         loop {
@@ -108,8 +111,8 @@ impl Divergence {
         self.node.broadcast(kind::COMPARED, compared.encode());
     }
 
-    /// Returns whether this replica's state was read into another shape or converted by an upgrade, and has not matched
-    /// the majority's since.
+    /// Returns whether this replica's state was loaded into changed types or converted by an upgrade, and has not
+    /// matched the majority's since.
     fn is_reshaped(&self) -> bool {
         let upgraded = self.node.published.running().since();
         if self.comparison.lock().agreed.is_some_and(|agreed| agreed >= upgraded) {
@@ -121,7 +124,8 @@ impl Divergence {
         self.comparison.reshaped.load(Ordering::Relaxed)
     }
 
-    /// Requests a comparison if this replica's state changed shape. Called periodically.
+    /// Asks the leader to have all replicas compare their state digests, if this replica's state was converted and has
+    /// not matched the majority's since. Called periodically.
     pub(crate) fn report_reshaped(&self) {
         if self.is_reshaped() {
             self.comparison.want();
@@ -152,7 +156,8 @@ impl Divergence {
         self.comparison.wake.notify_one();
     }
 
-    /// Evaluates the reported digests, newest first.
+    /// Compares this replica's recent digests with those that the voters reported, newest first, and repairs the
+    /// replica if it has diverged.
     async fn judge(self: &Arc<Self>) -> Result<(), Stop> {
         let View { voters, leader, .. } = self.node.engine.view();
         let resets = self.node.replica.resets();
@@ -377,7 +382,7 @@ impl Divergence {
     }
 }
 
-/// A guard that is held while a past state is rebuilt.
+/// Allows one request for a past state's digest at a time; held while that state is rebuilt.
 struct Answering(Arc<Divergence>);
 
 impl Answering {

@@ -13,18 +13,20 @@ use tokio::time::Instant;
 use crate::member::Member;
 use crate::message::Checkpoint;
 
-/// The number of comparison points kept per member.
+/// The number of recent digests kept per member.
 const PLACES_MAX: usize = 4;
 
-/// Comparisons may take at most `1 / SHARE` of the time.
+/// Computing state digests may take at most `1 / SHARE` of the time.
 const SHARE: u32 = 250;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// How long to wait for silent voters before the leader's state wins.
+/// How long to wait for the digests of silent voters after a state conversion. The leader's state then counts as
+/// correct.
 pub(crate) const SILENT_TIME: Duration = Duration::from_secs(5);
 
-/// The wait also lasts at least this many local digest times, because other machines may be slower.
+/// The wait for silent voters lasts at least this many times as long as computing a digest here, because other machines
+/// may be slower.
 const SILENT_DIGESTS: u32 = 4;
 
 #[derive(Default)]
@@ -34,36 +36,41 @@ pub(crate) struct Comparison {
     pub(crate) wake: Notify,
     /// Set while a past state is rebuilt for another member. Only one such request runs at a time.
     pub(crate) answering: AtomicBool,
-    /// Whether to compare soon, regardless of the number of actions.
+    /// Whether the leader should have the replicas compare their state digests soon, without waiting for `digest_every`
+    /// actions.
     wanted: AtomicBool,
-    /// Whether this replica's state was read into another shape, or was copied from another member for that reason.
+    /// Whether this replica's state was ever loaded into changed types or converted by an upgrade. It stays set when
+    /// the state is then copied from another member.
     pub(crate) reshaped: AtomicBool,
 }
 
 #[derive(Default)]
 pub(crate) struct Known {
     pub(crate) mine: VecDeque<(Checkpoint, Digest)>,
-    /// The reset count that `mine` belongs to: see [`Sample::resets`].
+    /// How often the state had been replaced as a whole when the digests in `mine` were computed: see
+    /// [`Sample::resets`].
     pub(crate) resets: u64,
-    /// Holds only voters, which bounds its size.
+    /// The recent digests that the other voters reported. Holds only voters, which bounds its size.
     pub(crate) others: LiteMap<Member, VecDeque<(Checkpoint, Digest)>>,
     /// The last index at which a majority of the voters had the same state as this replica.
     pub(crate) agreed: Option<Index>,
-    /// The last index that this replica sampled.
+    /// The index of the last state that this replica took for a comparison.
     pub(crate) last: Option<Index>,
     /// How often this replica's state diverged from the majority's.
     pub(crate) parted: u64,
     pub(crate) mended_in_a_row: u32,
-    /// The members whose states changed shape and await comparison, with the time of their last report.
+    /// The voters that converted their states to changed types and await a comparison, with the time of their last
+    /// report.
     pub(crate) reshaped: LiteMap<Member, Instant>,
-    /// Since when the leader's state has differed while too few voters have reported.
+    /// When this replica began to wait for more voters' digests, after finding that its state differs from the
+    /// leader's.
     pub(crate) undecided: Option<Instant>,
     /// The members already reported as diverged.
     accused: BTreeSet<(Checkpoint, Member)>,
     pub(crate) cost: Duration,
 }
 
-/// The result of a comparison.
+/// The result of comparing this replica's state digest with the voters' digests.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
     /// Too few voters have reported.
@@ -82,7 +89,8 @@ impl Comparison {
         (self.lock().cost * SHARE).max(PAUSE_MIN)
     }
 
-    /// Requests a comparison soon.
+    /// Asks the leader to have all replicas compare their state digests at an upcoming batch. Takes effect only on the
+    /// node that leads.
     pub(crate) fn want(&self) {
         self.wanted.store(true, Ordering::Relaxed);
     }
@@ -91,7 +99,7 @@ impl Comparison {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// Clears the request when a comparison starts.
+    /// Clears the request made by `want`, once the leader has flagged a batch for comparison.
     pub(crate) fn begin(&self) {
         self.wanted.store(false, Ordering::Relaxed);
     }
@@ -109,7 +117,7 @@ impl Known {
         }
     }
 
-    /// Evaluates the digests at `place`, where `me` has the digest `mine`.
+    /// Determines whether a majority of `voters` reported the digest `mine`, which `me` has, for the state at `place`.
     pub(crate) fn judge(&self, place: Checkpoint, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
         let mut told: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
         for voter in voters {
@@ -128,7 +136,8 @@ impl Known {
         }
     }
 
-    /// Like `judge`, after a change of shape. If no state has a majority, the leader's wins.
+    /// Like `judge`, after replicas converted their states to changed types. If no state has a majority, the leader's
+    /// wins.
     pub(crate) fn judge_reshaped(
         &mut self,
         place: Checkpoint,

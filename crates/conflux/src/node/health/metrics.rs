@@ -37,23 +37,24 @@ pub struct Metrics {
     pub agreed: Option<Index>,
     /// How often this node's state diverged from the majority's and was replaced.
     pub parted: u64,
-    /// The [format level](crate::level) of its history; `None` before the first batch.
+    /// The version of the cluster's disk and message formats (its [format level](crate::level)); `None` before the
+    /// first batch of calls.
     pub format_level: Option<u8>,
-    /// Whether it leads and no timer fires, because `wake` or the call that it names fails.
+    /// Whether this node leads and no timer fires, because the container's `wake` or the call that it schedules fails.
     pub is_wake_failing: bool,
     /// The metrics of the Raft log.
     pub log: LogMetrics,
-    /// This node's performs, counted by outcome.
+    /// The calls made on this node, counted by outcome.
     pub answers: Answers,
-    /// The number of this node's performs in flight.
+    /// The number of calls made on this node that are still in flight.
     pub calls_in_flight: usize,
-    /// The number of calls from other nodes that wait for this node's sequencer.
+    /// The number of calls from other nodes that wait for this node to decide them as the leader.
     pub inbound_calls: usize,
     /// The size of those calls, in bytes.
     pub inbound_bytes: usize,
-    /// The number of messages with calls that were dropped because the queue was full. Their origins resend them.
+    /// The number of messages with calls that were dropped because the queue was full. Their senders resend them.
     pub inbound_dropped: u64,
-    /// The number of batches in flight from this node's sequencer.
+    /// The number of batches of calls that this node has proposed as the leader and that are not applied yet.
     pub batches_in_flight: usize,
     /// The number of calls in each batch that this node proposed. Buckets: [`COUNT_BOUNDS`].
     pub batch_calls: Distribution,
@@ -61,7 +62,8 @@ pub struct Metrics {
     pub batch_decide_us: Distribution,
     /// The time from proposing a batch to applying it here, in microseconds. Buckets: [`TIME_BOUNDS_US`].
     pub batch_commit_us: Distribution,
-    /// How often the sequencer forked the applied state: once per leadership, and again after each failed batch.
+    /// How often this node took a working copy of the state to run methods on: once per term as the leader, and again
+    /// after each failed batch.
     pub forks: u64,
     /// The disk's metrics, if it provides any.
     pub disk: Option<DiskMetrics>,
@@ -81,7 +83,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Returns empty metrics with only the node's name. For stand-ins of a node.
+    /// Returns empty metrics with only the node's name, for mock implementations of `JsonNode`.
     #[must_use]
     pub fn nothing(node: impl Into<NodeName>) -> Metrics {
         Metrics {

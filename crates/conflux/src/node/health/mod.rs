@@ -1,4 +1,4 @@
-//! The status, notices and metrics of a node.
+//! The status and metrics of a node, and its *notices*: texts in the status that describe current problems.
 
 pub mod metrics;
 pub(crate) mod quorum;
@@ -27,7 +27,7 @@ pub(crate) struct Health {
     clock_notice: Notice,
     /// Set while the node cannot found or join a cluster, or refuses another node.
     pub(crate) discovery_notice: Arc<Notice>,
-    /// Set while the replica differs from the others.
+    /// Set while this replica's state differs from the other replicas' states.
     pub(crate) divergence_notice: Notice,
 }
 
@@ -83,8 +83,9 @@ impl Health {
         }
     }
 
-    /// Updates the notices about quorum, slow reducers and clock skew, and pauses or resumes the elapsed clock. Called
-    /// periodically. `elsewhere` returns the leader of another cluster that was heard within the given time.
+    /// Updates the status warnings about quorum, slow reducers and clock skew, and pauses or resumes the estimate of
+    /// how long the cluster has served. Called periodically. `elsewhere` returns the leader of another cluster that was
+    /// heard within the given time.
     pub(crate) fn look_around(&self, elsewhere: impl FnOnce(Duration) -> Option<NodeName>) {
         let (node, timing) = (&*self.node.me().name, &self.node.options.timing);
         self.quorum.look(&self.node.engine.view(), self.node.me(), timing, elsewhere);

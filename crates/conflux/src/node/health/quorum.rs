@@ -14,10 +14,10 @@ use crate::base::options::Timing;
 use crate::member::Member;
 use crate::raft::View;
 
-/// The last contact with each voter, and the resulting notice.
+/// The last contact with each voter, and the status warning for when too few of them are reachable.
 #[derive(Default)]
 pub(crate) struct Quorum {
-    /// Holds only members, because names come from the network.
+    /// The last contact with each voter. Other nodes are not tracked, because names come from the network.
     heard: Mutex<LiteMap<NodeName, Heard>>,
     pub(crate) notice: Notice,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Quorum {
 #[derive(Clone, Copy)]
 struct Heard {
     last: Instant,
-    /// The incarnation that the node announced, if any.
+    /// The id of its data that the node announced, if any. A new id means that it lost its data.
     incarnation: Option<Incarnation>,
 }
 
@@ -44,15 +44,15 @@ impl Quorum {
         }
     }
 
-    /// Records the incarnation that a node announced.
+    /// Records the id of its data that a node announced, to detect a voter that came back without its data.
     pub(crate) fn meet(&self, from: &NodeName, incarnation: Incarnation) {
         if let Some(heard) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
             heard.incarnation = Some(incarnation);
         }
     }
 
-    /// Returns the voters that have been silent for longer than `patience` or have a new incarnation. Stops tracking
-    /// nodes that are not voters.
+    /// Returns the voters that have been silent for longer than `patience` or came back without their data. Stops
+    /// tracking nodes that are not voters.
     fn missing(&self, voters: &BTreeSet<Member>, me: &Member, patience: Duration) -> Missing {
         let now = Instant::now();
         let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);

@@ -20,7 +20,7 @@ pub const NOTICES: &str = "; also ";
 pub struct Status {
     /// The node's id.
     pub id: NodeName,
-    /// Its incarnation.
+    /// The random id of the node's data, which changes if the node loses them.
     pub incarnation: Incarnation,
     /// The node's role.
     pub role: Role,

@@ -12,7 +12,7 @@ use crate::base::notice::Notice;
 use crate::base::options::Timing;
 use crate::channel::Trouble;
 
-/// The channel's current outages, and the resulting notice.
+/// The connections that are currently down, and the status warning about them.
 #[derive(Default)]
 pub(crate) struct Unreachable {
     /// The outages by node. The key `None` stands for the whole channel.

@@ -1,4 +1,4 @@
-//! The queue of calls from other nodes that wait for the sequencer.
+//! The queue of calls from other nodes that wait for this leader to decide them.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::message::{Calls, SentCall};
 
-/// Maximum size of the queued calls. Further messages are dropped, and their origins resend them.
+/// Maximum size of the queued calls. Further messages are dropped, and their senders resend them.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 const WAITING_CHANGES_MAX: usize = 64;
@@ -24,7 +24,7 @@ struct InboundQueue {
     bytes: usize,
     /// The number of messages dropped because the queue was full.
     dropped: u64,
-    /// Requested roster changes. The requester checks whether they took effect, and retries.
+    /// Membership changes to write to the log. The requester checks whether they took effect, and retries.
     changes: Vec<RosterChange>,
 }
 

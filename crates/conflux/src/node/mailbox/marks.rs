@@ -1,25 +1,27 @@
-//! Batches without calls, which other tasks request from the sequencer. They record the time, a format level or settled
-//! files (files that a restart no longer deploys).
+//! *Marks*: batches without calls, which other tasks ask the leader to propose. They record the time, a switch to newer
+//! formats, or scripts to which a restart must no longer upgrade the cluster.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::Digest;
 use tokio::sync::{Notify, oneshot};
 
-/// The contents of such a batch, apart from the time.
+/// The contents of a batch without calls, apart from the time.
 #[derive(Clone, Default)]
 pub(crate) struct Mark {
-    /// Whether it raises the format level. All members must support that.
+    /// Whether the batch switches the cluster to this release's disk and message formats. All members must support
+    /// them.
     pub(crate) raises_level: bool,
-    /// Ignored below level 3.
+    /// The digests of scripts to which restarting nodes must no longer upgrade the cluster. Ignored below format level
+    /// 3.
     pub(crate) settled: Vec<Digest>,
 }
 
 pub(crate) struct WantedMark {
-    /// The term in which the members were asked.
+    /// The Raft term in which the batch was requested. The request is dropped in any other term.
     pub(crate) term: u64,
     pub(crate) mark: Mark,
-    /// Notified when it is applied.
+    /// Notified when the batch is applied.
     pub(crate) done: Option<oneshot::Sender<()>>,
 }
 
@@ -44,7 +46,8 @@ impl Marks {
         self.wake.notify_one();
     }
 
-    /// Returns the next request of this term that is still wanted.
+    /// Takes the next request for a batch without calls, skipping those of other terms and those whose requester gave
+    /// up.
     pub(crate) fn take(&self, term: u64) -> Option<WantedMark> {
         let mut wanted = self.lock();
         std::iter::from_fn(|| wanted.pop())

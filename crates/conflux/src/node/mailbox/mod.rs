@@ -1,4 +1,5 @@
-//! The sequencer's mailbox: the calls, marks and upgrades that other tasks ask it to propose.
+//! The work that other tasks queue for the sequencer, the leader's task that proposes batches: calls from other nodes,
+//! membership changes, upgrades and batches without calls.
 
 mod inbound;
 pub(crate) mod marks;
@@ -17,9 +18,11 @@ use crate::node::health::Health;
 use crate::node::mailbox::inbound::Inbound;
 use crate::node::mailbox::marks::{Mark, Marks, WantedMark};
 
-/// An upgrade that may be proposed if the fork still runs the code that it was tested on.
+/// An upgrade that passed the leader's checks. It is proposed only if the cluster still runs the code that it was
+/// tested on.
 pub(crate) struct ReadyUpgrade {
-    /// The term in which the members were asked.
+    /// The Raft term in which the members confirmed that they can run the new code. The upgrade is dropped in any other
+    /// term.
     pub(crate) term: u64,
     pub(crate) from: Source,
     pub(crate) since: Index,
@@ -54,7 +57,8 @@ impl Mailbox {
         self.upgrade.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Commits a mark as the leader of `term`. Returns `false` if that is not known to have succeeded in time.
+    /// Commits a batch without calls as the leader of `term`. Returns `false` if that is not known to have succeeded
+    /// within `patience`.
     pub(crate) async fn commit_mark(&self, term: u64, mark: Mark, patience: Duration) -> bool {
         let (done, applied) = oneshot::channel();
         self.marks.put(WantedMark { term, mark, done: Some(done) });
@@ -73,7 +77,8 @@ impl Mailbox {
             .filter(|_| news.level.is_some() && news.at.elapsed() > age && !self.node.engine.is_diverged())
     }
 
-    /// Logs the time before a hand-over: the next leader may be a node that has restarted since the last batch.
+    /// Commits how long the cluster has served, before a leadership transfer. The next leader may have restarted since
+    /// the last batch, and could not estimate that time.
     pub(crate) async fn commit_time_now(&self) {
         let timing = &self.node.options.timing;
         if let Some(term) = self.leads_idle_for(timing.heartbeat).filter(|_| self.health.quorum.notice.get().is_none())
@@ -82,7 +87,8 @@ impl Mailbox {
         }
     }
 
-    /// Logs the time for a node that has just started, and cannot know how long ago the last batch was.
+    /// Asks an idle leader to commit how long the cluster has served. A node that has just started cannot know how long
+    /// ago the last batch was.
     pub(crate) fn share_time(&self) {
         if let Some(term) = self.leads_idle_for(self.node.options.timing.election_timeout_max) {
             self.marks.put(WantedMark { term, mark: Mark::default(), done: None });

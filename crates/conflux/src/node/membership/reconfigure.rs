@@ -1,4 +1,4 @@
-//! Membership: requests for changes, and the leader's task that moves the engine's membership towards them.
+//! Membership: requests for changes, and the leader's task that moves the Raft configuration towards them.
 //!
 //! Nodes that join later become learners. A name with a *seat* is meant to vote, and does so once its node has caught
 //! up. A node that lost its data takes over the seat from its previous incarnation. The intended membership is first
@@ -28,11 +28,11 @@ use crate::wire::{Kind, kind};
 pub struct MemberStatus {
     /// Its name.
     pub name: NodeName,
-    /// Its incarnation; `None` for a name that has a seat and has not joined yet.
+    /// The random id of the member's data; `None` for a node that was added as a voter and has not joined yet.
     pub incarnation: Option<Incarnation>,
     /// Whether it votes.
     pub votes: bool,
-    /// Whether it is meant to vote.
+    /// Whether it is meant to vote. This differs from `votes` while a membership change is in progress.
     pub seated: bool,
     /// Whether it leads.
     pub leads: bool,
@@ -49,7 +49,7 @@ impl LeaderService for Membership {
 }
 
 impl Membership {
-    /// Returns the members, including names that have a seat but have not joined yet.
+    /// Returns the members, including nodes that were added as voters but have not joined yet.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
         let view = self.node.engine.view();
         let seats = seats(&self.node.published.roster(), &view);
@@ -205,7 +205,8 @@ impl Membership {
         }
     }
 
-    /// Commits a roster change to the history.
+    /// Commits a change of the intended membership to the log, as the leader. `step` then adjusts the Raft
+    /// configuration.
     async fn write_down(&self, change: RosterChange) -> LeaderReply {
         let mut roster = self.node.published.watch_roster();
         let until = Instant::now() + self.node.options.timing.election_timeout_max * 3;
@@ -363,7 +364,8 @@ impl Membership {
         Ok(true)
     }
 
-    /// Returns another incarnation with the same name that answered recently, and so cannot have lost its data.
+    /// Returns another member with the same name that answered recently. That one is still running, so `member` must
+    /// not replace it.
     fn running_namesake<'a>(&self, view: &'a View, member: &Member) -> Option<&'a Member> {
         let all = view.voters.iter().chain(&view.learners);
         let mut namesakes = all.filter(|other| other.name == member.name && other.incarnation != member.incarnation);

@@ -1,8 +1,9 @@
 //! The restart check: a restarted node asks the other voters whether its data are complete.
 //!
 //! An older copy of a data directory lacks votes and entries that the node acknowledged. With it, a leader could be
-//! elected that lacks committed entries. The engine therefore exchanges no messages until the others have answered. A
-//! node with incomplete data gives up its vote, and joins as a new incarnation. See record 0029.
+//! elected that lacks committed entries. The node therefore exchanges no Raft messages until the others have answered.
+//! A node with incomplete data gives up its vote, and joins as a new member. See decision record 0029 in
+//! `docs/internals/decisions`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::stop::Stop;
 use crate::wire::{Arrival, kind};
 
 impl Membership {
-    /// The task that runs the check, then lets the engine take part.
+    /// The task that checks after a restart that this node's data are not outdated, and then lets it take part in Raft.
     pub(crate) async fn resume(self: Arc<Self>) {
         if !self.node.engine.takes_part() {
             match self.ask_about_data().await {
@@ -33,8 +34,8 @@ impl Membership {
         std::future::pending::<()>().await;
     }
 
-    /// Asks until enough nodes have answered, and returns the maximum of their extents. The error describes what this
-    /// node lacks.
+    /// Asks the other voters whether this node lacks votes or entries that it acknowledged, until enough have answered.
+    /// Returns the highest term and log positions that they report; the error describes what this node lacks.
     async fn ask_about_data(&self) -> Result<Extent, String> {
         let timing = &self.node.options.timing;
         // Running nodes answer within this time. The cluster cannot wait for nodes that are down.
@@ -109,7 +110,8 @@ impl Membership {
         self.mailbox.share_time();
     }
 
-    /// Handles a late report of missing data, from a leader that could not answer at the start.
+    /// Handles a leader's report that this node's data are outdated, which comes late if the leader could not answer
+    /// when this node started.
     pub(crate) fn hear_older(&self, arrival: &Arrival) {
         match Older::decode(&arrival.body) {
             Ok(Older { incarnation, why }) if incarnation == self.node.identity().incarnation => {
@@ -121,7 +123,7 @@ impl Membership {
         }
     }
 
-    /// Gives up the vote and stops. At the next start, the node is a new incarnation with the same data.
+    /// Gives up this node's vote and stops it. At the next start, it joins as a new member with the same data.
     fn renounce(&self, why: &str) {
         let incarnation = Incarnation(self.node.next_batch().1);
         let renounced = self.node.keeper.change(|identity| *identity = identity.successor(incarnation, false));

@@ -1,4 +1,5 @@
-//! The sequencer's state for one fork, and how it submits batches to the engine.
+//! The leader's state while it decides calls on one *fork*, its working copy of the state that runs ahead of the
+//! commit, and how it submits the resulting batches to Raft.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -35,7 +36,7 @@ const BATCH_CALLS_MIN: usize = 16;
 /// A small batch is held back only if commits are faster than this, and for at most this long.
 pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
-/// One run of `wake` counts for at most this in the average: the machine may have stalled.
+/// The cap on one sample in the average run time of the container's `wake`, because the machine may have stalled.
 const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
@@ -45,41 +46,43 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) local: &'a Local<C>,
     pub(crate) calls: &'a CallQueue<C>,
     pub(crate) fork: Fork<C>,
-    /// The replica's reset count at the fork.
+    /// How often the replica's state had been replaced as a whole when `fork` was copied from it.
     pub(crate) resets: u64,
     pub(crate) since: Instant,
-    /// The time that the cluster served between the last batch and the fork.
+    /// The time that the cluster served between the last batch and the creation of `fork`.
     idle: Duration,
-    /// Whether the first batch of the history gets the highest format level.
+    /// Whether a new cluster's first batch uses this release's newest disk and message formats.
     pub(crate) starts_at_highest_level: bool,
-    /// Recent run times of `wake`, as a moving average.
+    /// Recent run times of the container's `wake`, which schedules timer calls, as a moving average.
     pub(crate) wake_time: Duration,
     pub(crate) in_flight: FuturesOrdered<Ticket>,
-    /// The remaining number of actions before the next comparison, and its earliest time.
+    /// The number of actions left before the replicas next compare their state digests, and the earliest time for that.
     pub(crate) compare_due: (u64, Instant),
-    /// When a batch was last in flight, or a member behind.
+    /// The last time at which a batch was in flight, or a member was lagging or silent.
     pub(crate) quiet_since: Instant,
-    /// The calls in the current batch whose origins want a prediction.
+    /// The calls in the current batch whose callers want the leader's decision before the commit.
     pub(crate) wanted: Vec<(SessionId, CallNumber)>,
-    /// The first-try times of the calls in the current batch, if their callers gave one.
+    /// The cluster time at which each call in the current batch was first tried, if its caller gave one.
     pub(crate) first_tries: FirstTries,
     /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
     /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
     /// leadership.
     pub(crate) batch_calls_max: usize,
-    /// Whether local calls were set aside because their session could not be opened yet.
+    /// Whether this node's own calls were set aside because the session that numbers them could not be opened yet.
     pub(crate) parked: bool,
     /// The call count and creation time of each batch in flight.
     pub(crate) flights: VecDeque<(usize, Instant)>,
     /// Recent commit times, as a moving average.
     pub(crate) commit_time: Duration,
     pub(crate) waking: &'a mut Waking,
-    /// The session for the calls that `wake` requests. No node queues these calls: the next leader runs `wake` again.
+    /// The session that numbers the timer calls that the container's `wake` requests. No node queues these calls: the
+    /// next leader runs `wake` again.
     pub(crate) own_session: Option<SessionId>,
 }
 
 impl<'a, C: Container> Leadership<'a, C> {
-    /// Forks the state. The first comparison is due after `compare_after` actions.
+    /// Takes a working copy of the committed state for `term`. The replicas first compare their state digests after
+    /// `compare_after` actions.
     pub(crate) fn new(
         proposer: &'a Proposer,
         local: &'a Local<C>,
@@ -124,7 +127,8 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.fork.stamps(self.proposer.node.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
     }
 
-    /// Gives the next batch its addendum, if the history has or gets the highest format level.
+    /// Gives the next batch its `Addendum`: a random key, and the scripts to which a restart must not upgrade. Only a
+    /// cluster that has or is switching to the newest formats gets one.
     pub(crate) fn attach(&mut self, Mark { raises_level, mut settled }: Mark) {
         let store = self.fork.store();
         if store.settled_files().is_pending() {
@@ -189,7 +193,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
     }
 
-    /// Submits a batch of `calls` calls to the engine. `over` receives the result.
+    /// Proposes a batch of `calls` calls to Raft. `over` is called with the proposal's result.
     pub(crate) async fn hand_in(
         &mut self,
         batch: Batch<C>,
@@ -229,7 +233,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Asks origins to resend the calls left undecided because the container ended a batch early.
+    /// Asks nodes to resend the calls left undecided because the container ended a batch early.
     fn call_back(&self, asked: &[(SessionKey, CallNumber)]) {
         if self.fork.is_damaged() {
             // All origins resend at the next fork.
@@ -242,7 +246,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Notifies an origin of the next call that its session must send.
+    /// Asks the node that owns `session` to resend its calls from number `next`.
     pub(crate) fn expect(&self, session: &SessionId, next: CallNumber) {
         if session.node == self.proposer.node.me().name {
             self.calls.rewind(Some(session), Some(next));
@@ -252,7 +256,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Sends uncommitted decisions to the origins that asked for predictions.
+    /// Sends the leader's uncommitted decisions in `batch` to the callers that asked for them.
     fn tell(&mut self, batch: &Batch<C>) {
         if self.wanted.is_empty() {
             return;

@@ -18,7 +18,7 @@ use crate::node::handle::Handle;
 use crate::node::mailbox::Mailbox;
 use crate::node::upgrade::Upgrades;
 
-/// The state of forwarding and sequencing that outlives a leadership.
+/// The state that outlives a leader's term, shared by the tasks that forward calls and that decide them.
 pub(crate) struct Proposer {
     node: Arc<Handle>,
     mailbox: Arc<Mailbox>,
@@ -28,9 +28,9 @@ pub(crate) struct Proposer {
     /// Runs methods on the leader.
     deciding: Offload,
     pub(crate) meters: Arc<SequencerMeters>,
-    /// Reports problems with the calls that the container's `wake` requests.
+    /// The status warning about problems with the timer calls that the container's `wake` requests.
     pub(crate) waking_notice: Notice,
-    /// Whether `wake`, or the call that it names, fails on this leader.
+    /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
 }
 

@@ -1,8 +1,8 @@
-//! The sequencer, the only proposer in a term. It collects calls from all nodes, decides them on its fork of the store,
-//! and submits batches to the engine.
+//! The sequencer, the only proposer in a term. It collects calls from all nodes, runs their methods on a *fork* (a
+//! working copy of the state, ahead of the commit), and proposes the results to Raft in batches.
 //!
-//! Its state is disposable, because each origin keeps its calls until the log has their outcomes. If a batch fails, the
-//! sequencer discards the fork and asks all origins to resend.
+//! Its state is disposable, because each node keeps its own calls until the log has their outcomes. If a batch fails,
+//! the sequencer discards the fork and asks all nodes to resend.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use crate::replica::local::Local;
 use crate::stop::Stop;
 use crate::wire::kind;
 
-/// States are compared when all members have had the last batch for this long.
+/// The replicas compare their state digests once all members have had the last batch for this long.
 const IDLE_MIN: Duration = Duration::from_secs(2);
-/// After this time they are compared even if a member is missing or behind.
+/// After this much idle time, the replicas compare their state digests even if a member is missing or behind.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum number of batches in flight.
@@ -39,9 +39,9 @@ const IN_FLIGHT_MAX: usize = 4;
 /// many calls as they do, or until one of them completes.
 const WORTH_WHILE: usize = 4;
 
-/// The reason a fork ends.
+/// How to continue after the leader discards its working copy of the state.
 enum End {
-    /// Fork again, if this node still leads.
+    /// Take a new working copy, if this node still leads.
     Again,
     /// The node is stopping.
     Over,
@@ -89,8 +89,8 @@ impl<C: Container> Sequencer<C> {
         }
     }
 
-    /// Runs the sequencer on one fork until the fork must be discarded. `was_damaged` tracks whether the last fork was
-    /// damaged.
+    /// Decides calls on one working copy of the state, until that copy must be discarded. `was_damaged` tracks whether
+    /// a failed call left the last copy unusable.
     async fn lead(
         &self,
         term: u64,
@@ -131,8 +131,8 @@ impl<C: Container> Sequencer<C> {
         ended
     }
 
-    /// Returns the number of actions until the next comparison. It counts from the last comparison under any leader, so
-    /// that frequent leader changes cannot prevent comparisons.
+    /// Returns the number of actions until the replicas next compare their state digests. It counts from the last
+    /// comparison under any leader, so that frequent leader changes cannot prevent comparisons.
     fn compare_after(&self) -> u64 {
         let compared = self.proposer.divergence.comparison.lock().last.unwrap_or_default();
         self.proposer
@@ -229,8 +229,8 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Requests a comparison of the last actions before a pause. Otherwise a quiet cluster could stay diverged for
-    /// days.
+    /// Has the replicas compare their state digests if the cluster has gone idle with actions not yet compared.
+    /// Otherwise a quiet cluster could stay diverged for days.
     ///
     /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
     fn compare_if_idle(&mut self, elapsed: Duration) {
@@ -263,14 +263,15 @@ impl<C: Container> Leadership<'_, C> {
         self.calls.has(least) || self.proposer.mailbox.inbound.has_any()
     }
 
-    /// Retries the parked calls, because their session may open now that the store has advanced.
+    /// Retries this node's calls that were set aside, because their session may open now that the state has advanced.
     fn unpark(&mut self) {
         if std::mem::take(&mut self.parked) {
             self.calls.rewind(None, None);
         }
     }
 
-    /// Collects the next requests from this node and from others. New sessions are opened first, in separate batches.
+    /// Collects the calls and membership changes for the next batch, from this node and from others. A sender's session
+    /// is opened first if it is new, in a separate batch.
     async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
         let mut requests = Vec::new();
         let changes = self.proposer.mailbox.inbound.take_changes();
@@ -303,7 +304,8 @@ impl<C: Container> Leadership<'_, C> {
         Ok(requests)
     }
 
-    /// Returns the key of a session, opening the session first if that is allowed.
+    /// Returns the key of the session that numbers a node's calls. If the session is not open and the sender asked to
+    /// open it by giving `as_of`, proposes that first.
     async fn session(&mut self, id: &SessionId, as_of: Option<Duration>) -> Result<Option<SessionKey>, Stop> {
         if self.fork.store().sessions().key(id).is_none()
             && let Some(as_of) = as_of
@@ -313,7 +315,7 @@ impl<C: Container> Leadership<'_, C> {
         Ok(self.fork.store().sessions().key(id))
     }
 
-    /// Returns the next call number to decide in a session. If `calls` starts after a gap, asks the origin to resend
+    /// Returns the next call number to decide in a session. If `calls` starts after a gap, asks the sender to resend
     /// and returns `None`.
     fn next_of<M>(&self, key: SessionKey, calls: &Calls<M>, requests: &[Request<C>]) -> Option<CallNumber> {
         let next = self.fork.next(key)?;
@@ -421,7 +423,7 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Reports which resent calls are already committed, to an origin whose own log is behind.
+    /// Reports which resent calls are already committed, to a sender whose own log is behind.
     fn tell_decided(&self, key: SessionKey, calls: &Calls) {
         let places: Vec<Option<Index>> = {
             let store = self.local.store();

@@ -1,4 +1,4 @@
-//! Rate limiting and backoff for the timer calls that `wake` requests.
+//! Rate limiting and backoff for timer calls, which the container's `wake` function schedules from the state.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The budget grows by one call in this time.
+/// The rate limit for timer calls: the budget grows by one call in this time.
 const EACH: Duration = Duration::from_millis(10);
 
 /// The budget accumulates for at most this long, which allows a burst of 1,000 calls.
@@ -22,15 +22,15 @@ pub(crate) const TOO_MANY: &str = "`wake` asks for more calls than the leader pe
 /// that time instead of the last call's.
 pub(crate) const TICK: Duration = Duration::from_secs(10);
 
-/// Identifies a timer call.
+/// Identifies a timer call by its due time and the digest of its method.
 pub(crate) type Key = (Duration, Option<Digest>);
 
 pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
     (wake.at, wake.method.digest().ok())
 }
 
-/// The budget and backoff of timer calls. It outlives a leadership, so that a call that damages one fork is not retried
-/// at once on the next.
+/// The rate limit and backoff of timer calls. It outlives the leader's working copy of the state, so that a call that
+/// made one copy unusable is not retried at once on the next.
 #[derive(Default)]
 pub(crate) struct Waking {
     /// The time at which the budget will have covered all calls so far.
@@ -38,7 +38,7 @@ pub(crate) struct Waking {
     stuck: Option<Stuck>,
 }
 
-/// The last call that made no progress. Its backoff delays no other call.
+/// The last timer call that failed or was still due after it ran. Its backoff delays no other call.
 struct Stuck {
     key: Key,
     pause: Duration,
@@ -66,12 +66,12 @@ impl Waking {
         self.earned_at = Some(now + SAVED_MAX);
     }
 
-    /// Clears the backoff of a call that changed the result of `wake`.
+    /// Clears the backoff of a timer call that made progress: the container no longer schedules it.
     pub(crate) fn went_on(&mut self, key: Key) {
         self.stuck.take_if(|stuck| stuck.key == key);
     }
 
-    /// Backs off a call that made no progress and would run next again.
+    /// Delays a timer call that failed or is still due after it ran. The delay doubles with each repeat.
     pub(crate) fn stood_still(&mut self, key: Key, now: Instant, why: String) {
         let before = self.stuck.take().filter(|stuck| stuck.key == key);
         let pause = before.map_or(PAUSE_MIN, |stuck| (stuck.pause * 2).min(PAUSE_MAX));

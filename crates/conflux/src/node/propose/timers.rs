@@ -1,4 +1,4 @@
-//! Performs the timer calls that the container's `wake` requests.
+//! Runs timer calls on the leader. The container's `wake` function schedules them from the state.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -45,7 +45,8 @@ impl<C: Container> Leadership<'_, C> {
         self.propose_at(requests, stamps).await
     }
 
-    /// Returns the due timer call, if it may run now. Otherwise, updates the notice with any reason.
+    /// Returns the due timer call, if it may run now. Otherwise, updates the status warning about delayed or failing
+    /// timers.
     pub(crate) fn due(&self, Stamps { time_ms, elapsed }: Stamps) -> Option<&Wake<C::Method>> {
         let notice = match self.fork.next_wake() {
             Ok(Some(wake)) if wake.remaining(time_ms, elapsed).is_zero() => {
@@ -71,7 +72,7 @@ impl<C: Container> Leadership<'_, C> {
         matches!(self.fork.next_wake(), Ok(Some(wake)) if wake.time_ms().is_none())
     }
 
-    /// Returns how long the sequencer may sleep if no calls arrive.
+    /// Returns how long the leader may sleep if no calls arrive: until the next timer call may run, and at most `tick`.
     pub(crate) fn sleeps(&self, tick: Duration) -> Duration {
         match self.fork.next_wake() {
             Ok(Some(wake)) => {

@@ -13,12 +13,13 @@ pub(crate) struct Reads {
 #[derive(Default)]
 struct QueuedReads {
     readers: Vec<oneshot::Sender<u64>>,
-    /// Set once no more rounds will run.
+    /// Set once the node is closed, after which new reads fail.
     closed: bool,
 }
 
 impl Reads {
-    /// Returns a receiver for the read index of a round that begins after this call. It fails if the node is closed.
+    /// Returns a receiver for a read index that is requested from the leader after this call. It fails if the node is
+    /// closed.
     pub(crate) fn join(&self) -> oneshot::Receiver<u64> {
         let (sender, receiver) = oneshot::channel();
         let mut waiting = self.lock();
@@ -41,8 +42,8 @@ impl Reads {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for at least one reader, and returns the readers for the next round. `readers` holds those of a failed
-    /// round. Readers that have given up are dropped.
+    /// Waits for at least one reader, and returns the readers that share the next request for a read index. `readers`
+    /// holds those of a failed request. Readers that have given up are dropped.
     pub(crate) async fn next(&self, mut readers: Vec<oneshot::Sender<u64>>) -> Vec<oneshot::Sender<u64>> {
         loop {
             readers.append(&mut self.lock().readers);

@@ -1,4 +1,4 @@
-//! Raising the format level of a history.
+//! Raising a cluster's format level, the version of its disk and message formats, once all members support that.
 
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ use crate::node::upgrade::{Offers, Upgrades, behind};
 use crate::wire::kind;
 
 impl Upgrades {
-    /// Returns whether the first batch of a history may have the highest level.
+    /// Returns whether a new cluster may use the newest formats from its first batch, which all members must support.
     pub(crate) async fn may_start_at_highest_level(&self) -> bool {
         if self.node.options.starts_at_lowest_level {
             return false;
@@ -34,7 +34,8 @@ impl Upgrades {
         }
     }
 
-    /// Raises the level once that is due. Returns the notice for the status until then.
+    /// Switches the cluster to this release's formats once all members have run this release for long enough. Until
+    /// then, returns a status text that explains the wait.
     pub(crate) async fn look_at_level(&self, way_back: &mut WayBack) -> Option<String> {
         let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
         let open = format!(
@@ -59,7 +60,7 @@ impl Upgrades {
         Some(format!("{open}. The level rises in about {hours} h, or with `conflux upgrade --format-level`"))
     }
 
-    /// Asks the leader to raise the level.
+    /// Asks the leader to switch the cluster to this release's formats.
     pub(crate) async fn request_level(&self) -> Result<(), MemberError> {
         if self.node.published.news_now().level == Some(FORMAT_LEVEL) {
             return Ok(());
@@ -70,7 +71,8 @@ impl Upgrades {
         self.requests.ask(self, kind::LEVEL, Bytes::new(), Instant::now() + patience, patience, answer_time).await
     }
 
-    /// Raises the level, as the leader.
+    /// Switches the cluster to this release's formats, as the leader. Refuses if a member is down or does not support
+    /// them.
     pub(crate) async fn lead_level(&self) -> LeaderReply {
         let not_done = || LeaderReply::NotLeading("the leader could not commit the change".into());
         let Some(term) = self.node.engine.leading() else { return not_done() };

@@ -1,7 +1,7 @@
-//! Upgrades, which switch a cluster to another edition while it serves.
+//! Upgrades, which switch a cluster to another version of its container's code (an *edition*) while it serves.
 //!
-//! The leader asks every member whether its program can run the edition, and has the sequencer run `migrate` on the
-//! provisional state. It proposes the upgrade only if both succeed.
+//! The leader asks every member whether its program can run the edition, and runs `migrate` on its working copy of the
+//! state. It proposes the upgrade only if both succeed.
 
 mod level;
 pub(crate) mod request;
@@ -36,10 +36,10 @@ use crate::raft::View;
 use crate::replica::any::AnyReplica;
 use crate::wire::{Arrival, Kind, kind};
 
-/// The time allowed for loading a new edition and converting the state, excluding message delays.
+/// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
 const TAKE_UP_TIME: Duration = Duration::from_secs(20);
 
-/// How many refused requests a leader remembers.
+/// How many refused upgrade requests a leader remembers, so that it also refuses their duplicates.
 const REFUSALS_MAX: usize = 64;
 
 /// An error from an upgrade that failed or is not complete yet.
@@ -68,7 +68,8 @@ impl From<MemberError> for UpgradeError {
     }
 }
 
-/// The other members with their answers. The answer is `None` if the member is down or does not support editions.
+/// The other members, each with its report of the code that it can run. The report is `None` if the member is down or
+/// its release does not support upgrades.
 type Offers = Vec<(Member, Option<Offer>)>;
 
 /// Why a leader upgrades.
@@ -125,13 +126,14 @@ pub(crate) struct Upgrades {
     /// Serializes upgrades, so that each sees the result of the previous one. Holds recently refused request ids with
     /// their reasons.
     alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
-    /// The index of the last upgrade before this node's start, once it has caught up.
+    /// The index of the last upgrade before this node's start. Set once the node has caught up.
     started_after: OnceLock<Index>,
-    /// The latest deploy news from another node, and when it arrived.
+    /// The latest progress report of a rolling deploy from another node, and when it arrived.
     heard: Mutex<Option<(DeployNews, Instant)>>,
-    /// This node wrote the first batch below the highest format level, only because a member did not answer.
+    /// Whether this node started the cluster with older formats only because a member did not answer. The switch to the
+    /// newest formats then skips the usual waiting time.
     is_level_overdue: AtomicBool,
-    /// The notice about a deploy in progress.
+    /// The status text about a rolling deploy or a format switch in progress.
     pub(crate) notice: Notice,
 }
 
@@ -165,7 +167,7 @@ impl Upgrades {
         }
     }
 
-    /// Upgrades the cluster to another edition, and waits until this node runs it.
+    /// Upgrades the cluster to other container code, and waits until this node runs it.
     pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
         let patience = self.node.options.deadline + TAKE_UP_TIME;
         let deadline = Instant::now() + patience;
@@ -208,7 +210,7 @@ impl Upgrades {
         running.source == wanted.to && running.carried.is_some() || running.editions.iter().any(is_it)
     }
 
-    /// Runs an upgrade as the leader. Calls wait only during the last step, which the sequencer runs.
+    /// Runs an upgrade as the leader. Calls wait only during the last step, in which the state is converted.
     async fn lead_upgrade(&self, wanted: &UpgradeWanted, cause: Cause) -> LeaderReply {
         let Some(term) = self.node.engine.leading() else { return not_done() };
         let mut refused = self.alone.lock().await;
@@ -298,7 +300,7 @@ impl Upgrades {
         }
     }
 
-    /// Asks the other members what they were started with.
+    /// Asks the other members, except those in `without`, which code they were started with and can run.
     async fn offers(&self, without: &[NodeName]) -> Offers {
         self.offers_within(without, self.node.options.timing.election_timeout_max).await
     }
@@ -331,13 +333,13 @@ impl Upgrades {
         missing.map(|(member, _)| &*member.name).collect()
     }
 
-    /// Returns whether this node's start counts as part of a deploy. Files from before the last upgrade must not
-    /// replace that upgrade.
+    /// Returns whether the code that this node was started with counts towards a rolling deploy. A script does not
+    /// count if the cluster was upgraded after this node's start, because it would undo that upgrade.
     fn is_fresh(&self) -> bool {
         !self.node.program.follows || self.started_after.get() == Some(&self.node.published.running().since())
     }
 
-    /// Checks that every member's program can run the edition. A member that cannot would stop.
+    /// Checks that every member's program can run the code `to`. A member that cannot would stop.
     fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
         let view = self.node.engine.view();
         let mut silent = Vec::new();

@@ -1,4 +1,4 @@
-//! The upgrade messages, and the state that passes a requested upgrade to the sequencer.
+//! The messages that nodes exchange for upgrades and rolling deploys, and their encoding.
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
@@ -8,54 +8,57 @@ use conflux_core::{Index, NodeName};
 
 use crate::message::{Message, Source};
 
-/// Maximum number of methods in an offer, and of members that an upgrade excludes.
+/// Maximum number of methods in an `Offer`, and of members that an upgrade excludes.
 const NAMES_MAX: usize = 1024;
 
-/// Longer method names are truncated in an offer.
+/// Maximum length of a method name in an `Offer`. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Maximum length of the text in deploy news.
+/// Maximum length of `DeployNews::text`.
 const NEWS_BYTES_MAX: usize = 4096;
 
-/// The answer to [`kind::EDITION`](crate::wire::kind::EDITION). Releases without editions do not answer.
+/// A node's report of the code that it was started with and can run: the answer to
+/// [`kind::EDITION`](crate::wire::kind::EDITION). Releases without upgrade support do not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
-    /// The source that the node was started with.
+    /// The container version and code digest that the node was started with.
     pub(crate) source: Source,
-    /// Whether the node runs whichever code the history carries.
+    /// Whether the node can switch to whichever script the cluster replicates.
     pub(crate) follows: bool,
-    /// Whether the node's start counts as part of a deploy.
+    /// Whether the node's startup code counts towards a rolling deploy. A script does not count if the cluster was
+    /// upgraded after the node's start.
     pub(crate) is_fresh: bool,
-    /// The methods of the script that the node's history carries; empty if it carries none.
+    /// The methods of the script that the node's cluster replicates; empty if it replicates none.
     pub(crate) methods: Vec<String>,
-    /// The highest format level that both nodes support. The lowest level is not sent, because earlier releases would
-    /// reject the field.
+    /// The highest version of the disk and message formats that both nodes support. The lowest version is not sent,
+    /// because earlier releases would reject the field.
     pub(crate) level: u8,
 }
 
 /// The progress of a deploy, for the status of nodes that are not part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeployNews {
-    /// The news is valid while the cluster runs this source.
+    /// The code that the cluster ran when this report was sent. The report is obsolete once it runs other code.
     pub(crate) running: Source,
     pub(crate) text: String,
 }
 
-/// Asks the leader to upgrade the cluster to an edition.
+/// Asks the leader to upgrade the cluster to the container code in `code`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UpgradeWanted {
-    /// Identical in all copies of a request.
+    /// A random id by which the leader recognizes duplicates of this request.
     pub(crate) id: u64,
-    /// The source that the upgrade was tested on.
+    /// The version and digest of the code that the upgrade was tested on, which the cluster must still run.
     pub(crate) from: Source,
-    /// The index since which the cluster has run `from`. The same code may run again later, after `--back`.
+    /// The index since which the cluster has run `from`. It is needed because the same code may run again after a
+    /// rollback.
     pub(crate) since: Index,
     /// The version and digest of `code`.
     pub(crate) to: Source,
     pub(crate) code: Bytes,
     pub(crate) by: String,
     pub(crate) note: String,
-    /// The members that need not be able to run the new edition.
+    /// The members that need not be able to run the new code.
     pub(crate) without: Vec<NodeName>,
 }
 

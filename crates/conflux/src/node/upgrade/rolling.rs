@@ -20,7 +20,8 @@ use crate::wire::{Arrival, kind};
 /// The interval between checks of a deploy's progress. A node queries the others only while it is part of a deploy.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
-/// How long deploy news stays valid, in addition to the time that its sender may wait for answers.
+/// How long another node's report of a deploy's progress stays valid, in addition to the time that its sender may wait
+/// for answers.
 const NEWS_TIME: Duration = Duration::from_secs(2);
 
 const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs the cluster's \
@@ -79,7 +80,7 @@ impl Upgrades {
         (is_recent && news.running == self.node.source()).then_some(news.text)
     }
 
-    /// Returns whether this node was started with an edition that the cluster ran earlier, but no longer runs.
+    /// Returns whether this node was started with code that the cluster ran earlier, but no longer runs.
     pub(crate) fn has_earlier_files(&self) -> bool {
         let is_own = |edition: &Edition| {
             edition.version == self.node.program.own_source().version && self.node.program.codes.contains(&edition.code)
@@ -88,7 +89,8 @@ impl Upgrades {
         editions.iter().any(is_own) && !editions.last().is_some_and(is_own)
     }
 
-    /// Advances the deploy, if there is one. Returns the notice for the status.
+    /// Advances the rolling deploy, if this node was started with new code. Returns the text about deploys for the
+    /// status.
     async fn look_at_deploy(&self, seen: &mut Seen) -> Option<String> {
         if self.node.program.edition.is_none() || self.node.source() == self.node.program.own_source() {
             return self.heard_of_deploy();
@@ -169,8 +171,8 @@ impl Upgrades {
         seen.refused.as_ref().map(|why| format!("{all}, and the cluster does not upgrade by itself: {why}"))
     }
 
-    /// Handles a cluster that still writes an earlier release's formats. It leaves them by upgrading to the script that
-    /// it already runs.
+    /// Handles a cluster founded by a release that did not replicate scripts. Once all members have run this release
+    /// for a day, upgrades the cluster to the script that it already runs. Returns a status text until then.
     async fn look_at_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
         let open = "the cluster still uses the formats of the earlier release of conflux, so that release can be started \
              again";
