@@ -2,9 +2,10 @@
 //! subscribers are guaranteed. This crate is pure: it has no clock, I/O, tasks or Raft engine, and receives all inputs
 //! as arguments.
 //!
-//! Users implement [`Container`]. The leader makes a [`Fork`] of its [`Store`] and turns requests into batches. Each
-//! [`Batch`] names its predecessor, and a store applies it only directly after that predecessor. An action is therefore
-//! never applied to a state that its method did not see, even if the Raft engine loses or reorders batches.
+//! Users implement [`Container`]. The leader makes a [`Fork`], a working copy of its committed [`Store`], and runs
+//! calls on it to build batches, which become Raft log entries. Each [`Batch`] names its predecessor, and a store
+//! applies it only directly after that predecessor. An action is therefore never applied to a state that its method did
+//! not see, even if the Raft engine loses or reorders batches.
 //!
 //! ```
 //! use std::sync::Arc;

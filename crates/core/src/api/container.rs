@@ -16,10 +16,10 @@ use crate::reflect::call::CallError;
 use crate::reflect::shape::{CONTAINER, Shape, Type};
 use crate::value::payload::Payload;
 
-/// The definition of a replicated, deterministic state, which a node runs.
+/// An application's replicated state machine: an initial state, methods that turn calls into actions, and a reducer.
 ///
-/// Three methods are required: [`initial`](Self::initial), [`decide`](Self::decide) and [`reduce`](Self::reduce). They are
-/// synchronous and depend only on their arguments. The others are optional:
+/// Three methods are required: [`initial`](Self::initial), [`decide`](Self::decide) and [`reduce`](Self::reduce). They
+/// are synchronous and depend only on their arguments. The others are optional:
 ///
 /// | purpose | methods |
 /// |-|-|
@@ -73,11 +73,11 @@ pub trait Container: Send + Sync + 'static {
     /// The reason a method rejects a call.
     type Rejection: Payload + Debug + Display;
 
-    /// Returns the state at index 0.
+    /// Returns the initial state, before any action.
     fn initial(&self) -> Self::State;
 
-    /// Validates a call against the provisional state and returns the action to replicate, if any. Runs only on the
-    /// leader.
+    /// Validates a call and returns the action to replicate, if any. Runs only on the leader, whose `state` includes
+    /// actions that are not committed yet.
     ///
     /// # Errors
     /// Returns the rejection that the caller receives.
@@ -88,7 +88,7 @@ pub trait Container: Send + Sync + 'static {
         context: &Context<'_>,
     ) -> Result<Option<Self::Action>, Self::Rejection>;
 
-    /// Applies an action to the state. Runs on every node, and on the leader's fork.
+    /// Applies an action to the state. Runs on every node after the commit, and before it on the leader's working copy.
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>);
 
     /// Returns the state's next timer: a method and the time to perform it, such as a lease expiry, a reminder or a
@@ -246,8 +246,8 @@ pub trait Container: Send + Sync + 'static {
         })
     }
 
-    /// Applies an action produced by other code to a copy of the state, as a check before an upgrade. Nothing is
-    /// committed, so resource limits may apply.
+    /// Applies an action that the current code produced to a copy of the state, to test this container's reducer before
+    /// an upgrade to it. Nothing is committed, so resource limits may apply.
     ///
     /// # Errors
     /// Fails if the reducer fails or reaches a limit.
@@ -272,13 +272,15 @@ pub trait Container: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Returns the container's complete code as bytes, if it can be stored in the history. Nodes then run the cluster's
-    /// code regardless of the code they were started with. Returns `None` if the code is compiled into the program.
+    /// Returns the container's complete code as bytes (an *edition*), if it can be stored in the log. Nodes then run
+    /// the cluster's code regardless of the code they were started with. Returns `None` if the code is compiled into
+    /// the program.
     fn edition(&self) -> Option<Arc<[u8]>> {
         None
     }
 
-    /// Creates a container from an [`edition`](Self::edition), with the limits and options of `self`.
+    /// Creates a container from the code that [`edition`](Self::edition) returned, with the limits and options of
+    /// `self`.
     ///
     /// # Errors
     /// Returns the reason the code cannot be loaded.
@@ -299,8 +301,8 @@ pub trait Container: Send + Sync + 'static {
         None
     }
 
-    /// Converts `state` from `before`, the container that the cluster ran until now. `is_trial` is true when the leader
-    /// tests the conversion before proposing anything, in which case resource limits may apply.
+    /// Migrates `state` during an upgrade from `before`, the container that the cluster ran until now. `is_trial` is
+    /// true when the leader tests the migration before proposing the upgrade, in which case resource limits may apply.
     ///
     /// # Errors
     /// Fails if the state cannot be converted.
@@ -341,7 +343,8 @@ pub trait Container: Send + Sync + 'static {
         Shape::of::<Self>()
     }
 
-    /// Returns the container that continues a history with this version and code, if the program has one other than `self`.
+    /// Returns another container in this program that has the given version and code digest, to run data that it wrote.
+    /// Returns `None` if `self` matches, or if none does.
     #[doc(hidden)]
     fn for_history(&self, version: u32, code: Digest) -> Option<Self>
     where
@@ -351,7 +354,7 @@ pub trait Container: Send + Sync + 'static {
         if is_it(self) { None } else { self.other_version().filter(is_it) }
     }
 
-    /// Returns a `version` that the code declares and that has no effect.
+    /// Returns the version that the user's code declares, if the container ignores it and reports another as `version`.
     #[doc(hidden)]
     fn ignored_version(&self) -> Option<u32> {
         None
@@ -365,8 +368,8 @@ pub trait Container: Send + Sync + 'static {
         false
     }
 
-    /// Returns whether a slow batch reports itself while it runs, by calling [`long::goes_on`](crate::base::long::goes_on).
-    /// If so, the runtime need not treat short batches as slow.
+    /// Returns whether the container calls [`long::goes_on`](crate::base::long::goes_on) when a batch turns out to be
+    /// slow. If so, the runtime need not move other tasks off the thread before every batch.
     #[doc(hidden)]
     #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn tells_when_long(&self) -> bool {
@@ -381,8 +384,8 @@ pub trait Container: Send + Sync + 'static {
         false
     }
 
-    /// Returns whether the container may have its own [`migrate`](Self::migrate). If so, a version change is assumed to
-    /// change the shape of the state.
+    /// Returns whether the container may have its own [`migrate`](Self::migrate). If so, an upgrade to a new version is
+    /// assumed to change the state's schema, which rules out a rollback.
     #[doc(hidden)]
     #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn migrates(&self) -> bool {
@@ -444,7 +447,7 @@ fn check_written<T: Payload>(value: &T, what: &str, bytes: &mut Vec<u8>) -> Resu
 pub struct Call<M> {
     /// The requested method.
     pub method: M,
-    /// The session and number of the call.
+    /// The session (the calling node's sequence of calls) and the call's number in it.
     pub origin: Origin,
 }
 
@@ -453,7 +456,7 @@ pub struct Call<M> {
 pub struct Reduction<'a, A> {
     /// The action.
     pub action: &'a A,
-    /// The action's index.
+    /// The action's position among all actions of the cluster, counted from 1.
     pub index: Index,
     /// The zero-based position among the batch's decided calls, which selects the random stream.
     pub nth: usize,
@@ -475,12 +478,12 @@ impl<'a, A> Reduction<'a, A> {
 /// The context shared by all calls of one batch.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchContext {
-    /// The index before the batch's first action.
+    /// The index of the last action before this batch.
     pub base: Index,
     /// The batch's timestamps.
     pub stamps: Stamps,
-    /// The seed of the batch's random streams, unless the batch has a [key](crate::RandomKey). The key is available
-    /// only on the thread that called the container, so create contexts on that thread.
+    /// The seed of the batch's random streams, used unless the batch has a [secret key](crate::RandomKey) for them. The
+    /// key is available only on the thread that called the container, so create contexts on that thread.
     pub seed: u64,
 }
 
@@ -516,7 +519,7 @@ pub struct Decided<C: Container> {
     /// One decision for each call that was decided, in order.
     pub decisions: Vec<Decision<C::Action, C::Rejection>>,
     /// Whether a failed reducer left the state partially modified. If so, the last decision is that failure, and the
-    /// fork is discarded after this batch.
+    /// leader discards its working copy of the state after this batch.
     pub damaged: bool,
 }
 
@@ -529,7 +532,7 @@ impl<C: Container> Decided<C> {
 }
 
 impl Shape {
-    /// Returns the combined shape of a container's actions, methods, state and rejections.
+    /// Returns the combined schema of a container's action, method, state and rejection types.
     #[must_use]
     pub fn of<C: Container>() -> Shape {
         let mut types = vec![Type::of_kind(CONTAINER)];

@@ -1,4 +1,4 @@
-//! Ready-made rejections.
+//! Ready-made types for `Container::Rejection`, the error with which a method refuses a call.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Timers: a state names the time at which the leader performs a call for it.
+//! Timers: calls that the leader makes by itself, at a time that the container derives from the state.
 
 use std::time::Duration;
 
@@ -8,9 +8,10 @@ const WALL_CLOCK: Duration = Duration::from_secs(1 << 62);
 /// A call that the leader performs automatically once it is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wake<M> {
-    /// When it is due, by the [elapsed time](crate::Context::elapsed) of the cluster. For the wall clock, see [`Wake::at_time`].
+    /// When the call is due, by the [elapsed time](crate::Context::elapsed) of the cluster. For the wall clock, see
+    /// [`Wake::at_time`].
     pub at: Duration,
-    /// The call.
+    /// The method to call when the timer is due.
     pub method: M,
 }
 
@@ -29,7 +30,7 @@ impl<M> Wake<M> {
         u64::try_from(self.at.checked_sub(WALL_CLOCK)?.as_millis()).ok()
     }
 
-    /// Returns the time until the call is due, given both clocks.
+    /// Returns the time until the call is due, given the current wall-clock time and the cluster's elapsed time.
     #[must_use]
     pub fn remaining(&self, time_ms: u64, elapsed: Duration) -> Duration {
         match self.time_ms() {

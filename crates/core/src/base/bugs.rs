@@ -6,8 +6,8 @@
 #[cfg(feature = "bugs")]
 use std::cell::Cell;
 
-/// A bug that can be planted. The parentheses name the Raft property or the numbered promise in `docs/internals/correctness.md`
-/// that it violates.
+/// A deliberate bug that a test can enable. The parentheses name the Raft property that it violates, or the number of
+/// the guarantee in `docs/internals/correctness.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
     /// A store applies any batch regardless of its predecessor, while the engine occasionally refuses one, as it may.
@@ -42,11 +42,11 @@ pub enum Bug {
     OlderSnapshotOverNewer,
     /// A leader answers reads without confirming its leadership (6).
     StaleRead,
-    /// The provisional state omits the entries that earlier leaders left in the log (8).
+    /// The provisional (not yet committed) state omits the entries that earlier leaders left in the log (8).
     ProvisionalWithoutTail,
     /// A call that may have been decided is abandoned on a leader change and resent as a new call (4).
     UnknownSentAnew,
-    /// A subscriber whose next actions were dropped continues with the retained ones, without a reset (7).
+    /// A subscriber whose next actions were discarded skips them silently, instead of receiving the whole state (7).
     GapAtSnapshot,
     /// A vote is granted regardless of the candidate's log (leader completeness; 3).
     NoUpToDateCheck,
@@ -54,9 +54,10 @@ pub enum Bug {
     StaleAcknowledgement,
     /// A follower applies entries as soon as it receives them (1, 6; state machine safety).
     ApplyBeforeCommit,
-    /// A node that lost its data reuses its old incarnation, and votes without remembering earlier votes (10).
+    /// A node that lost its data reuses its old identity, and votes without remembering earlier votes (10).
     IncarnationOfTheName,
-    /// A new leader continues with the time of the last batch, and its predecessor does not log the time (timers).
+    /// An idle leader does not log the elapsed time, so the next leader resumes the clock from the last batch, and
+    /// timers fire late.
     IdleTimeLost,
 }
 

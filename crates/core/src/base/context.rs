@@ -1,4 +1,4 @@
-//! The deterministic inputs of methods and reducers: index, time, origin and randomness.
+//! The deterministic inputs of methods and reducers: the action's index, the time, the calling node and randomness.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,22 +12,22 @@ use crate::base::random::Seed;
 pub struct Stamps {
     /// Milliseconds since 1970 on the leader's wall clock, never less than in the previous batch. Intended for display.
     pub time_ms: u64,
-    /// How long this history has been served, measured by the leaders' monotonic clocks. Only this clock may be used
-    /// for expiry, so that a wall clock set a year ahead expires nothing.
+    /// How long the cluster has had a leader in total, measured by the leaders' monotonic clocks. Only this clock may
+    /// be used for expiry, so that a wall clock set a year ahead expires nothing.
     pub elapsed: Duration,
 }
 
-/// The source of a call.
+/// Identifies a call by the session of the node that made it, and its sequence number in that session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The session of the node on which the method was performed.
+    /// The session of the node at which the call was made.
     pub session: SessionId,
     /// The call's number in that session.
     pub number: CallNumber,
 }
 
 impl Origin {
-    /// The node on which the method was performed.
+    /// Returns the name of the node at which the call was made.
     #[must_use]
     pub fn node(&self) -> &NodeName {
         &self.session.node
@@ -63,8 +63,7 @@ impl Context<'static> {
 }
 
 impl<'a> Context<'a> {
-    /// Creates a context from its parts, as a store or fork does. In tests, [`for_tests`](Context::for_tests) is
-    /// shorter.
+    /// Creates a context from its parts. In tests, [`for_tests`](Context::for_tests) is shorter.
     #[must_use]
     pub fn new(index: Index, stamps: Stamps, origin: &'a Origin, seed: u64) -> Self {
         Context::of(index, stamps, (&origin.session, origin.number), Seed::Plain(seed))
@@ -112,34 +111,35 @@ impl<'a> Context<'a> {
         self.stamps.time_ms
     }
 
-    /// Returns how long this history has been served. It is monotonic and independent of wall clocks, so use it for
-    /// leases.
+    /// Returns how long the cluster has had a leader in total. It is monotonic and independent of wall clocks, so use
+    /// it for leases.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.stamps.elapsed
     }
 
-    /// The node on which the method was performed.
+    /// Returns the name of the node at which the call was made.
     #[must_use]
     pub fn node(&self) -> &'a NodeName {
         &self.session.node
     }
 
-    /// Returns the session and number of the call.
+    /// Returns the call's identity: the calling node's session, and the call's sequence number in it.
     #[must_use]
     pub fn origin(&self) -> Origin {
         Origin { session: self.session.clone(), number: self.number }
     }
 
     /// Returns a random stream that is identical on every node. Each call to this function restarts the same stream; a
-    /// method and its reducer get different streams. From [format level](crate::log::level) 3 on, its values reveal nothing
-    /// about other values.
+    /// method and its reducer get different streams. From [format level](crate::log::level) 3 on, the generator is
+    /// cryptographic, so its values cannot be predicted from earlier ones.
     #[must_use]
     pub fn random(&self) -> Random {
         self.seed.stream()
     }
 
-    /// Returns the first [UUID](Random::uuid) of this call's stream. For several, keep the stream of [`random`](Self::random).
+    /// Returns the first [UUID](Random::uuid) of this call's random stream, the same each time. For several UUIDs, call
+    /// [`random`](Self::random) once and draw them from its result.
     #[must_use]
     pub fn uuid(&self) -> String {
         self.random().uuid()

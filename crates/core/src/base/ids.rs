@@ -60,14 +60,14 @@ impl fmt::Display for Incarnation {
 pub struct BatchId {
     /// The Raft term of the leader that created the batch.
     pub term: u64,
-    /// The incarnation of that leader.
+    /// The id of that leader's data, which changes if the node loses its data.
     pub incarnation: Incarnation,
-    /// A counter of that process's batches, never reset while the process runs.
+    /// Counts the batches that the leader's process has built. It is never reset while the process runs.
     pub counter: u64,
 }
 
 impl BatchId {
-    /// The predecessor of the first batch of a history.
+    /// The placeholder that a cluster's first batch names as its predecessor.
     pub const ROOT: BatchId = BatchId { term: 0, incarnation: Incarnation(0), counter: 0 };
 }
 
@@ -83,9 +83,9 @@ impl fmt::Display for BatchId {
 pub struct SessionId {
     /// The node that makes the calls.
     pub node: NodeName,
-    /// That node's incarnation.
+    /// The id of that node's data, which changes if the node loses its data.
     pub incarnation: Incarnation,
-    /// 1 for the first session of that incarnation.
+    /// Counts the sessions that the node has opened with this `incarnation`, from 1.
     pub number: u64,
 }
 
@@ -155,7 +155,8 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// The request id of a call that its client has numbered: `client:`, 32 hex digits for the client, `:`, and 16 for the number.
+/// The request id of a call that its client has numbered: `client:`, 32 hex digits for the client, `:`, and 16 for the
+/// number.
 ///
 /// A client has one call in flight, and uses a higher number only once that call is decided. From
 /// [format level](crate::log::level) 3 on, a cluster remembers only a client's last call, and never performs one with a
@@ -169,7 +170,7 @@ pub struct NumberedCall {
 }
 
 impl NumberedCall {
-    /// Returns the prefix shared by all ids of the same client, or `None` for an id of another form.
+    /// Returns the `client:<hex>:` prefix that all ids of one client share, or `None` if `id` is not a numbered call.
     pub(crate) fn prefix(id: &str) -> Option<&str> {
         let is_hex =
             |text: &str, len| text.len() == len && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));

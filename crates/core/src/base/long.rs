@@ -1,8 +1,8 @@
 //! Lets a container report that the current batch is slow.
 //!
-//! Most batches are short and run inline, because handing off the thread's other tasks would cost more than the batch.
-//! A container that [opts in](crate::Container::tells_when_long) calls [`goes_on`] once a batch turns out to be slow,
-//! and the runtime then hands off the other tasks.
+//! Most batches are short and run inline, because moving the thread's other tasks to another thread would cost more
+//! than the batch. A container whose `tells_when_long` returns `true` calls [`goes_on`] once a batch turns out to be
+//! slow, and the runtime then moves the other tasks.
 
 use std::cell::Cell;
 
@@ -22,8 +22,8 @@ pub fn watched<T>(others: fn(), work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Reports that the current work is slow. It may be called repeatedly, because one call may be too brief to hand
-/// anything off.
+/// Reports that the current work is slow, so that the runtime moves this thread's other tasks to another thread. Call
+/// it repeatedly while the work lasts, because one call may be too brief to move them.
 pub fn goes_on() {
     // Unset the callback while it runs, because it may call `goes_on` itself.
     if let Some(others) = OTHERS.take() {

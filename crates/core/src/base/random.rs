@@ -17,18 +17,19 @@ impl fmt::Debug for RandomKey {
 }
 
 thread_local! {
-    /// The seed and key of the batch running on this thread. This is a thread-local because `BatchContext` cannot gain
-    /// a field, and containers that wrap others forward nothing else.
+    /// The seed and random key of the batch running on this thread. This is a thread-local because a new field would
+    /// break the public `BatchContext`, which is all that wrapper containers pass on.
     static RUNNING: Cell<Option<(u64, RandomKey)>> = const { Cell::new(None) };
 }
 
 impl RandomKey {
-    /// Runs `work` with this key as the source of randomness for the contexts of the batch with this seed.
+    /// Runs `work`. Meanwhile, contexts created on this thread for the batch with this `seed` draw their random numbers
+    /// from this key.
     pub fn scope<R>(self, seed: u64, work: impl FnOnce() -> R) -> R {
         scope(seed, Some(self), work)
     }
 
-    /// Returns the key of the batch with this seed, if that batch runs on this thread and has one.
+    /// Returns the key that an enclosing `scope` call on this thread set for the batch with this `seed`, if any.
     #[must_use]
     pub fn in_scope(seed: u64) -> Option<RandomKey> {
         RUNNING.get().filter(|(running, _)| *running == seed).map(|(_, key)| key)
@@ -47,16 +48,16 @@ pub(crate) fn scope<R>(seed: u64, key: Option<RandomKey>, work: impl FnOnce() ->
     work()
 }
 
-/// The start of one stream.
+/// The value from which one random stream is generated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Seed {
     Plain(u64),
-    /// A key and the number of a stream.
+    /// A ChaCha20 key and stream number.
     Keyed(RandomKey, u64),
 }
 
 impl Seed {
-    /// Returns the seed of one stream of the `nth` call of a batch.
+    /// Returns the seed of the method's or the reducer's random stream for the `nth` call of a batch.
     pub(crate) fn of(batch_seed: u64, nth: usize, stream: Stream) -> Seed {
         match RandomKey::in_scope(batch_seed) {
             Some(key) => Seed::Keyed(key, nth as u64 * 2 + stream as u64),
@@ -78,8 +79,9 @@ impl Seed {
 
 /// A random stream. Its algorithms never change, because replicas must agree on its values.
 ///
-/// The stream of a [`Context`](crate::Context) is ChaCha20 with a key for each batch. Batches below [format level](crate::log::level) 3
-/// and [`Random::new`] use SplitMix64 (Steele et al. 2014), in which two values reveal all others.
+/// The stream of a [`Context`](crate::Context) is ChaCha20 with a key for each batch. Batches below
+/// [format level](crate::log::level) 3 and [`Random::new`] use SplitMix64 (Steele et al. 2014), in which two values
+/// reveal all others.
 #[derive(Debug)]
 pub struct Random(Generator);
 
@@ -133,7 +135,8 @@ impl Random {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Returns a UUID of version 4, in lower case. It takes the upper halves of four values, as scripts do.
+    /// Returns a version 4 UUID in lower case. It uses the upper 32 bits of four random values, to match containers
+    /// written in JavaScript.
     pub fn uuid(&mut self) -> String {
         let [a, b, c, d] = [(); 4].map(|()| self.next_u64() >> 32);
         format!(
@@ -146,14 +149,14 @@ impl Random {
     }
 }
 
-/// Selects one of a call's two streams.
+/// Selects one of a call's two random streams: the method's or the reducer's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stream {
     Decide,
     Reduce,
 }
 
-/// The seed of one stream of the `nth` call of a batch.
+/// Derives the seed of a call's random stream from the batch's seed, for batches without a `RandomKey`.
 fn stream_seed(batch_seed: u64, nth: u64, stream: Stream) -> u64 {
     Random::new(batch_seed ^ (nth * 2 + stream as u64).wrapping_mul(0xd6e8_feb8_6659_fd93)).next_u64()
 }

@@ -210,7 +210,8 @@ impl fmt::Display for Seems {
     }
 }
 
-/// Escapes line breaks and other control characters as JSON does, so that the text can neither forge a line of a log nor control a terminal.
+/// Escapes line breaks and other control characters as JSON does, so that the text can neither forge a line of a log
+/// nor control a terminal.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
     escaped(text, &[])

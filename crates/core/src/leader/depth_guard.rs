@@ -1,4 +1,4 @@
-//! Limits the nesting depth of the leader's provisional state.
+//! Limits the nesting depth of the leader's working copy of the state.
 //!
 //! Cloning a value that nests a few thousand levels deep overflows the stack and aborts the process. If such a state
 //! were committed, it would crash every node, again at each restart. The leader therefore checks the state before it
@@ -45,13 +45,13 @@ impl Nesting {
         Nesting { is_endless, are_actions_endless, levels, values, added: 0, calls_max: usize::MAX }
     }
 
-    /// Limits the next batch to one call. The limit then doubles with each batch.
+    /// Limits the next batch to one call, to isolate a call that nests the state too deeply. The limit then doubles
+    /// with each batch.
     pub(crate) fn find_out(&mut self) {
         self.calls_max = 1;
     }
 
-    /// Returns the call limit for the next batch. After a batch nests too deeply, the next fork uses it to isolate the
-    /// call.
+    /// Returns the maximum number of calls in the next batch. It is unlimited unless `find_out` was called.
     pub(crate) fn calls_max(&self) -> usize {
         self.calls_max
     }

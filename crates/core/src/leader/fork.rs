@@ -1,4 +1,4 @@
-//! The leader's provisional copy of the store, on which it runs methods and builds batches.
+//! The fork: the leader's working copy of the store, on which it runs methods and builds batches ahead of the commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +27,8 @@ use crate::value::stack::deep;
 /// A request from a node to the leader.
 #[derive(Debug)]
 pub enum Request<C: Container> {
-    /// Opens a session. See [`Fork::batch`] for how `as_of` is used.
+    /// Opens a session, in which the node then numbers its calls. [`Fork::batch`] uses `as_of` to refuse stale
+    /// requests.
     Open {
         /// The session.
         id: SessionId,
@@ -55,7 +56,7 @@ pub enum Request<C: Container> {
         session: SessionKey,
         /// The call's number in that session.
         number: CallNumber,
-        /// As in `Call`.
+        /// The calling node has received the outcomes of all calls below this number.
         floor: CallNumber,
     },
     /// Changes the intended voters. Ignored if it changes nothing, or would leave no voters or too many.
@@ -85,7 +86,8 @@ impl<C: Container> Request<C> {
     }
 }
 
-/// The elapsed time at which each call with a chosen id was first tried: see [`Fork::batch_of_tries`].
+/// The elapsed time at which each call with a user-chosen request id was first sent, by session and call number. It
+/// detects retries whose id may have expired: see [`Fork::batch_of_tries`].
 pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 
 /// Retention limits for sessions and request ids. Only the leader's limits apply, because expiry is recorded in the
@@ -94,7 +96,7 @@ pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 pub struct Retention {
     /// How long a session lives without a call.
     pub session: Duration,
-    /// How long a chosen request id is remembered.
+    /// How long a user-chosen request id is remembered, so that a retry is recognized.
     pub chosen_id: Duration,
     /// The maximum number of remembered chosen request ids. Ids are never evicted early; while the table is full, calls
     /// with new ids are not accepted. The leader enforces this before proposing.
@@ -109,25 +111,26 @@ impl Default for Retention {
     }
 }
 
-/// The provisional state of one leadership. Each batch is decided on the state that the previous batch produced.
+/// The leader's working copy of the store, which runs ahead of the commit. The methods of each batch see the state that
+/// the previous batch produced.
 pub struct Fork<C: Container> {
     pub(crate) store: Store<C>,
     pub(crate) term: u64,
     pub(crate) incarnation: Incarnation,
-    /// The elapsed time of the state that was forked.
+    /// The cluster's elapsed time when this copy was made.
     elapsed_at_fork: Duration,
     retention: Retention,
     damaged: bool,
     nesting: Nesting,
-    /// The addendum of the next batch.
+    /// The extra metadata, such as the random key, to append to the next batch.
     addendum: Option<Addendum>,
     /// See [`next_wake`](Self::next_wake).
     pub(crate) next_wake: Result<Option<Wake<C::Method>>, Failure>,
 }
 
 impl<C: Container> Fork<C> {
-    /// Forks a store. The store must have applied everything up to the first entry of `term`, and this node must be the
-    /// leader of that term.
+    /// Creates the leader's working copy from `store`. The store must have applied everything up to the first entry of
+    /// `term`, and this node must be the leader of that term.
     #[must_use]
     pub fn new(store: Store<C>, term: u64, incarnation: Incarnation, retention: Retention) -> Self {
         let (elapsed_at_fork, nesting) = (store.stamps.elapsed, Nesting::of::<C>(&store.state));
@@ -144,7 +147,8 @@ impl<C: Container> Fork<C> {
         }
     }
 
-    /// Sets the addendum of the next batch. A history at [level](crate::log::level) 3 needs a new one for each batch.
+    /// Sets the extra metadata, such as the random key, to append to the next batch. At
+    /// [format level](crate::log::level) 3, call this before each batch.
     pub fn attach(&mut self, addendum: Option<Addendum>) {
         self.addendum = addendum;
     }
@@ -154,7 +158,7 @@ impl<C: Container> Fork<C> {
         Batch { header, records: Arc::new(records) }
     }
 
-    /// Replaces the provisional store after a change of edition.
+    /// Replaces the working copy after a code upgrade, or to undo one, and measures the state's depth again.
     pub(crate) fn go_on_with(&mut self, store: Store<C>) {
         self.nesting = Nesting::of::<C>(&store.state);
         self.store = store;
@@ -166,27 +170,27 @@ impl<C: Container> Fork<C> {
         self.nesting.find_out();
     }
 
-    /// Returns the term for which the fork was created.
+    /// Returns the Raft term of the leader that owns this working copy.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.term
     }
 
-    /// The provisional store.
+    /// Returns the working copy of the store, which includes batches that are not committed yet.
     #[must_use]
     pub fn store(&self) -> &Store<C> {
         &self.store
     }
 
-    /// Returns whether a failed call left the provisional state unusable. If so, wait until the fork's batches are
-    /// applied, then create a new fork.
+    /// Returns whether a failed call left this working copy unusable. If so, wait until its batches are applied, then
+    /// create a new `Fork`.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.damaged
     }
 
-    /// Returns the state after the last batch, for use with [`Store::apply_made`]. Returns `None` if the fork is
-    /// damaged, or unless cloning the state [takes constant time](Container::copies_at_once).
+    /// Returns the state after the last batch, so that [`Store::apply_made`] need not reduce the batch again. Returns
+    /// `None` if that state is unusable, or is expensive to clone (the container's `copies_at_once` is `false`).
     #[must_use]
     pub fn made(&self) -> Option<Arc<C::State>> {
         (!self.damaged && hints::copies_at_once(&*self.store.container)).then(|| self.store.state.clone())
@@ -198,7 +202,8 @@ impl<C: Container> Fork<C> {
         self.store.sessions.get(session).map(Session::next)
     }
 
-    /// Returns the timestamps for the next batch, given the leader's wall clock and its monotonic time since the fork.
+    /// Returns the timestamps for the next batch, given the leader's wall clock and the monotonic time since
+    /// `Fork::new`.
     #[must_use]
     pub fn stamps(&self, wall_ms: u64, since_fork: Duration) -> Stamps {
         let last = self.store.stamps;
@@ -217,10 +222,10 @@ impl<C: Container> Fork<C> {
     /// Builds the next batch from the admissible requests, in order. Returns `None` if there is nothing to log.
     ///
     /// A call is omitted if its session is not open or it is not the session's next call; the calling node resends it
-    /// when it sees no outcome. A request that replicas could not decode is also omitted. If the table of chosen ids is
-    /// full, a call with a new id becomes a void: its number is consumed and it never takes effect.
+    /// when it sees no outcome. A request that replicas could not decode is also omitted. If the table of user-chosen
+    /// request ids is full, a call with a new id is logged as `Void`: its number is consumed and it never takes effect.
     ///
-    /// An `Open` is refused if its `as_of` precedes the cutoff of the latest session sweep. Otherwise a delayed
+    /// An `Open` is refused if its `as_of` precedes the cutoff of the latest session expiry. Otherwise a delayed
     /// duplicate could revive an expired session, and with it calls that were already decided. The cutoff is
     /// replicated, so leaders with different retention settings agree on it. It never exceeds the time of the last
     /// batch, so a node that has caught up is never refused, however long the cluster was idle.
@@ -238,9 +243,10 @@ impl<C: Container> Fork<C> {
         self.batch_of_tries(counter, stamps, seed, requests, &FirstTries::new(), compare)
     }
 
-    /// Like `batch`, with the time at which some calls were first tried. Each time is an elapsed time that some replica
-    /// had reached before the first try. A call with an unknown id becomes a void if the id may have been decided and
-    /// expired since then: see [`Sessions::chosen_forgotten`](crate::Sessions::chosen_forgotten).
+    /// Like `batch`, but protects retries whose request id may have expired. `first_tries` gives an elapsed time that
+    /// some replica had reached before each call was first sent. A call with an unknown id is logged as `Void` instead
+    /// of run if the id may have been decided and expired since then: see
+    /// [`Sessions::chosen_forgotten`](crate::Sessions::chosen_forgotten).
     ///
     /// # Errors
     /// As [`batch`](Self::batch).
@@ -301,7 +307,7 @@ impl<C: Container> Fork<C> {
         }
     }
 
-    /// Runs the calls, or a prefix of them, on the provisional state.
+    /// Runs the calls, or a prefix of them, on the working copy of the state.
     fn decide(&mut self, context: &BatchContext, mut calls: Vec<Call<C::Method>>) -> Decided<C> {
         // The remaining calls will be resent.
         calls.truncate(self.nesting.calls_max());
@@ -315,8 +321,9 @@ impl<C: Container> Fork<C> {
         decided
     }
 
-    /// Discards a state that the batch nested too deeply, because the change cannot be undone. A single call fails. Of
-    /// several calls none is decided, and the next fork [identifies](Self::find_out) the culprit.
+    /// Discards a state that the batch nested too deeply, because the change cannot be undone. If the batch has one
+    /// call (`is_one`), that call fails. Otherwise none is decided, and the next `Fork` [isolates](Self::find_out) the
+    /// call at fault.
     #[cold]
     fn give_up_state(&mut self, is_one: bool) -> Decided<C> {
         let initial = Arc::new(self.store.container.initial());
@@ -413,7 +420,7 @@ impl<C: Container> Fork<C> {
         admitted
     }
 
-    /// Looks up a call in the provisional session table.
+    /// Looks up a call's outcome, including outcomes that are not committed yet.
     #[must_use]
     pub fn find(&self, id: &SessionId, number: CallNumber) -> Found<C> {
         self.store.sessions.find(id, number)

@@ -1,4 +1,4 @@
-//! Decides calls and upgrades on the leader's provisional state.
+//! Runs calls and upgrades on the leader's working copy of the state, ahead of the commit.
 
 pub(crate) mod depth_guard;
 pub mod fork;

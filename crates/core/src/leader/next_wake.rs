@@ -1,4 +1,4 @@
-//! Finds the next timer that the fork's state requests.
+//! Finds the next timer that the leader's working copy of the state requests.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub fn next_wake<C: Container>(
 }
 
 impl<C: Container> Fork<C> {
-    /// Recomputes the provisional state's next timer. Runs the container's code.
+    /// Recomputes the next timer from the working copy of the state, by calling the container's `wake`.
     pub fn look_ahead(&mut self) {
         self.next_wake = next_wake(&*self.store.container, &self.store.state, self.store.stamps.elapsed);
     }

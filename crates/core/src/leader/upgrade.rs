@@ -1,7 +1,7 @@
-//! Upgrades: switching a history to another edition of its code.
+//! Upgrades: switching a running cluster to another version of its container's code, called an edition.
 //!
-//! An upgrade is a separate batch and consumes one index. The leader's fork and every store apply it with the same
-//! function, so the history alone determines which code runs at each index.
+//! An upgrade is a separate batch and consumes one index. The leader applies it ahead of the commit with the same
+//! function as every node does afterwards, so the log alone determines which code runs at each index.
 
 use std::sync::Arc;
 
@@ -31,13 +31,13 @@ impl<C: Container> Batch<C> {
 }
 
 impl<C: Container> Store<C> {
-    /// Returns the history's editions, with the current one last. Only the latest 1,024 are remembered.
+    /// Returns the code versions that the cluster has run, with the current one last. Only the latest 1,024 are kept.
     #[must_use]
     pub fn editions(&self) -> Vec<Edition> {
         if self.editions.ran.is_empty() { vec![self.first_edition()] } else { self.editions.ran.to_vec() }
     }
 
-    /// Describes the current edition, assuming that there has been no upgrade.
+    /// Describes the code that the cluster was founded with. Valid only before the first upgrade.
     fn first_edition(&self) -> Edition {
         let (by, note) = (Arc::from(""), Arc::from(""));
         Edition {
@@ -51,13 +51,13 @@ impl<C: Container> Store<C> {
         }
     }
 
-    /// Returns the code of the previous edition.
+    /// Returns the container code that ran before the latest upgrade, if it is stored.
     #[must_use]
     pub fn former_edition(&self) -> Option<&Arc<[u8]>> {
         self.editions.former.as_ref()
     }
 
-    /// Returns the digest that identifies the running code in this history.
+    /// Returns the digest of the running container code, as the cluster's batches and snapshots carry it.
     #[must_use]
     pub fn code(&self) -> Digest {
         self.code
@@ -65,15 +65,15 @@ impl<C: Container> Store<C> {
 
     /// Returns the code to include in snapshots.
     ///
-    /// Returns `None` if the code is compiled into the program, or if the history identifies it by an
-    /// [earlier digest](Container::earlier_codes). In the latter case a release without support for editions may read
-    /// the snapshot; such a release halts at an upgrade.
+    /// Returns `None` if the code is compiled into the program, or if the cluster identifies it by the
+    /// [digest of an earlier release](Container::earlier_codes). In the latter case a release that predates upgrades
+    /// may have to read the snapshot.
     #[must_use]
     pub fn carried(&self) -> Option<Arc<[u8]>> {
         (self.code == self.container.code()).then(|| self.container.edition()).flatten()
     }
 
-    /// Creates the initial store of a history with the given version and code digest.
+    /// Creates a store with the initial state, for replaying a log that starts with this version and code digest.
     ///
     /// # Errors
     /// Fails if neither `container` nor its other version matches.
@@ -82,14 +82,14 @@ impl<C: Container> Store<C> {
         Ok(Store { code, ..Store::new(container) })
     }
 
-    /// Returns whether `next` is the current edition or an older one, which would receive the state without running
-    /// `migrate`.
+    /// Returns whether an upgrade to `next` is a rollback: `next` is the current code or code that ran before it, and
+    /// would receive the state without running `migrate`.
     #[must_use]
     pub fn goes_back_to(&self, next: &C) -> bool {
         self.returns_to(next).is_some()
     }
 
-    /// Returns the upgrades since `next` last ran, if it is the current edition or an older one.
+    /// Returns the upgrades since `next` last ran. Returns `None` unless `next` is the current code or ran before it.
     fn returns_to(&self, next: &C) -> Option<Vec<Edition>> {
         let mut ran = self.editions();
         let is = |container: &C, edition: &Edition| Halt::check_code(container, edition.version, edition.code).is_ok();
@@ -99,12 +99,12 @@ impl<C: Container> Store<C> {
         is_older.then(|| ran.split_off(last + 1))
     }
 
-    /// Returns the state with which the edition `next` would continue. An older edition receives the state unchanged,
-    /// because its `migrate` expects even older states. For `is_trial`, see [`Container::take_over`].
+    /// Returns the state as it would be after an upgrade to `next`. In a rollback the state is unchanged, because the
+    /// older code's `migrate` expects even older states. For `is_trial`, see [`Container::take_over`].
     ///
     /// # Errors
-    /// Fails if `migrate` fails. A trial also fails if `next` is an older edition or version and the state has been
-    /// converted since.
+    /// Fails if `migrate` fails. A trial also fails if `next` is older code or has a lower version, and an upgrade has
+    /// converted the state since.
     pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
         let Some(since) = self.returns_to(next) else {
             let (is, comes) = (self.container.version(), next.version());
@@ -174,7 +174,7 @@ impl<C: Container> Store<C> {
         Ok(Changes::of_upgrade(batch.records.clone(), base, self.index))
     }
 
-    /// Appends the editions section of a snapshot.
+    /// Appends the running `code` and the record of past upgrades to a snapshot's metadata.
     pub(crate) fn write_editions(&self, code: &[u8], table: &mut Vec<u8>) {
         table.put_bytes(code);
         self.editions.encode(table);
@@ -186,7 +186,8 @@ impl<C: Container> Store<C> {
 }
 
 impl<C: Container> Fork<C> {
-    /// Creates an upgrade batch and switches the fork to the new edition. On error, the provisional store is unchanged.
+    /// Creates an upgrade batch and switches the leader's working copy to the new code. On error, the working copy is
+    /// unchanged.
     ///
     /// # Errors
     /// Fails if the code cannot be loaded or cannot convert the state.

@@ -20,7 +20,7 @@ use crate::value::payload::Payload;
 /// The version of the batch layout. Layout 2 has no `NEXT` records.
 const LAYOUT: u8 = 3;
 
-/// Like `LAYOUT`, with an [`Addendum`] as the last record.
+/// The layout version of a batch whose last record is an [`Addendum`]. It is otherwise the same as `LAYOUT`.
 const WITH_ADDENDUM: u8 = 4;
 
 /// The metadata that precedes a batch's records.
@@ -28,9 +28,10 @@ const WITH_ADDENDUM: u8 = 4;
 pub struct Header {
     /// The batch's identifier.
     pub id: BatchId,
-    /// The batch after which this one was decided. A store applies this batch only directly after that one.
+    /// The preceding batch, on whose resulting state this batch's methods ran. A node applies this batch only directly
+    /// after that one.
     pub prev: BatchId,
-    /// The index at the end of the predecessor. The batch's first action has the next index.
+    /// The index of the last action before this batch. The batch's first action has the next index.
     pub base: Index,
     /// The container's version.
     pub version: u32,
@@ -40,12 +41,13 @@ pub struct Header {
     pub stamps: Stamps,
     /// The seed of the calls' random streams.
     pub seed: u64,
-    /// Whether replicas compare the states to which they apply this batch, to detect divergence.
+    /// Whether replicas compare digests of their states just before this batch, to detect divergence.
     pub compare: bool,
 }
 
 impl Header {
-    /// Returns the batch's context without the random key: see [`Batch::with_context`].
+    /// Returns the context for the batch's methods and reducers. Its random streams lack the batch's secret key: use
+    /// [`Batch::with_context`] to include it.
     #[must_use]
     pub fn context(&self) -> BatchContext {
         BatchContext { base: self.base, stamps: self.stamps, seed: self.seed }
@@ -63,7 +65,7 @@ pub enum Verdict<C: Container> {
     Rejected(Arc<C::Rejection>),
     /// The method or reducer failed.
     Failed(Arc<Failure>),
-    /// The request id was already used for the same call, whose outcome applies.
+    /// The call is a retry: its request id was already used for the same call, and it gets that call's outcome.
     Repeated,
     /// The request id was already used for a different call.
     Conflict,
@@ -109,7 +111,7 @@ pub enum Record<C: Container> {
         floor: CallNumber,
         /// The request id, if the user chose one.
         chosen: Option<Box<ChosenId>>,
-        /// The encoded method, if kept.
+        /// The encoded method and arguments, if the audit option is enabled.
         audit: Option<Audit>,
         /// The result of the call.
         verdict: Verdict<C>,
@@ -120,17 +122,18 @@ pub enum Record<C: Container> {
         session: SessionKey,
         /// The call's number in that session.
         number: CallNumber,
-        /// As in `Call`.
+        /// The calling node has received the outcomes of all calls below this number, so they can be dropped.
         floor: CallNumber,
     },
-    /// Expires idle sessions and old chosen request ids.
+    /// Expires idle sessions, and old request ids that users chose.
     Sweep {
-        /// Sessions last seen before this instant expire.
+        /// Sessions last active before this elapsed time expire.
         sessions_before: Duration,
-        /// Chosen ids decided before this instant are forgotten.
+        /// User-chosen request ids whose calls were decided before this elapsed time are forgotten.
         ids_before: Duration,
     },
-    /// Sets the intended voters. May instead carry an [upgrade](Batch::upgrade) or an [addendum](Batch::addendum).
+    /// Sets the nodes that should be voters. This variant also transports a [code upgrade](Batch::upgrade) or the
+    /// batch's [extra metadata](Batch::addendum), and then leaves the voters unchanged.
     Roster(Roster),
 }
 
@@ -157,12 +160,12 @@ impl<C: Container> Clone for Record<C> {
     }
 }
 
-/// An ordered list of records, decided on exactly the state after `header.prev`.
+/// One Raft log entry: an ordered list of records, valid only on the state that the batch `header.prev` produced.
 #[derive(Debug)]
 pub struct Batch<C: Container> {
     /// The batch's metadata.
     pub header: Header,
-    /// The records, which sessions and histories also share.
+    /// The records, in order. The session table and the buffer of recent actions share them.
     pub records: Arc<Vec<Record<C>>>,
 }
 
@@ -196,9 +199,10 @@ const OPEN: u8 = 1;
 const VOID: u8 = 2;
 const SWEEP: u8 = 3;
 const ROSTER: u8 = 4;
-/// The common case: a call with the previous call's session and floor, and the next number.
+/// The record kind for the common case: a call with the same `session` and `floor` as the previous one and the next
+/// `number`, so that these fields need not be encoded.
 const NEXT: u8 = 5;
-/// An upgrade to another edition. Releases without support for editions halt at this record.
+/// The record kind of a code upgrade. Releases of conflux that predate upgrades halt at this record.
 const UPGRADE: u8 = 6;
 const ADDENDUM: u8 = 7;
 
@@ -208,7 +212,7 @@ const REJECTED: u8 = 2;
 const FAILED: u8 = 3;
 const REPEATED: u8 = 4;
 const CONFLICT: u8 = 5;
-/// Flags stored in the same byte as the verdict's tag.
+/// Flags for a call's optional fields, stored in the byte that holds the kind of its `Verdict`.
 const HAS_ID: u8 = 0x40;
 const HAS_AUDIT: u8 = 0x80;
 
@@ -269,7 +273,8 @@ impl<C: Container> Batch<C> {
         Ok(decode_header(&mut Reader::new(bytes))?)
     }
 
-    /// Returns the addendum, which batches have from [format level](crate::log::level) 3 on.
+    /// Returns the batch's extra metadata, such as its random key. Batches have it from
+    /// [format level](crate::log::level) 3 on.
     #[must_use]
     pub fn addendum(&self) -> Option<&Addendum> {
         self.records.last()?.addendum()
@@ -300,7 +305,7 @@ impl<C: Container> Batch<C> {
 /// The maximum number of records for which decoding preallocates.
 const RECORDS_AT_ONCE: usize = 4096;
 
-/// Decodes an addendum, which must be the last record of its batch.
+/// Decodes an `Addendum`, which must be the last record of its batch, and wraps it for `Record::Roster`.
 #[cold]
 fn last_addendum(reader: &mut Reader<'_>) -> Result<Roster, CodecError> {
     let addendum = Addendum::decode(reader)?;
@@ -346,8 +351,8 @@ impl<C: Container> Record<C> {
         matches!(self, Record::Call { verdict: Verdict::Action(_), .. })
     }
 
-    /// Returns the position of a call whose outcome follows from this record alone. Returns `None` if the record
-    /// involves the table of chosen request ids, or is neither a call nor a void.
+    /// Returns the session and number of a call whose outcome follows from this record alone. Returns `None` if the
+    /// outcome involves the table of user-chosen request ids, or the record is neither `Call` nor `Void`.
     #[inline]
     pub(crate) fn plain(&self) -> Option<Position> {
         match *self {
@@ -359,7 +364,7 @@ impl<C: Container> Record<C> {
         }
     }
 
-    /// `last` is the position of the previous call in the batch.
+    /// Appends the record. `last` tracks the batch's previous call, so that a consecutive call can omit its position.
     fn encode(&self, bytes: &mut Vec<u8>, last: &mut Option<Position>) -> Result<(), PayloadError> {
         match self {
             Record::Open(id) => {
@@ -529,7 +534,7 @@ impl<C: Container> Verdict<C> {
         }
     }
 
-    /// `hold` chooses where a decoded action is stored.
+    /// Decodes a verdict of the kind `tag`. `hold` moves a decoded action into its own or its batch's allocation.
     pub(crate) fn decode(
         tag: u8,
         reader: &mut Reader<'_>,

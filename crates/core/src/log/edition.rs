@@ -9,16 +9,16 @@ use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::ids::Index;
 
-/// The maximum size of an edition, which has to fit in one log entry.
+/// The maximum size of a container's code in an upgrade, which has to fit in one log entry.
 pub const EDITION_BYTES_MAX: usize = ACTION_BYTES_MAX;
 
 /// The maximum size of an upgrade's note, and of its author's name.
 pub const NOTE_BYTES_MAX: usize = 1024;
 
-/// The maximum number of editions that a history remembers. The oldest are forgotten first.
+/// The maximum number of code versions that a cluster keeps a record of. The oldest are forgotten first.
 const EDITIONS_MAX: usize = 1024;
 
-/// Returns the edition of a container that is compiled into the program. It contains only the version.
+/// Returns the bytes that stand for a compiled-in container's code in an upgrade. They contain only the version.
 pub(crate) fn of_version(version: u32) -> Arc<[u8]> {
     format!(r#"{{"version":{version}}}"#).into_bytes().into()
 }
@@ -29,14 +29,14 @@ pub(crate) fn version(edition: &[u8]) -> Option<u32> {
     digits.parse().ok()
 }
 
-/// A change of the code that a cluster runs. From the upgrade's index on, the history uses this edition.
+/// A switch of a running cluster to new container code. All nodes switch at the same index.
 #[derive(Clone)]
 pub struct Upgrade {
     /// The code, as returned by [`Container::edition`].
     code: Arc<[u8]>,
     by: Arc<str>,
     note: Arc<str>,
-    /// The cached container for `code`, so that the leader's store reuses the one its fork loaded.
+    /// The cached container for `code`, so that the leader does not load it again when the upgrade is committed.
     made: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -49,7 +49,7 @@ impl Upgrade {
         Upgrade { code, by: cut(by), note: cut(note), made: OnceLock::new() }
     }
 
-    /// The code.
+    /// Returns the new container code.
     #[must_use]
     pub fn code(&self) -> &Arc<[u8]> {
         &self.code
@@ -63,7 +63,8 @@ impl Upgrade {
         &self.note
     }
 
-    /// Returns the container for this code. It is loaded through `before` on first use and then cached.
+    /// Returns the container for the new code. On first use, the current container `before` loads it; it is then
+    /// cached.
     ///
     /// # Errors
     /// Returns the reason the code cannot be loaded.
@@ -109,7 +110,7 @@ impl PartialEq for Upgrade {
 
 impl Eq for Upgrade {}
 
-/// A past or current edition of a history.
+/// Describes one version of the container's code that a cluster runs or has run. Each upgrade starts a new edition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Edition {
@@ -125,17 +126,17 @@ pub struct Edition {
     pub by: Arc<str>,
     /// The author's note, which may be empty.
     pub note: Arc<str>,
-    /// Whether the upgrade did more than add to the state, or ran `migrate` for another version. If so, the cluster
-    /// cannot roll back to earlier editions.
+    /// Whether the upgrade changed or removed existing parts of the state, or ran `migrate` for another version. If so,
+    /// the cluster cannot roll back to earlier code.
     pub has_converted: bool,
 }
 
-/// The editions that a history remembers.
+/// The record of the code versions that a cluster has run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Editions {
-    /// All editions, with the current one last. Empty until the first upgrade.
+    /// The code versions, oldest first and ending with the current one. Empty until the first upgrade.
     pub(crate) ran: Arc<Vec<Edition>>,
-    /// The code of the previous edition.
+    /// The code that ran before the latest upgrade, kept for a rollback.
     pub(crate) former: Option<Arc<[u8]>>,
 }
 

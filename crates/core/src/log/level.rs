@@ -1,12 +1,12 @@
-//! Format levels: which formats and rules a history uses.
+//! Format levels: the versions of the log and snapshot formats, and of the rules for applying them.
 //!
 //! | level | adds |
 //! |-|-|
 //! | 2 | all formats of the releases that had no numbered level |
-//! | 3 | a [key](RandomKey) for each batch, [numbered calls](crate::base::ids::NumberedCall), a limit for remembered outcomes, [settled files](SettledFiles) |
+//! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes |
 //!
-//! A history's level never falls, and a release cannot read a history above its own level. So a leader raises it only if all members
-//! support it.
+//! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
+//! raises the level only if all members support the new one.
 
 use std::sync::Arc;
 
@@ -14,29 +14,30 @@ use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::random::RandomKey;
 
-/// The highest level that this release supports.
+/// The highest version of the log and snapshot formats that this release of conflux supports.
 pub const FORMAT_LEVEL: u8 = 3;
 
-/// The level of a history that has never been raised.
+/// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
 
-/// A history remembers this many settled sets of files, and forgets the oldest first.
+/// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;
 
-/// The extra record that batches have from level 3 on. Applying the batch raises the history to its level.
+/// Extra metadata in the last record of each batch, from format level 3 on. Applying the batch raises the cluster's
+/// format level to `level`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Addendum {
-    /// The format level.
+    /// The version of the log and snapshot formats that the cluster uses from this batch on.
     pub level: u8,
     /// The source of the batch's random numbers.
     pub key: RandomKey,
-    /// The digests that the batch adds to the [`SettledFiles`].
+    /// Digests of code that must no longer trigger an upgrade when nodes restart with it: see [`SettledFiles`].
     pub settled: Vec<Digest>,
 }
 
 impl Addendum {
-    /// Returns the addendum of a batch at [`FORMAT_LEVEL`].
+    /// Creates a batch's extra metadata at [`FORMAT_LEVEL`]. Keeps at most 256 digests of `settled`.
     #[must_use]
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
@@ -56,25 +57,27 @@ impl Addendum {
     }
 }
 
-/// Digests of the files that nodes were started with, and to which a restart must not upgrade the cluster.
+/// Digests of container code that does not trigger an upgrade. Normally, restarting the nodes with other source files
+/// upgrades the cluster to that code.
 ///
-/// These are files that an explicit upgrade has superseded, whose deploy was refused, or with which a restored or
-/// recovered cluster was first started.
+/// The set holds code that an explicit upgrade has superseded, whose automatic upgrade was refused, or with which a
+/// restored or recovered cluster was first started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettledFiles {
     codes: Arc<Vec<Digest>>,
-    /// The history was restored or recovered, and no leader has recorded its files since.
+    /// Whether the cluster was restored or recovered, and no leader has added the digest of its startup code since.
     is_pending: bool,
 }
 
 impl SettledFiles {
-    /// Returns whether a restart with these files must leave the code unchanged.
+    /// Returns whether the cluster must keep its current code when nodes restart with the code that has this digest.
     #[must_use]
     pub fn contains(&self, code: Digest) -> bool {
         self.is_pending || self.codes.contains(&code)
     }
 
-    /// Returns whether the next leader has to add its own files.
+    /// Returns whether the next leader must add the digest of the code it was started with, as after a restore or
+    /// recovery. Until then, no restart triggers an upgrade.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.is_pending

@@ -13,18 +13,18 @@ use crate::log::level::Addendum;
 
 /// The maximum number of intended voters.
 pub const SEATS_MAX: usize = 64;
-/// The maximum number of removed incarnations that are remembered. The oldest are forgotten first.
+/// The maximum number of removed node identities that are barred from rejoining. The oldest are forgotten first.
 pub const TOMBSTONES_MAX: usize = 4096;
 
-/// The names of the intended voters, and the removed incarnations that may never rejoin.
+/// The target membership: the names of the nodes that should vote, and the removed nodes that may never rejoin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
-    /// `None` until the first change; until then the founding members vote.
+    /// The names of the nodes that should vote. `None` until the first change; until then the founding members vote.
     seats: Option<BTreeSet<NodeName>>,
-    /// Removed incarnations, oldest first.
+    /// The name of each removed node and the id of its data, oldest first.
     tombstones: Vec<(NodeName, Incarnation)>,
-    /// Set only in a `Record::Roster`, and then the other fields are unused. `Record` cannot gain variants, because
-    /// programs match on it.
+    /// An upgrade or addendum that a `Record::Roster` transports instead of a roster; the other fields are then unused.
+    /// New `Record` variants for them would break programs that match on it.
     carried: Option<Box<Carried>>,
 }
 
@@ -41,16 +41,16 @@ pub enum RosterChange {
     Seat(NodeName),
     /// Removes the named node from the voters. It may continue as a learner.
     Unseat(NodeName),
-    /// Removes the named node from the voters and bars the given incarnations from rejoining.
+    /// Removes the named node from the voters, and bars it from rejoining with its current data.
     Remove {
         /// The node's name.
         name: NodeName,
-        /// The node's incarnations that the leader knows.
+        /// The ids of the node's data that the leader knows. A node with one of them may never rejoin.
         incarnations: BTreeSet<Incarnation>,
     },
 }
 
-/// The reason a roster change is refused.
+/// The reason a change to the set of voters is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
     /// The change would remove the last voter.
@@ -135,7 +135,7 @@ impl Roster {
         if let Some(Carried::Upgrade(upgrade)) = self.carried.as_deref() { Some(upgrade) } else { None }
     }
 
-    /// Returns the addendum of a batch, if this record carries that instead of a roster.
+    /// Returns the batch's extra metadata, if this value only transports that in a `Record::Roster`.
     #[must_use]
     pub fn addendum(&self) -> Option<&Addendum> {
         if let Some(Carried::Addendum(addendum)) = self.carried.as_deref() { Some(addendum) } else { None }
@@ -147,20 +147,21 @@ impl Roster {
         self.seats.as_ref()
     }
 
-    /// Returns whether that incarnation was permanently removed.
+    /// Returns whether the node with this name and `incarnation` (the id of its data) was permanently removed from the
+    /// cluster.
     #[must_use]
     pub fn is_removed(&self, name: &NodeName, incarnation: Incarnation) -> bool {
         self.tombstones.iter().any(|(removed, of)| *of == incarnation && removed == name)
     }
 
-    /// Returns whether any incarnation of that name was permanently removed.
+    /// Returns whether a node with this name was ever permanently removed, whatever data it had.
     #[must_use]
     pub fn has_removed(&self, name: &NodeName) -> bool {
         self.tombstones.iter().any(|(removed, _)| removed == name)
     }
 
-    /// Returns the roster after a change, which may leave it unchanged. `voters` are the current voters; they fill the
-    /// seats if the roster has none yet.
+    /// Returns the roster after a change, which may leave it unchanged. `voters` are the current Raft voters; the first
+    /// change starts from them.
     ///
     /// # Errors
     /// Fails if there would be no voters or too many.

@@ -1,4 +1,4 @@
-//! Inspects users' types through serde: shapes, sample values and calls by name.
+//! Inspects users' types through serde, to derive schemas, generate random values and build methods from names.
 
 /// Implements `Deserializer` methods by calling others, as `serde::forward_to_deserialize_any!` does for one target.
 macro_rules! forward {

@@ -27,10 +27,10 @@ const DEEP: u32 = 8;
 /// An attempt that nests deeper than this is abandoned.
 const DEPTH_MAX: u32 = 64;
 
-/// After this many parts, no more optional parts are generated.
+/// After this many nested values, options and collections are generated empty.
 const PARTS_MAX: usize = 512;
 
-/// The list is short so that calls collide on the same keys.
+/// The strings to generate. The list is short so that calls collide on the same keys.
 const WORDS: [&str; 8] = ["a", "b", "c", "foo", "bar", "baz", "one", "two"];
 
 const ODD_WORDS: [&str; 7] = ["", " ", "A", "ß", "e\u{301}", "日本語", "\u{1f600} \"\\\n\0"];
@@ -182,9 +182,9 @@ struct Makings<'r> {
     /// attempt.
     drawn: Vec<u64>,
     next: usize,
-    /// The position in `drawn` at the start of each part.
+    /// The position in `drawn` at which each nested value began. A retry can redraw from any of them.
     begun: Vec<usize>,
-    /// The greatest depth reached since this was last reset.
+    /// The greatest nesting depth reached inside the enum variant that is being generated.
     deepest: u32,
     /// The smallest depth seen for each generated variant, used to terminate recursive types.
     heights: BTreeMap<Variants, BTreeMap<u32, u32>>,
@@ -215,7 +215,7 @@ impl Makings<'_> {
     }
 }
 
-/// Generates one part of a value.
+/// A deserializer that generates one random value, or one nested part of it.
 struct Sampler<'a, 'r> {
     makings: &'a mut Makings<'r>,
     depth: u32,
@@ -328,7 +328,7 @@ impl<'r> Sampler<'_, 'r> {
         if self.is_deep() && matches!(kind, Kind::List | Kind::Map) { Kind::Null } else { kind }
     }
 
-    /// Records the value given to the current field.
+    /// Records the value generated for the current field, so that a later error about that value identifies the field.
     fn give(&mut self, given: Unexpected<'_>) {
         if let Some(field) = self.field.take() {
             LEARNT.with_borrow_mut(|learnt| learnt.given.push((field, given.to_string())));
@@ -528,7 +528,7 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         }
     }
 
-    /// Matches the log's encoding.
+    /// Returns `false`, as the MessagePack deserializer for the log does, so that types expect the same representation.
     fn is_human_readable(&self) -> bool {
         false
     }

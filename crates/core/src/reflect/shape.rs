@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 
-/// The maximum number of types that are probed for a shape. Further types count as unknown.
+/// The maximum number of types that one schema describes. Further types count as unknown.
 pub(crate) const TYPES_MAX: usize = 2048;
 
-/// The maximum length of a name in a decoded shape.
+/// The maximum length of a kind, field or variant name in a decoded schema.
 const NAME_BYTES_MAX: usize = 1024;
 
 const NAME_SHOWN_CHARS: usize = 80;
@@ -46,14 +46,14 @@ impl Type {
 }
 
 impl Default for Shape {
-    /// Returns the shape of an unknown type.
+    /// Returns the schema of an unknown type.
     fn default() -> Self {
         Shape { types: vec![Type::of_kind(UNKNOWN)] }
     }
 }
 
 impl Shape {
-    /// Builds a shape in canonical form, which depends neither on the order of fields and variants nor on which types
+    /// Builds a schema in canonical form, which depends neither on the order of fields and variants nor on which types
     /// share a name. `types` may contain cycles.
     pub(crate) fn new(mut types: Vec<Type>) -> Shape {
         debug_assert!(!types.is_empty() && types.iter().flat_map(|it| &it.parts).all(|(_, at)| *at < types.len()));
@@ -78,7 +78,7 @@ impl Shape {
         Shape { types: made }
     }
 
-    /// Returns a hash that is equal for equal shapes and almost always differs otherwise. Returns 0 if the shape is
+    /// Returns a hash of the schema, so that nodes can cheaply check that their types match. Returns 0 if the schema is
     /// unknown.
     #[must_use]
     pub fn mark(&self) -> u32 {
@@ -106,7 +106,7 @@ impl Shape {
         taken < self.types.len() || self.types.iter().any(|it| it.kind == "any")
     }
 
-    /// Encodes the shape.
+    /// Encodes the schema for sending to another node.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -149,8 +149,8 @@ impl Shape {
         Ok(Shape { types })
     }
 
-    /// Describes the differences between two shapes. `here` and `there` name the programs that `self` and `other`
-    /// belong to. Returns an empty string if no difference can be named.
+    /// Describes the differences between two schemas, for an error message. `here` and `there` name the programs that
+    /// `self` and `other` belong to. Returns an empty string if no difference can be named.
     #[must_use]
     pub fn differences(&self, here: &str, other: &Shape, there: &str) -> String {
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Discovers a type's shape through its `Deserialize` implementation. A probing deserializer follows a path into the
+//! Discovers a type's schema through its `Deserialize` implementation. A probing deserializer follows a path into the
 //! type, records what is requested at the end of the path, and returns an error. It never builds a complete value, and
 //! visits a recursive type only once.
 //!
@@ -23,17 +23,17 @@ use crate::reflect::shape::{Shape, TYPES_MAX, Type, UNKNOWN};
 
 const PATH_MAX: usize = 100;
 
-/// The maximum depth of filler values.
+/// The maximum nesting depth of the dummy values that `Filler` generates.
 const DEPTH_MAX: u32 = 32;
 
-/// The placeholder type index of a part that is known only from errors.
+/// The placeholder type index of a field or variant whose name appeared in a serde error, and whose type is unknown.
 const TOLD: usize = usize::MAX;
 
 /// The maximum number of fields discovered through missing-field errors.
 const MISSING_MAX: usize = 256;
 
-/// Filler strings and byte lengths, tried in turn, because values before the target part may accept only certain
-/// formats.
+/// Dummy strings and byte lengths for values that precede the probed one. They are tried in turn, because a type may
+/// accept only certain formats.
 const TEXTS: [&str; 8] = [
     "",
     "0",
@@ -47,7 +47,8 @@ const TEXTS: [&str; 8] = [
 
 const BYTES: [usize; 8] = [0, 16, 1, 4, 8, 20, 32, 64];
 
-/// A cache of shapes. Probing deserializes a type many times, and each new leadership asks again.
+/// The schemas found so far. Probing deserializes a type many times, and a node needs the result whenever it becomes
+/// leader.
 static KNOWN: Mutex<BTreeMap<TypeId, Shape>> = Mutex::new(BTreeMap::new());
 
 pub(crate) fn shape<T: DeserializeOwned + 'static>() -> Shape {
@@ -107,10 +108,10 @@ fn ask<T: DeserializeOwned>() -> Shape {
 /// The path to an unvisited type, with its parent's index and its position among the parent's parts.
 type Unseen = (Vec<Step>, Option<(usize, usize)>);
 
-/// The position of a part within its type.
+/// One step of a path into a type: the position of a field, variant or element.
 type Step = usize;
 
-/// The type requested at the end of a path.
+/// The description of the probed type, taken from the `Deserializer` method that it called.
 struct Found {
     /// The visitor's type name, if the type can occur again. Used only to detect repeats.
     identity: Option<Name>,
@@ -118,10 +119,10 @@ struct Found {
     parts: Vec<(&'static str, Step)>,
 }
 
-/// The input offered at the end of a path.
+/// The input given to the probed type, to provoke errors that name its fields or variants.
 #[derive(Clone, Copy)]
 enum Offer<'a> {
-    /// No input; only record the request.
+    /// No input; only record which `Deserializer` method the type calls.
     Nothing,
     /// A map with an optional enum tag, followed by these fields.
     Map(Option<(&'static str, &'static str)>, &'a [&'static str]),
@@ -135,7 +136,7 @@ struct Walk<'a> {
     path: &'a [Step],
     offer: Offer<'a>,
     found: Option<Found>,
-    /// Selects the filler values used along the path.
+    /// The attempt number, which selects the dummy values from `TEXTS` and `BYTES`.
     nth: usize,
 }
 
@@ -147,7 +148,7 @@ fn look<T: DeserializeOwned>(path: &[Step]) -> Option<Found> {
     })
 }
 
-/// Returns the part names that a type reveals in its errors when it is offered various inputs.
+/// Returns the field and variant names that the type at `path` reveals in its errors when it is given various inputs.
 fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
     let mut told = Vec::new();
     let offered = |offer: Offer<'_>| {
@@ -214,7 +215,7 @@ fn learn(lesson: impl FnOnce(&mut Lessons)) {
     });
 }
 
-/// Stops recording: the followed part has ended, and the enclosing type is requesting more.
+/// Stops recording errors: the probed value has ended, so later errors come from an enclosing type.
 fn over() {
     LESSONS.with_borrow_mut(|lessons| lessons.is_over = true);
 }
@@ -253,7 +254,7 @@ impl de::Error for Refused {
     }
 }
 
-/// A deserializer positioned on a path.
+/// A deserializer that descends along a path of fields, variants and elements to the type to probe.
 struct Walker<'w, 'a> {
     walk: &'w mut Walk<'a>,
     /// The number of steps taken.
@@ -274,7 +275,8 @@ impl<'a> Walker<'_, 'a> {
         Filler { nth: self.walk.nth, depth: 0 }
     }
 
-    /// Records the request, but only at the end of the path, because a type may request more after an error.
+    /// Records the probed type's kind and parts, and returns an error to stop deserializing. Records nothing before the
+    /// end of the path, because an enclosing type may continue after an error.
     fn note<T>(self, identity: Option<Name>, kind: &'static str, parts: &[&'static str]) -> Result<T, Refused> {
         if self.at == self.walk.path.len() {
             let parts = parts.iter().enumerate().map(|(nth, name)| (*name, nth)).collect();
@@ -402,13 +404,13 @@ impl<'de> de::Deserializer<'de> for Walker<'_, '_> {
         }
     }
 
-    /// Matches the log's encoding.
+    /// Returns `false`, as the MessagePack deserializer for the log does, so that types expect the same representation.
     fn is_human_readable(&self) -> bool {
         false
     }
 }
 
-/// A sequence of filler elements, followed by the element on the path.
+/// A sequence of `before` dummy elements, followed by the element to descend into.
 struct Elements<'w, 'a> {
     before: usize,
     walker: Option<Walker<'w, 'a>>,
@@ -431,7 +433,7 @@ impl<'de> SeqAccess<'de> for Elements<'_, '_> {
     }
 }
 
-/// A single map entry or struct field, whose key or value is on the path.
+/// A map with a single entry or struct field, whose key or value the probe descends into.
 struct Entry<'w, 'a> {
     key: Option<Key>,
     walker: Option<Walker<'w, 'a>>,
@@ -482,7 +484,7 @@ impl<'de, 'w, 'a> EnumAccess<'de> for Variant<'w, 'a> {
     }
 }
 
-/// The contents of a variant. They occur only in their enum, so they need no identity.
+/// Probes the contents of an enum variant. They occur only in their enum, so they need no `Found::identity`.
 struct Content<'w, 'a>(Walker<'w, 'a>);
 
 impl<'de> VariantAccess<'de> for Content<'_, '_> {
@@ -540,7 +542,7 @@ impl<'de> MapAccess<'de> for Offered<'_> {
     }
 }
 
-/// Generates minimal values for the parts that precede the one on the path.
+/// A deserializer that generates minimal dummy values, to get past the elements that precede the probed one.
 #[derive(Clone, Copy)]
 struct Filler {
     nth: usize,

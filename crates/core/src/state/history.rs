@@ -12,7 +12,7 @@ use crate::state::store::{Changes, Committed};
 ///
 /// From `base` on, actions are contiguous up to the present.
 pub struct History<C: Container> {
-    /// The start of the older of two segments.
+    /// The oldest retained state and its index. The actions are kept in two segments, and the older one starts here.
     base: (Index, Arc<C::State>),
     /// The start of the newer segment, which becomes `base` when the older one is dropped.
     middle: Option<(Index, Arc<C::State>)>,
@@ -24,7 +24,7 @@ pub struct History<C: Container> {
     bytes: usize,
     /// The number of calls to `reset`.
     resets: u64,
-    /// The previous state of `base`: see [`History::take_left`].
+    /// The state that `base` held before it last advanced, kept for [`History::take_left`].
     left: Option<Arc<C::State>>,
 }
 
@@ -130,7 +130,7 @@ impl<C: Container> History<C> {
         Owed::Changes(self.after(last).take(max).collect())
     }
 
-    /// The last `count` actions, the oldest first.
+    /// Iterates over the last `count` actions, oldest first.
     pub fn tail(&self, count: usize) -> impl Iterator<Item = Committed<C>> {
         self.after(Index(self.last().0.saturating_sub(count as u64)))
     }

@@ -27,19 +27,19 @@ pub enum Outcome<C: Container> {
     },
     /// The method accepted the call without an action.
     Nothing {
-        /// The index at which the call was decided.
+        /// The index of the state that the method saw.
         index: Index,
     },
     /// The method rejected the call.
     Rejected {
-        /// The index at which the call was decided.
+        /// The index of the state that the method saw.
         index: Index,
         /// The reason.
         rejection: Arc<C::Rejection>,
     },
     /// The method or reducer failed.
     Failed {
-        /// The index at which the call was decided.
+        /// The index of the state that the method saw.
         index: Index,
         /// The failure.
         failure: Arc<Failure>,
@@ -64,7 +64,8 @@ impl<C: Container> Clone for Outcome<C> {
 }
 
 impl<C: Container> Outcome<C> {
-    /// Returns the placeholder for an outcome that is no longer remembered. This enum cannot gain a variant for it.
+    /// Returns the placeholder for an outcome that is no longer remembered. It is a `Failed`, because a new variant
+    /// would break programs that match on this enum.
     pub(crate) fn forgotten() -> Self {
         Outcome::Failed { index: Index(0), failure: FORGOTTEN.clone() }
     }
@@ -76,7 +77,7 @@ impl<C: Container> Outcome<C> {
         matches!(self, Outcome::Failed { index: Index(0), failure } if *failure == *FORGOTTEN)
     }
 
-    /// Converts a verdict to an outcome. `index` is the index after the call.
+    /// Converts a call's logged result to the outcome for its caller. `index` is the state's index after the call.
     pub(crate) fn of(verdict: &Verdict<C>, index: Index) -> Self {
         match verdict {
             Verdict::Action(action) => Outcome::Committed { index, action: action.clone() },
@@ -141,7 +142,8 @@ impl<C: Container> Run<C> {
         Run { first: number, of: Of::One(outcome) }
     }
 
-    /// Creates a run of `count` [plain](Record::plain) records starting at `from`. `index` is the index before them.
+    /// Creates a run from `count` records of `all`, starting at `from`. They must be consecutive calls
+    /// [without user-chosen request ids](Record::plain). `index` is the state's index before them.
     pub(crate) fn records(
         first: CallNumber,
         all: Arc<Vec<Record<C>>>,
@@ -192,7 +194,7 @@ impl<C: Container> Run<C> {
     }
 }
 
-/// Returns the outcome of a plain record. `index` is the index after it.
+/// Returns the outcome of a call record without a user-chosen request id. `index` is the state's index after it.
 fn outcome<C: Container>(record: &Record<C>, index: Index) -> Outcome<C> {
     match record {
         Record::Call { verdict, .. } => Outcome::of(verdict, index),
@@ -203,7 +205,7 @@ fn outcome<C: Container>(record: &Record<C>, index: Index) -> Outcome<C> {
 const VOID: u8 = 0x10;
 
 impl<C: Container> Outcome<C> {
-    /// Returns the verdict and index of this outcome, or `None` for a void.
+    /// Converts the outcome back to its logged form and index. Returns `None` for an abandoned call (`Void`).
     fn verdict(&self) -> Option<(Verdict<C>, Index)> {
         Some(match self {
             Outcome::Committed { index, action } => (Verdict::Action(action.clone()), *index),

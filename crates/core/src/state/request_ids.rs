@@ -13,7 +13,7 @@ use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, ChosenId, chosen_id, elapsed, put_elapsed};
 use crate::state::outcome::Outcome;
 
-/// The fingerprint that matches every call.
+/// A wildcard call digest: a request id stored with it treats every call as a retry.
 const ANY_CALL: Digest = Digest(0);
 
 /// Outcomes up to this size are kept for as long as their ids. The number of ids is limited.
@@ -23,7 +23,7 @@ const SMALL_BYTES_MAX: usize = 128;
 /// so their calls never run again.
 pub const OUTCOME_BYTES_MAX: usize = 32 << 20;
 
-/// Returns whether a call is the one that an id was remembered for.
+/// Returns whether the digest `call` matches `known`, the digest stored with a request id, so that the call is a retry.
 pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
     known == ANY_CALL || known == call
 }
@@ -32,7 +32,7 @@ pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
 struct Entry<C: Container> {
     call: Digest,
     outcome: Outcome<C>,
-    /// Its key in `order` and `large`.
+    /// The entry's key in `ChosenIds::order` and `ChosenIds::large`.
     position: u64,
 }
 
@@ -50,9 +50,10 @@ pub(crate) struct ChosenIds<C: Container> {
     /// The sizes of the outcomes above [`SMALL_BYTES_MAX`], and their sum.
     large: BTreeMap<u64, usize>,
     large_bytes: usize,
-    /// No id that was decided later than this has expired.
+    /// The elapsed time at which the newest expired id was decided, or an upper bound of it.
     pub(crate) forgotten: Duration,
-    /// Whether the rules of format level 3 apply: numbered calls, and [`OUTCOME_BYTES_MAX`].
+    /// Whether the size limits of format level 3 apply: only a client's latest `NumberedCall` is kept, and large
+    /// outcomes total at most [`OUTCOME_BYTES_MAX`].
     pub(crate) is_bounded: bool,
 }
 
@@ -79,8 +80,8 @@ impl<C: Container> ChosenIds<C> {
         self.order.first_key_value().map(|(_, (decided, _))| *decided)
     }
 
-    /// Returns the fingerprint and outcome of an id. A numbered call counts as decided once its client has made a later
-    /// one.
+    /// Returns the call digest and outcome stored for a request id. A `NumberedCall` whose client has since made a
+    /// later call counts as decided, with a forgotten outcome.
     pub(crate) fn find(&self, id: &str) -> Option<(Digest, Outcome<C>)> {
         match self.entries.get(id) {
             Some(entry) => Some((entry.call, entry.outcome.clone())),
@@ -88,7 +89,7 @@ impl<C: Container> ChosenIds<C> {
         }
     }
 
-    /// Returns the fingerprint that [`find`](Self::find) will return once the ids in `added` are inserted.
+    /// Returns the call digest that [`find`](Self::find) will return for `id` once the ids in `added` are inserted.
     pub(crate) fn call_after(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> Option<Digest> {
         if self.has_later(added, id) {
             return Some(ANY_CALL);
@@ -103,7 +104,7 @@ impl<C: Container> ChosenIds<C> {
         NumberedCall::prefix(id).filter(|_| self.is_bounded)
     }
 
-    /// Returns whether `ids` has a higher number of the same client.
+    /// Returns whether `id` is a `NumberedCall`, and `ids` has one from the same client with a higher number.
     fn has_later<V>(&self, ids: &BTreeMap<Arc<str>, V>, id: &str) -> bool {
         self.prefix(id).is_some_and(|prefix| {
             let later = ids.range::<str, _>((Excluded(id), Unbounded)).map(|(later, _)| later);
@@ -111,7 +112,7 @@ impl<C: Container> ChosenIds<C> {
         })
     }
 
-    /// Returns a remembered id with a lower number of the same client.
+    /// If `id` is a `NumberedCall`, returns a stored id from the same client with a lower number.
     fn earlier(&self, id: &str) -> Option<&Arc<str>> {
         let mut earlier = self.entries.range::<str, _>((Included(self.prefix(id)?), Excluded(id))).map(|(id, _)| id);
         earlier.find(|earlier| NumberedCall::prefix(earlier).is_some())
@@ -165,7 +166,8 @@ impl<C: Container> ChosenIds<C> {
         }
     }
 
-    /// Makes each remembered id match every call, because another edition may encode the same call differently.
+    /// Makes each stored id match every call. Used after an upgrade, because new code may encode the same call
+    /// differently.
     pub(crate) fn trust_ids(&mut self) {
         self.entries.values_mut().for_each(|entry| entry.call = ANY_CALL);
     }

@@ -60,14 +60,14 @@ pub enum Corrupt {
     },
 }
 
-/// The maximum number of outcomes retained for one session. If a node never raises its floor and reaches this limit,
-/// the leader admits no further calls of that session.
+/// The maximum number of outcomes retained for one session. If a node leaves this many unacknowledged, the leader
+/// admits no further calls of that session.
 pub const OUTCOMES_MAX: usize = 1 << 20;
 
 /// The number of expired sessions whose ids are remembered. Older ones look as if they had never been opened.
 const EXPIRED_MAX: usize = 4096;
 
-/// An open session: its next call number and its retained outcomes.
+/// One node's ordered stream of calls: the next call number, and the outcomes that the node has not acknowledged.
 #[derive(Debug)]
 pub struct Session<C: Container> {
     id: SessionId,
@@ -76,7 +76,7 @@ pub struct Session<C: Container> {
     /// The call to be decided next. `floor <= next`.
     next: CallNumber,
     last_seen: Duration,
-    /// The outcomes of the calls `floor..next`, in order. The first run may also contain calls below the floor.
+    /// The outcomes of the calls `floor..next`, in order. The first group may also contain calls below `floor`.
     runs: VecDeque<Run<C>>,
 }
 
@@ -93,7 +93,7 @@ impl<C: Container> Session<C> {
         &self.id
     }
 
-    /// The call to be decided next.
+    /// Returns the number of the next call to be decided.
     #[must_use]
     pub fn next(&self) -> CallNumber {
         self.next
@@ -143,7 +143,7 @@ impl<C: Container> Session<C> {
         Err(Corrupt::NotNext { session: self.id.clone(), came: number.0, next: self.next.0 })
     }
 
-    /// Records a run of decided calls and drops the runs below `floor`.
+    /// Records the outcomes of consecutive calls, and drops the stored groups that lie entirely below `floor`.
     fn decided(&mut self, run: Run<C>, floor: CallNumber, now: Duration) -> (&Run<C>, &SessionId) {
         // A reordered message may carry a lower floor than one already seen.
         self.floor = self.floor.max(floor);
@@ -174,11 +174,11 @@ pub struct Sessions<C: Container> {
     keys: BTreeMap<SessionId, SessionKey>,
     /// The number of sessions ever opened, which is also the latest key.
     opened: u64,
-    /// Every session that was not seen since this instant has expired.
+    /// The cutoff of the latest expiry: every session last active before this elapsed time has expired.
     swept_before: Duration,
     /// The most recently expired sessions, oldest first, to distinguish them from sessions not yet opened.
     expired: VecDeque<SessionId>,
-    /// A lower bound on `last_seen` of all open sessions, so that most sweeps need no scan. Not replicated.
+    /// A lower bound on `last_seen` of all open sessions, so that most expiry checks need no scan. Not replicated.
     seen_since: Duration,
     pub(crate) chosen: ChosenIds<C>,
 }
@@ -210,7 +210,7 @@ impl<C: Container> Default for Sessions<C> {
 }
 
 impl<C: Container> Sessions<C> {
-    /// The key of an open session.
+    /// Returns the compact key by which batches refer to this session, or `None` if it is not open.
     #[must_use]
     pub fn key(&self, id: &SessionId) -> Option<SessionKey> {
         self.keys.get(id).copied()
@@ -239,17 +239,18 @@ impl<C: Container> Sessions<C> {
         self.chosen.find(id).map(|(_, outcome)| outcome)
     }
 
-    /// Returns the number of remembered chosen request ids.
+    /// Returns the number of user-chosen request ids that are remembered.
     #[must_use]
     pub fn chosen_count(&self) -> usize {
         self.chosen.len()
     }
 
-    /// Returns an elapsed time such that no chosen id decided after it has expired.
+    /// Returns the elapsed time up to which user-chosen request ids may have expired. All ids decided later are still
+    /// remembered.
     ///
-    /// An unknown id may therefore have been decided and expired, unless some replica's
-    /// [`Stamps::elapsed`](crate::Stamps::elapsed) had reached this time before the call was first sent. This does not
-    /// depend on any caller's clock or on how long the cluster was idle.
+    /// If some replica's [`Stamps::elapsed`](crate::Stamps::elapsed) had reached this time before a call was first
+    /// sent, an unknown id proves that the call was not decided. This does not depend on any caller's clock or on how
+    /// long the cluster was idle.
     #[must_use]
     pub fn chosen_forgotten(&self) -> Duration {
         self.chosen.forgotten
@@ -266,13 +267,14 @@ impl<C: Container> Sessions<C> {
         oldest.saturating_sub(Duration::from_nanos(1))
     }
 
-    /// Returns the cutoff of the latest session sweep. A session that was opened later is still open.
+    /// Returns the elapsed time before which idle sessions have been expired. A session opened later is still open.
     #[must_use]
     pub fn swept_before(&self) -> Duration {
         self.swept_before
     }
 
-    /// Returns the sweep record for `now`, or `None` if nothing is due to expire.
+    /// Returns the record that expires sessions idle for longer than `life` and request ids older than `window`, or
+    /// `None` if there are none.
     pub(crate) fn sweep<D: Container>(&mut self, now: Duration, life: Duration, window: Duration) -> Option<Record<D>> {
         let sessions_before = now.saturating_sub(life);
         let ids_before = now.saturating_sub(window);
@@ -314,11 +316,11 @@ impl<C: Container> Sessions<C> {
         Ok(())
     }
 
-    /// Applies the call at `records[from]`. If it has no chosen id, also applies the directly following calls of the
-    /// same session that have none. `index` is the index before the first call. Returns the stored run and its
-    /// session's id.
+    /// Records the outcome of the call at `records[from]`. If it has no user-chosen request id, also records the
+    /// directly following calls of the same session that have none. `index` is the state's index before the first call.
+    /// Returns the recorded calls and their session's id.
     ///
-    /// Forks and stores run this same function.
+    /// The leader runs this when it builds a batch, and every node when it applies the batch.
     pub(crate) fn decide(
         &mut self,
         records: &Arc<Vec<Record<C>>>,
@@ -343,7 +345,7 @@ impl<C: Container> Sessions<C> {
         Ok(session.decided(Run::records(first, records.clone(), from, count, index), floor, now))
     }
 
-    /// Applies a call that has a chosen request id.
+    /// Records the outcome of a call that has a user-chosen request id.
     fn decide_chosen(
         &mut self,
         record: &Record<C>,
@@ -401,7 +403,8 @@ impl<C: Container> Sessions<C> {
         self.chosen.encode(bytes)
     }
 
-    /// `now` is the history's elapsed time. `expired` is whether the layout includes the list of expired sessions.
+    /// Decodes the table from a snapshot taken at elapsed time `now`. `expired` is whether the snapshot's layout
+    /// includes the list of expired sessions.
     pub(crate) fn decode(reader: &mut Reader<'_>, now: Duration, expired: bool) -> Result<Self, BatchError> {
         let opened = reader.tally("the count of sessions")?;
         let mut sessions = Sessions { opened, swept_before: elapsed(reader)?, ..Sessions::default() };

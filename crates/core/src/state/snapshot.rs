@@ -1,12 +1,12 @@
 //! The snapshot format: saving and restoring a store.
 //!
 //! ```text
-//! layout u8  version u32  code u128  generation u64  index u64     what it says of itself
-//! length u64  head  time u64  elapsed u64  sessions  roster        the table, of so many bytes; in layouts 5 and 7 it ends with
-//!   code  editions                                                what the history runs, and ran
-//!   level u8  forgotten u64  settled files                         and in layouts 6 and 7 with these
-//! state                                                            as the container writes it, up to
-//! digest u128                                                      that of the state
+//! layout u8  version u32  code u128  generation u64  index u64     the header
+//! length u64  head  time u64  elapsed u64  sessions  roster        metadata of `length` bytes, which includes:
+//!   code  editions                                                 in layouts 5 and 7: current code, past upgrades
+//!   level u8  forgotten u64  settled files                         in layouts 6 and 7: the data of format level 3
+//! state                                                            as the container writes it
+//! digest u128                                                      the digest of the state
 //! ```
 //!
 //! The state comes last, followed only by its digest, so that it can be written and read as a stream.
@@ -35,14 +35,14 @@ use crate::value::payload::Payload;
 /// The version of the layout. Layout 3 has no list of expired sessions.
 const LAYOUT: u8 = 4;
 
-/// Layout 4 with the code that the history runs. Releases without support for editions reject it.
+/// Layout 4 plus the container code that the cluster runs. Releases of conflux that predate upgrades reject it.
 const WITH_CODE: u8 = 5;
 
-/// Layouts 4 and 5 with a format level.
+/// Layouts 4 and 5, respectively, plus the cluster's format level and the data that level 3 adds.
 const WITH_LEVEL: u8 = 6;
 const WITH_CODE_AND_LEVEL: u8 = 7;
 
-/// The size of the header, including the length of the table.
+/// The size of a snapshot's fixed header, including the length field of the metadata that follows it.
 const BEGIN_BYTES: usize = 1 + 4 + DIGEST_BYTES + 8 + 8 + 8;
 
 const DIGEST_BYTES: usize = 16;
@@ -76,8 +76,8 @@ pub enum RestoreError {
 }
 
 impl<C: Container> Store<C> {
-    /// Encodes the whole store as a snapshot. This includes the head, without which a restored node would skip all
-    /// later batches.
+    /// Encodes the whole store as a snapshot. This includes the id of the last applied batch, without which a restored
+    /// node would skip all later batches.
     ///
     /// # Errors
     /// Fails if a value cannot be serialized.
@@ -286,7 +286,7 @@ pub fn carries_code(bytes: &[u8]) -> bool {
 struct Digested<R> {
     input: R,
     outline: Outline,
-    /// The bytes are not MessagePack, because the container uses its own format.
+    /// Whether scanning failed because the bytes are not MessagePack, as when the container uses its own format.
     failed: bool,
 }
 

@@ -20,10 +20,11 @@ use crate::state::outcome::{Outcome, Run};
 use crate::state::session::{Corrupt, Sessions};
 use crate::value::payload::Payload;
 
-/// The largest generation: the largest integer that is safe in every language, including JavaScript.
+/// The maximum of `Store::generation`: the largest integer that is exact in every language, including JavaScript.
 pub const GENERATION_MAX: u64 = (1 << 53) - 1;
 
-/// One in this many batches is reduced even though its result is known: see [`Store::apply_made`].
+/// The leader reduces one in this many committed batches again, although it has the resulting state, to expose
+/// nondeterministic reducers: see [`Store::apply_made`].
 const REDUCED_AGAIN: u64 = 16;
 
 /// Specifies which code may have produced the batches and snapshots that a store accepts.
@@ -38,7 +39,7 @@ pub enum Code {
     Changed,
 }
 
-/// The committed state, its index, and the session table.
+/// A node's replicated data: the user's state, its index, and the session table that detects duplicate calls.
 pub struct Store<C: Container> {
     pub(crate) container: Arc<C>,
     pub(crate) state: Arc<C::State>,
@@ -50,9 +51,9 @@ pub struct Store<C: Container> {
     pub(crate) roster: Roster,
     /// See [`Store::generation`].
     pub(crate) generation: u64,
-    /// The digest that identifies the container's code in this history: the current one or an
-    /// [earlier one](Container::earlier_codes). Nodes of the release that wrote the history know no other, so new
-    /// batches and snapshots keep using it.
+    /// The code digest that this cluster's batches and snapshots carry: the container's current one, or the
+    /// [one that an earlier release computed](Container::earlier_codes). The latter stays in use because nodes of that
+    /// release accept no other.
     pub(crate) code: Digest,
     /// See [`Store::is_reshaped`].
     pub(crate) reshaped: bool,
@@ -109,13 +110,13 @@ impl<C: Container> Clone for Committed<C> {
 }
 
 impl<C: Container> Committed<C> {
-    /// Returns the session and number of the call.
+    /// Returns the identity of the call that produced the action: its session, and its sequence number in it.
     #[must_use]
     pub fn origin(&self) -> Origin {
         Origin { session: self.shared.session.clone(), number: self.number }
     }
 
-    /// The node on which its method was performed.
+    /// Returns the name of the node at which the action's call was made.
     #[must_use]
     pub fn node(&self) -> &NodeName {
         &self.shared.session.node
@@ -135,7 +136,7 @@ impl<C: Container> Committed<C> {
         self.shared.with_context(|batch| container.reduce_batch(state, batch, &[self.reduction()]))
     }
 
-    /// Applies the action using different code than produced it: see [`Container::try_reduce`].
+    /// Applies the action with the reducer of `container`, a candidate for an upgrade: see [`Container::try_reduce`].
     ///
     /// # Errors
     /// Fails if that reducer fails or reaches a limit.
@@ -152,7 +153,7 @@ impl<C: Container> Committed<C> {
 /// The result of applying a batch.
 #[derive(Debug)]
 pub enum Applied<C: Container> {
-    /// The batch was decided on a different state, so every node skips it entirely.
+    /// The batch's predecessor is not the last applied batch, so its methods saw another state. Every node skips it.
     Skipped,
     /// The batch took effect.
     Changes(Changes<C>),
@@ -251,8 +252,8 @@ impl Halt {
         Err(Halt::Code { came, is })
     }
 
-    /// Finds the container with this version and code. Returns `None` for `container` itself, or the program's
-    /// [other version](Container::other_version).
+    /// Selects the container that can run data with this version and code digest. Returns `None` if `container` itself
+    /// matches, and otherwise the program's [other version](Container::other_version).
     ///
     /// # Errors
     /// As [`check_code`](Self::check_code), if neither matches.
@@ -273,7 +274,7 @@ pub struct Changes<C: Container> {
     base: Index,
     /// The index of the last action.
     last: Index,
-    /// The shared data of each session that has an action in the batch.
+    /// The session id and batch context for each session that has an action in the batch.
     shared: BTreeMap<SessionKey, Arc<Shared>>,
 }
 
@@ -303,7 +304,8 @@ impl<C: Container> Changes<C> {
         Changes { records, base, last, shared: BTreeMap::new() }
     }
 
-    /// Returns whether the batch was an upgrade to another edition. No action leads from the old state to the new one.
+    /// Returns whether the batch was a code upgrade. It then takes one index, but has no action that leads to the new
+    /// state.
     #[must_use]
     pub fn is_upgrade(&self) -> bool {
         self.shared.is_empty() && !self.is_empty()
@@ -380,7 +382,7 @@ impl<C: Container> Store<C> {
         }
     }
 
-    /// The container.
+    /// Returns the container whose code the store currently runs.
     #[must_use]
     pub fn container(&self) -> &Arc<C> {
         &self.container
@@ -398,7 +400,7 @@ impl<C: Container> Store<C> {
         self.index
     }
 
-    /// The last batch that was applied.
+    /// Returns the id of the last applied batch, which the next batch must name as its predecessor.
     #[must_use]
     pub fn head(&self) -> BatchId {
         self.head
@@ -410,7 +412,7 @@ impl<C: Container> Store<C> {
         self.stamps
     }
 
-    /// The session table.
+    /// Returns the session table, which holds the outcomes of recent calls.
     #[must_use]
     pub fn sessions(&self) -> &Sessions<C> {
         &self.sessions
@@ -426,15 +428,16 @@ impl<C: Container> Store<C> {
         self.generation
     }
 
-    /// Returns whether the state was loaded from a snapshot of a different shape, such as one written before a field
-    /// was added. If so, the actions after that snapshot may have produced a different state than on a node whose
-    /// snapshot is at another index.
+    /// Returns whether the state changed when it was loaded from a snapshot with an older schema, such as one written
+    /// before a field was added. If so, the actions after that snapshot may have produced a different state than on a
+    /// node whose snapshot is at another index.
     #[must_use]
     pub fn is_reshaped(&self) -> bool {
         self.reshaped
     }
 
-    /// Starts a new generation from this store, with a randomly chosen `generation` and the given intended voters.
+    /// Turns this store into that of a new cluster, after a restore or recovery. `generation` is a random number that
+    /// distinguishes the new cluster from the old one, and `roster` names its voters.
     #[must_use]
     pub fn reborn(mut self, generation: u64, roster: Roster) -> Self {
         self.generation = generation.clamp(1, GENERATION_MAX);
@@ -444,20 +447,20 @@ impl<C: Container> Store<C> {
         self
     }
 
-    /// The [format level](crate::log::level) of the history.
+    /// Returns the cluster's [format level](crate::log::level), the version of its log and snapshot formats.
     #[must_use]
     pub fn level(&self) -> u8 {
         self.level
     }
 
-    /// The files to which no restart may upgrade the cluster.
+    /// Returns the digests of container code that does not trigger an upgrade when nodes restart with it.
     #[must_use]
     pub fn settled_files(&self) -> &SettledFiles {
         &self.settled
     }
 
-    /// Prepares the store of a restored or recovered cluster. It gets the highest format level, and the files that its
-    /// first leader starts with do not count as a deploy.
+    /// Prepares the store of a restored or recovered cluster. It gets the highest format level, and the code that its
+    /// first leader starts with does not trigger an upgrade.
     #[must_use]
     pub fn for_new_cluster(mut self) -> Self {
         self.raise(FORMAT_LEVEL);
@@ -492,8 +495,8 @@ impl<C: Container> Store<C> {
         self.state.digest().map_err(|error| Halt::Digest { index: self.index, error })
     }
 
-    /// Applies a batch if it was decided on exactly this state, and skips it otherwise. Once the whole batch has taken
-    /// effect, `decided` is called with the outcome of each call.
+    /// Applies a batch if its predecessor is the last applied batch, and skips it otherwise. Once the whole batch has
+    /// taken effect, `decided` is called with the outcome of each call.
     ///
     /// # Errors
     /// After an error the store must not be used, and the node stops.
@@ -518,8 +521,8 @@ impl<C: Container> Store<C> {
         self.take_for(batch, None, session, decided)
     }
 
-    /// Like `apply_for`, for a batch created on this node. The store adopts `made`, the
-    /// [state that the batch produced](crate::Fork::made).
+    /// Like `apply_for`, for a batch that this node built as leader. Instead of reducing the actions again, the store
+    /// adopts `made`, the [state that the leader already computed](crate::Fork::made).
     ///
     /// One batch in 16 is reduced anyway. A reducer that keeps data outside the state then diverges from nodes that
     /// reduced the batch only once, and state comparison detects it.
@@ -555,8 +558,8 @@ impl<C: Container> Store<C> {
         taken
     }
 
-    /// Like `apply`, for a batch that other code may have produced. Its predecessor, sessions and timestamps are still
-    /// checked.
+    /// Like `apply`, but with `Code::Changed` it also accepts a batch from another version of the container. The
+    /// batch's predecessor, sessions and timestamps are still checked.
     ///
     /// # Errors
     /// As [`apply`](Self::apply). The reducer may also fail because it differs from the one that accepted the actions.
@@ -655,8 +658,8 @@ impl<C: Container> Store<C> {
         Ok(Changes { records: batch.records.clone(), base, last: self.index, shared })
     }
 
-    /// Applies a batch to everything but the state; stores and forks share this step. `decided` receives each run of
-    /// calls with its session and its number of actions.
+    /// Applies a batch to everything but the state; the leader also does this when it builds the batch. `decided`
+    /// receives each group of consecutive calls, with its session and its number of actions.
     pub(crate) fn advance(
         &mut self,
         batch: &Batch<C>,
@@ -700,7 +703,7 @@ impl<C: Container> Store<C> {
         Ok(())
     }
 
-    /// Expires sessions last seen before `before` on this node only, for a planted bug.
+    /// Expires sessions last seen before `before` on this node only. This is a deliberate bug that tests must detect.
     #[cfg(feature = "bugs")]
     #[doc(hidden)]
     pub fn forget_sessions(&mut self, before: std::time::Duration) {

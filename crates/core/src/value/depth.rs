@@ -124,7 +124,7 @@ impl Serializer for Walk<'_> {
         self.serialize_str("")
     }
 
-    /// Matches the log's encoding.
+    /// Returns `false`, as the MessagePack serializer for the log does, so that types choose the same representation.
     fn is_human_readable(&self) -> bool {
         false
     }

@@ -18,7 +18,8 @@ const LISTED_MAX: usize = 100;
 /// The number of characters shown of a value.
 const SHOWN_CHARS: usize = 120;
 
-/// The longest text that [`paths_in_texts`] lists as a value.
+/// The size of the largest differing JSON value that [`paths_in_texts`] parses. Larger ones are reported as truncated
+/// text.
 const PARSED_BYTES_MAX: usize = 16 << 10;
 
 /// One path at which two values differ.
@@ -105,7 +106,8 @@ fn compare_texts(path: &str, a: Option<&str>, b: Option<&str>, found: &mut Vec<D
     }
 }
 
-/// Returns the paths of keys that `initial` has, and that both the initial state of the `earlier` code and `state` lack.
+/// Returns the paths of keys that new code adds to the initial state, but that the current `state` (JSON text) lacks.
+/// `earlier` and `initial` are the initial states of the old and the new code.
 #[must_use]
 pub fn missing_paths(earlier: &Value, initial: &Value, state: &str) -> Vec<String> {
     let mut found = Vec::new();

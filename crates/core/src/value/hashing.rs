@@ -58,7 +58,7 @@ impl Write for HashingWriter<'_> {
     }
 }
 
-/// Supplies an encoded value, and rejects excessive nesting before the deserializer reaches it.
+/// A reader for a MessagePack value that rejects excessive nesting before the deserializer reaches it.
 pub(crate) struct HashingReader<'a> {
     input: &'a mut dyn Read,
     outline: Outline,

@@ -1,10 +1,10 @@
 //! Differences between JSON values, as JSON patches (RFC 6902).
 //!
-//! General libraries compare arrays index by index, so removing the first item changes all others. They also ignore the order of
-//! keys, which JavaScript can observe.
+//! General libraries compare arrays index by index, so removing the first item changes all others. They also ignore the
+//! order of keys, which JavaScript can observe.
 //!
-//! An `add` in front of existing keys has the extra field `"before"`, the name of the next key. A client that ignores it adds the
-//! key at the end.
+//! An `add` in front of existing keys has the extra field `"before"`, the name of the next key. A client that ignores
+//! it adds the key at the end.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ const RUN_MAX: usize = 64;
 
 /// A representation of JSON that can be compared.
 pub trait Diff {
-    /// Adds the operations that lead from `self` to `after`.
+    /// Adds the operations that turn `self` into `after` to `patch`.
     ///
     /// # Errors
-    /// If the patch exceeds its limits.
+    /// Fails if the patch gets too many operations or bytes.
     fn diff(&self, after: &Self, patch: &mut Patch) -> Result<(), TooLarge>;
 
     /// Returns whether both have the same JSON text, including the order of keys.
@@ -37,7 +37,7 @@ pub trait Diff {
     fn append_json(&self, json: &mut Vec<u8>);
 }
 
-/// Returns the patch as JSON, or `None` if sending the whole value is cheaper.
+/// Returns the JSON patch that turns `before` into `after`, or `None` if sending the whole value is cheaper.
 pub fn patch_between<V: Diff>(before: &V, after: &V) -> Option<Vec<u8>> {
     let mut patch = Patch { json: vec![b'['], operations: 0, path: String::new() };
     before.diff(after, &mut patch).ok()?;
@@ -60,7 +60,7 @@ pub struct Patch {
     path: String,
 }
 
-/// The patch exceeds its limits.
+/// The error for a patch with too many operations or bytes. The whole value should be sent instead.
 #[derive(Debug)]
 pub struct TooLarge;
 
@@ -94,7 +94,7 @@ impl Patch {
         self.at(name, |patch| patch.push("remove", None::<&Value>, None))
     }
 
-    /// Compares two parts of arrays that both start at the index `start`.
+    /// Adds the operations that turn the array slice `before` into `after`. Both slices start at array index `start`.
     pub fn items<V: Diff>(&mut self, start: usize, before: &[&V], after: &[&V]) -> Result<(), TooLarge> {
         let is_same = |(one, other): &(&&V, &&V)| one.has_same_json(other);
         let head = before.iter().zip(after).take_while(is_same).count();
@@ -121,7 +121,8 @@ impl Patch {
         Ok(())
     }
 
-    /// Compares two objects by their entries. Replaces the object with `whole` if their common keys differ in order.
+    /// Adds the operations that turn the object entries `before` into `after`. If their common keys differ in order,
+    /// replaces the object with `whole`, the complete new object.
     pub fn entries<V: Diff>(&mut self, before: &[(&str, &V)], after: &[(&str, &V)], whole: &V) -> Result<(), TooLarge> {
         if before.iter().map(|(name, _)| name).eq(after.iter().map(|(name, _)| name)) {
             let mut pairs = before.iter().zip(after);
@@ -170,7 +171,8 @@ impl Patch {
     }
 }
 
-/// Finds a short run of items that were removed or added at the start, and returns both counts. One of them is 0.
+/// Detects a few items removed from or inserted at the start of `before`, and returns `(removed, added)`. Only one of
+/// the counts is nonzero.
 fn shift<V: Diff>(before: &[&V], after: &[&V]) -> Option<(usize, usize)> {
     // Two items must match: in an array of flags, one would match by chance.
     let matches =

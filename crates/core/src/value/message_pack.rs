@@ -10,8 +10,8 @@ use crate::base::payload_error::PayloadError;
 /// to decode what another node encodes.
 pub(crate) const NESTING_MAX: usize = 256;
 
-/// The nesting limit for states, which are (de)serialized on a larger stack. The leader normally fails calls at a
-/// quarter of it.
+/// The nesting limit for states, which are (de)serialized on a larger stack. The leader normally fails a call that
+/// nests the state deeper than a quarter of this limit.
 pub(crate) const STATE_NESTING_MAX: usize = 4096;
 
 /// Scalars up to this size are hashed in one step from a stack buffer. Every value header also fits.

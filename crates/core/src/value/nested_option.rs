@@ -30,12 +30,12 @@ const FIX_EXT_8: u8 = 0xd7;
 /// The maximum number of directly nested options.
 const AROUND_MAX: u8 = u8::MAX;
 
-/// Returns whether the bytes may contain the extension.
+/// Returns whether the bytes may contain an encoded `Some(None)` or similar, which needs this module's deserializer.
 pub(crate) fn may_be_in(bytes: &[u8]) -> bool {
     bytes.windows(NOTHING.len()).any(|bytes| bytes == NOTHING)
 }
 
-/// A wrapper that serializes a value through the adapter.
+/// A wrapper that serializes a value so that `Some(None)` stays distinct from `None`.
 pub(crate) struct Written<'a, T: ?Sized> {
     value: &'a T,
     /// The number of directly enclosing options.
@@ -100,7 +100,7 @@ impl<S: Serializer> Writer<S> {
     }
 }
 
-/// Serializes the elements of a compound value through the adapter.
+/// Wraps a serializer of sequences, maps or structs, so that nested options in their elements are preserved too.
 struct Parts<S>(S);
 
 macro_rules! write_scalars {
@@ -224,7 +224,8 @@ write_parts! {
     SerializeStructVariant serialize_field(name), SerializeMap serialize_key() serialize_value(),
 }
 
-/// Deserializes a value through the adapter. `last` is the last byte that `deserializer` read from its input.
+/// Deserializes a value, restoring nested options such as `Some(None)`. The input reader must keep `last` set to the
+/// last byte that `deserializer` read.
 pub(crate) fn read<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
     last: &Cell<u8>,
@@ -232,7 +233,7 @@ pub(crate) fn read<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     T::deserialize(Through { it: deserializer, last })
 }
 
-/// Wraps a deserializer, access or seed in the adapter.
+/// Wraps a serde deserializer, accessor or seed, so that nested options are restored at every depth.
 struct Through<'l, T> {
     it: T,
     last: &'l Cell<u8>,
@@ -405,7 +406,7 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Through<'_, A> {
     }
 }
 
-/// A decoded extension.
+/// A decoded MessagePack extension value.
 enum Extension {
     /// A nil inside `around` options.
     Absent { around: u8 },

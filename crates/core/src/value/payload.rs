@@ -135,7 +135,8 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Whether values share their unchanged parts, so that [`patch_from`](Self::patch_from) costs only as much as the change.
+    /// Returns whether successive values share their unchanged parts, so that [`patch_from`](Self::patch_from) costs
+    /// only as much as the change.
     #[doc(hidden)]
     #[must_use]
     fn shares_parts() -> bool {
@@ -169,7 +170,7 @@ pub trait Payload: Sized + Send + Sync + 'static {
     }
 }
 
-/// Writes an `f32` with the digits that it has in a [`Value`].
+/// A JSON formatter that widens `f32` to `f64`, so that it prints the same digits as a [`Value`] does.
 struct AsValue;
 
 impl Formatter for AsValue {
