@@ -1,6 +1,7 @@
 //! Batches, the entries of the log, reduced to what the protocol rules need.
 
-/// Decisions that were made on the state after `prev`, and are valid only directly after that batch.
+/// One log entry: the results of calls that ran on the state after the batch `prev`. It is valid only directly after
+/// that batch.
 ///
 /// `I` identifies batches and `S` sessions. In a trace both are strings.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -9,9 +10,9 @@ pub struct Batch<I = String, S = String> {
     pub id: I,
     /// The preceding batch, on whose state this one was decided.
     pub prev: I,
-    /// The place (number of actions) of that state. The batch's first action gets the next place.
+    /// The number of actions before this batch.
     pub base: u64,
-    /// The replicated clock.
+    /// The cluster's logical time when the batch was made. It never decreases, and drives expiry.
     pub elapsed: u64,
     /// The batch's operations, in order.
     pub records: Vec<Record<S>>,
@@ -31,7 +32,7 @@ pub enum Record<S = String> {
         session: S,
         /// The call's number in its session, counted from 1 without gaps.
         number: u64,
-        /// The origin has received the outcomes of all calls with lower numbers.
+        /// The calling node has received the outcomes of all calls with lower numbers.
         floor: u64,
         /// The request id, if the user chose one.
         chosen: Option<Chosen>,
@@ -44,7 +45,7 @@ pub enum Record<S = String> {
         session: S,
         /// The call's number in its session.
         number: u64,
-        /// As in `Call`.
+        /// The calling node has received the outcomes of all calls with lower numbers.
         floor: u64,
     },
     /// Expires old sessions and request ids.
@@ -54,9 +55,9 @@ pub enum Record<S = String> {
         /// User-chosen ids decided before this time are forgotten.
         ids_before: u64,
     },
-    /// Switches to new code. An upgrade takes its own place in the history, and is the only record in its batch.
+    /// Switches to new code. An upgrade counts as one action, and is the only record in its batch.
     Upgrade,
-    /// A record that affects neither the chain nor the sessions.
+    /// A record that the model ignores, such as a change of the voters.
     Other,
 }
 
@@ -74,7 +75,7 @@ pub struct Chosen {
 pub enum Verdict {
     /// The method returned an action.
     Action,
-    /// There was nothing to do.
+    /// The method accepted the call without an action.
     Nothing,
     /// The method rejected the call.
     Rejected,

@@ -5,19 +5,19 @@
 pub struct Bounds {
     /// Number of nodes, all of which vote.
     pub nodes: u8,
-    /// Number of calls that each origin makes. Origin A is at node 0, the first leader, and origin B at node 1.
+    /// How many calls each of the two callers makes. Caller A is at node 0, the first leader, and B at node 1.
     pub calls: [u8; 2],
     /// Whether the sessions start open, so that opening them takes no steps.
     pub opened: bool,
     /// The highest term. Node 0 leads term 1.
     pub terms: u8,
-    /// Maximum number of batches in flight.
+    /// The maximum number of batches that a leader has proposed and still awaits Raft's answer for.
     pub in_flight: usize,
     /// Maximum number of calls in a batch.
     pub batch: u8,
-    /// How many batches the engine may refuse.
+    /// How many proposed batches Raft may refuse to append.
     pub refusals: u8,
-    /// How many of the engine's answers may be lost. The batch's fate is then unknown, and it may still be
+    /// How many of Raft's answers to proposals may be lost. The leader then does not know whether the batch will be
     /// appended.
     pub losses: u8,
     /// How many calls may be given up at their deadline.
@@ -28,13 +28,13 @@ pub struct Bounds {
     pub snapshots: u8,
     /// How many crashes may occur. A crashed node restarts immediately.
     pub crashes: u8,
-    /// Number of operators that request an upgrade, each to a different edition that was tested against the initial
-    /// one. Their requests stay in the network forever.
+    /// The number of operators that request an upgrade, each to different code that was tested against the initial
+    /// code. Their requests stay in the network forever.
     pub upgrades: u8,
 }
 
 impl Bounds {
-    /// One leader, two batches in flight, and an engine that refuses batches and loses answers.
+    /// One leader, two batches in flight, and a Raft engine that refuses batches and loses answers.
     pub const PIPELINE: Bounds = Bounds {
         nodes: 3,
         calls: [2, 1],

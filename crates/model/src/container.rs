@@ -5,32 +5,32 @@ use std::fmt;
 
 use crate::batch::Verdict;
 
-/// A call, identified by its origin and sequence number.
+/// A call, identified by its caller and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Call {
-    /// The origin, counted from 0.
+    /// The caller, counted from 0.
     pub origin: u8,
     /// The sequence number, counted from 1.
     pub nth: u8,
 }
 
-/// The origin of upgrades. A migration is recorded in the state like an action.
+/// The `Call::origin` reserved for upgrades, so that the state can record a migration like an action.
 const OPERATOR: u8 = 3;
 
 impl Call {
-    /// Returns the pseudo-call for the upgrade to `edition`, counted from 1.
+    /// Returns the pseudo-call for the upgrade to code version `edition`, counted from 1.
     pub(crate) fn upgrade(edition: u8) -> Call {
         Call { origin: OPERATOR, nth: edition }
     }
 
-    /// The edition that it upgrades to, if it is an upgrade.
+    /// Returns the code version that this pseudo-call upgrades to, or `None` for an ordinary call.
     pub(crate) fn edition(self) -> Option<u8> {
         (self.origin == OPERATOR).then_some(self.nth)
     }
 
-    /// Runs the call's method. An origin's calls alternate between two kinds: one always returns an action, and the
-    /// other rejects a state of odd length. Its outcome, and so all later ones, depend on the state it sees. Odd
-    /// editions swap the two kinds.
+    /// Runs the call's method on `state` with code version `edition`. A caller's calls alternate between two kinds: one
+    /// always returns an action, and the other rejects a state of odd length, so outcomes depend on the state seen. Odd
+    /// code versions swap the two kinds.
     pub(crate) fn judge(self, state: History, edition: u8) -> Verdict {
         let refuses_odd = self.origin != OPERATOR && (self.origin + self.nth + edition).is_multiple_of(2);
         if refuses_odd && state.len() % 2 == 1 { Verdict::Rejected } else { Verdict::Action }
@@ -52,23 +52,23 @@ impl History {
     /// The initial state.
     pub(crate) const EMPTY: History = History(1);
 
-    /// Returns the number of actions, which is the state's place.
+    /// Returns the number of actions that produced this state.
     pub(crate) fn len(self) -> u64 {
         u64::from((63 - self.0.leading_zeros()) / 4)
     }
 
-    /// The reducer.
+    /// The reducer: returns this state with `call` appended.
     pub(crate) fn then(self, call: Call) -> History {
         assert!(self.len() < 15 && call.origin < 4 && call.nth < 4, "the bounds of the model are small");
         History(self.0 << 4 | u64::from(call.origin << 2 | call.nth))
     }
 
-    /// Returns the earlier state at `place`, or `None` if the history is shorter.
+    /// Returns the state after the first `place` actions, or `None` if there are fewer.
     pub(crate) fn at(self, place: u64) -> Option<History> {
         Some(History(self.0 >> (4 * self.len().checked_sub(place)?)))
     }
 
-    /// Returns the call whose action is at `place`, counted from 1.
+    /// Returns the call that produced action number `place`, counted from 1.
     pub(crate) fn call(self, place: u64) -> Option<Call> {
         if place == 0 {
             return None;
@@ -82,7 +82,7 @@ impl History {
         (1..=self.len()).filter_map(move |place| self.call(place))
     }
 
-    /// Returns the edition whose `migrate` ran last, or 0 if none did.
+    /// Returns the code version of the latest upgrade in this state, or 0 if there was none.
     pub(crate) fn edition(self) -> u8 {
         self.calls().filter_map(Call::edition).last().unwrap_or(0)
     }

@@ -86,7 +86,7 @@ impl World {
         self.commit();
     }
 
-    /// Appends a batch whose answer was lost.
+    /// Appends a batch after the leader lost Raft's answer to it. `at` is its position in `Leading::limbo`.
     pub(crate) fn append_late(&mut self, node: usize, at: usize) {
         let node = &mut self.nodes[node];
         let made = node.leading.as_mut().expect("the node is a leader").limbo.remove(at);

@@ -1,4 +1,5 @@
-//! The rules of the batch chain and of sessions, which define the effect of a committed batch.
+//! The rules that define the effect of a committed batch: it applies only directly after its predecessor (batches form
+//! a *chain*), and each call must be the next of its session.
 //!
 //! They are implemented independently from the protocol, and share no code with the real store that they
 //! cross-check. Both the model and the trace validator use them.
@@ -7,14 +8,14 @@ use std::collections::BTreeMap;
 
 use crate::batch::{Batch, Record, Verdict};
 
-/// A node's metadata besides the state: its place in the history, the head of the chain, and the session table.
+/// A node's replicated metadata: the number of actions applied, the last applied batch, and the session table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ledger<I, S> {
     /// The last batch that was applied.
     pub head: I,
     /// Number of actions so far.
     pub place: u64,
-    /// The replicated clock.
+    /// The logical time of the last applied batch.
     pub elapsed: u64,
     pub sessions: BTreeMap<S, Session>,
     /// Sessions last seen before this time have expired. It never decreases.
@@ -38,12 +39,12 @@ pub struct Session {
 /// The final outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The call was decided; `verdict` is never `Repeated` or `Conflict`. `place` is that of its action or, without
-    /// an action, of the state that it was decided on.
+    /// The call was decided; `verdict` is never `Repeated` or `Conflict`. `place` is the number of actions up to and
+    /// including this call.
     Judged { verdict: Verdict, place: u64 },
-    /// It was given up, and never takes effect.
+    /// The call was given up, and never takes effect.
     Void,
-    /// Its chosen id was used for another call.
+    /// The call's request id was already used for a different call.
     Conflict,
 }
 
@@ -57,13 +58,14 @@ struct Remembered {
 /// Whether a batch took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Applied {
-    /// The batch's predecessor is the head of the chain.
+    /// The batch took effect, because its predecessor is the last applied batch.
     Applied,
     /// The batch was decided on a different state, and is skipped entirely.
     Skipped,
 }
 
-/// A batch that fits the chain but contradicts the ledger. A correct leader cannot produce one.
+/// The error for a batch that has the right predecessor but contradicts the session table, action count or clock. A
+/// correct leader cannot produce one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Contradiction(String);

@@ -1,6 +1,7 @@
-//! A model of what Conflux adds to Raft: the chain of batches, the sequencer with several batches in flight,
-//! sessions, snapshots, upgrades and leader changes. [Stateright](https://docs.rs/stateright) explores every state
-//! that is reachable within small [`Bounds`], and checks that the promises hold in each.
+//! A model of what Conflux adds to Raft: batches that each name their predecessor (the *chain*), a leader with several
+//! batches in flight, sessions, snapshots, upgrades and leader changes. [Stateright](https://docs.rs/stateright)
+//! explores every state that is reachable within small [`Bounds`], and checks that Conflux's guarantees (the
+//! *promises*) hold in each.
 //!
 //! ```sh
 //! cargo nextest run -p conflux-model                                # within the bounds that CI checks
@@ -10,10 +11,10 @@
 //!
 //! # What is modelled
 //! - `ledger` implements the rules of the chain and the session table, without using any Conflux code.
-//! - `sequencer` is the only proposer of a term. It forks the state once the term's first entry is applied, and
+//! - `sequencer` is the only proposer of a term. It copies the state once the term's first entry is applied, and
 //!   decides the calls that are next in their sessions. It hands batches to the Raft engine without waiting for
 //!   earlier ones, and starts over on any answer other than success.
-//! - Origins number their calls, send them to the current leader, and may give them up. They learn outcomes only
+//! - Callers number their calls, send them to the current leader, and may give them up. They learn outcomes only
 //!   from their own node's log.
 //! - `container` has a state that is its own history, and methods that depend on that state.
 //!
@@ -23,7 +24,7 @@
 //! lost.
 //!
 //! The engine may refuse a batch and accept the next one. It may lose its answer and append that batch at any later
-//! time. Uncommitted entries may be inherited or truncated. Messages from origins are never lost permanently, but
+//! time. Uncommitted entries may be inherited or truncated. Messages from callers are never lost permanently, but
 //! may be delayed, duplicated and reordered.
 //!
 //! # Not modelled

@@ -1,4 +1,4 @@
-//! Runs the model checker from the command line, with other bounds, a greater depth, or a mutant.
+//! Runs the model checker from the command line, with other bounds, a greater depth, or one protocol rule omitted.
 //!
 //! ```sh
 //! cargo run --release -p conflux-model -- leaders --terms 4 --minutes 10

@@ -3,7 +3,7 @@
 use crate::bounds::Bounds;
 use crate::mutant::Mutant;
 
-/// The protocol, or a mutant of it, within bounds.
+/// The configuration of a model check: the bounds, and the protocol rule to omit, if any.
 #[derive(Clone, Debug)]
 pub struct Model {
     /// The bounds of the state space.

@@ -11,9 +11,9 @@ pub enum Mutant {
     ChainUnchecked,
     /// The id of a refused batch is given to the next one.
     RefusedIdReused,
-    /// A leader forks at once, before its term's first entry is applied.
+    /// A leader copies its state to run methods on at once, before its term's first entry is applied.
     ForkedEarly,
-    /// The provisional state omits the entries inherited from an earlier leader.
+    /// The provisional (not yet committed) state omits the entries inherited from an earlier leader.
     TailForgotten,
     /// A rejection is reported as soon as it is decided, before its batch is applied.
     RejectionToldEarly,
@@ -21,7 +21,7 @@ pub enum Mutant {
     SuccessToldEarly,
     /// Snapshots omit the sessions.
     SessionsForgotten,
-    /// Snapshots omit the head of the chain.
+    /// Snapshots omit the id of the last applied batch.
     HeadForgotten,
     /// A call that is given up is reported as never proposed, although it was already sent.
     NeverProposedToldLate,
@@ -33,11 +33,11 @@ pub enum Mutant {
     OpeningNotDated,
     /// A node lets its sessions expire by its own clock.
     ExpiredLocally,
-    /// An upgrade does not name the edition that it was tested on.
+    /// An upgrade is accepted even if the cluster no longer runs the code that the upgrade was tested against.
     UpgradeUnconditional,
-    /// After an upgrade, a leader continues with the edition that it forked with.
+    /// After proposing an upgrade, a leader keeps running methods with the old code.
     ForkKeepsEdition,
-    /// Snapshots omit the edition, so a node runs the one that it was started with.
+    /// Snapshots omit the code version, so a node runs the code that it was started with.
     EditionForgotten,
 }
 

@@ -1,5 +1,5 @@
-//! Origins of calls. An origin numbers calls within a session, keeps them until the log has their outcomes, and
-//! gives them up at their deadlines.
+//! The callers, here called origins. An origin numbers calls within a session, keeps them until the log has their
+//! outcomes, and gives them up at their deadlines.
 
 use crate::batch::Verdict;
 use crate::ledger::Outcome;
@@ -81,8 +81,9 @@ impl World {
         }
     }
 
-    /// Updates the origin from the store's entry for its current session. Called when a batch opens or expires the
-    /// session, and after a snapshot, which may have skipped both.
+    /// Updates a caller from the store's entry for its current session: delivers outcomes, or starts a new session if
+    /// this one expired. Called when a batch opens or expires the session, and after a snapshot, which may have skipped
+    /// both.
     pub(crate) fn reconcile(&mut self, origin: usize, store: &Store, after_snapshot: bool) {
         let id = self.session(origin);
         let Some(session) = store.ledger.sessions.get(&id) else {
@@ -120,8 +121,8 @@ impl World {
         *line = Line { session: line.session + 1, opened: false, asked: None, first: 1, pending: kept };
     }
 
-    /// Restarts the origin, whose waiting callers are gone. An unsent call is treated as one that begins after the
-    /// restart.
+    /// Restarts a caller after its node crashed. Calls already sent get no answer; an unsent call is treated as one
+    /// that begins after the restart.
     pub(crate) fn begin_anew(&mut self, origin: usize) {
         let told = self.told.len();
         self.renew(origin, false);

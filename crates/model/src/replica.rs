@@ -60,7 +60,8 @@ impl World {
         }
     }
 
-    /// Returns a node's provisional state: its applied state plus the later batches in its log that fit the chain.
+    /// Returns a node's provisional state: its applied state plus the later batches in its log, committed or not.
+    /// Batches with the wrong predecessor are skipped.
     pub(crate) fn provisional(&self, node: usize, mutant: Mutant) -> Store {
         let node = &self.nodes[node];
         let tail = node.log.get(node.applied..).unwrap_or_default();

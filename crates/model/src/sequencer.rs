@@ -1,5 +1,5 @@
-//! The sequencer, the only proposer of a term. It decides calls on its fork of the state, and keeps several batches
-//! in flight.
+//! The sequencer, the leader's task that builds batches. It runs calls on its fork, a working copy of the state, and
+//! keeps several batches in flight.
 
 use std::sync::Arc;
 
@@ -20,12 +20,13 @@ pub enum Request {
     Calls { session: SessionId, first: u64, count: u8, void: bool },
     /// Expires all sessions.
     Sweep,
-    /// Upgrades to this edition.
+    /// Upgrades to this code version.
     Upgrade(u8),
 }
 
 impl World {
-    /// A leader may fork once the first entry of its term is applied, because only it writes the later entries.
+    /// Returns whether a leader may create its working copy of the state. The first entry of its term must be applied,
+    /// because only this leader writes the later entries.
     pub(crate) fn can_fork(&self, model: &Model, node: usize) -> bool {
         let node = &self.nodes[node];
         let first = node.log.iter().position(|entry| entry.term == node.term);
@@ -79,7 +80,7 @@ impl World {
         requests
     }
 
-    /// Makes a batch, and hands it to the engine.
+    /// Builds a batch from `request` on the leader's working copy of the state, and proposes it to Raft.
     pub(crate) fn propose(&mut self, model: &Model, node: usize, request: Request) {
         let term = self.nodes[node].term;
         let leading = self.nodes[node].leading.as_mut().expect("the node is a leader");
@@ -158,7 +159,7 @@ impl World {
         }
     }
 
-    /// The engine refuses a batch, or its answer is lost.
+    /// Records that Raft refused the in-flight batch `at`, or that its answer was lost, as `stage` says.
     pub(crate) fn answer(&mut self, node: usize, at: usize, stage: Stage, mutant: Mutant) {
         let leading = self.nodes[node].leading.as_mut().expect("the node is a leader");
         let ticket = &mut leading.in_flight[at];

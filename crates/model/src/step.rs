@@ -10,8 +10,8 @@ use crate::promises;
 use crate::sequencer::Request;
 use crate::world::{Stage, World};
 
-/// One transition. `at` is an index into an origin's pending calls or a leader's batches. Only a mutant uses
-/// `ExpireLocally`.
+/// One transition of the model. `at` is an index into a caller's pending calls or a leader's batches. Only
+/// `Mutant::ExpiredLocally` enables `ExpireLocally`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     Send { origin: usize },

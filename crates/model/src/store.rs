@@ -1,4 +1,4 @@
-//! A node's store: the state, and the ledger of the chain and sessions.
+//! A node's replicated data: the state, the last applied batch and the session table.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::container::{Call, History};
 use crate::ledger::{Applied, Contradiction, Ledger, Outcome};
 use crate::mutant::Mutant;
 
-/// Identifies a batch. A term has one leader, so no incarnation is needed.
+/// Identifies a batch by its leader's term and that leader's batch counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId {
     pub term: u8,
@@ -21,12 +21,12 @@ pub(crate) const ROOT: BatchId = BatchId { term: 0, counter: 0 };
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId {
     pub origin: u8,
-    /// From 1.
+    /// Counts the caller's sessions, from 1.
     pub number: u8,
 }
 
-/// A batch together with the states that it was decided on. Only the promises inspect those states; the rules do
-/// not.
+/// A batch together with the states that its methods saw. Only the checked properties inspect those states; the
+/// protocol does not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Made {
     /// The batch as stored in the log.
@@ -52,11 +52,11 @@ impl Hash for Made {
     }
 }
 
-/// A decided call in a node's history. Kept forever, to check the promises.
+/// A decided call in a node's history. Kept forever, so that the properties can be checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Decision {
     pub call: Call,
-    /// `None` for a void.
+    /// The call's result, or `None` if the call was given up.
     pub verdict: Option<Verdict>,
     /// The state that its method saw.
     pub seen: History,
@@ -66,7 +66,7 @@ pub struct Decision {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Store {
     pub state: History,
-    /// The edition whose methods it runs.
+    /// The code version that the node runs; 0 before any upgrade.
     pub edition: u8,
     pub ledger: Ledger<BatchId, SessionId>,
     /// All calls that were decided, in order.
@@ -140,7 +140,8 @@ impl Store {
         saved
     }
 
-    /// Returns the store after the `batches` that fit the chain, stopping before the first one that contradicts it.
+    /// Returns the store after applying `batches`. Skips those with the wrong predecessor, and stops before the first
+    /// one that contradicts the store.
     pub(crate) fn behind<'a>(self, batches: impl Iterator<Item = &'a Arc<Made>> + Clone, mutant: Mutant) -> Store {
         let mut store = self.clone();
         for (count, made) in batches.clone().enumerate() {

@@ -1,8 +1,8 @@
 //! Validates a recorded run against the rules of the model.
 //!
-//! A run is a chronological sequence of [`Event`]s. [`validate`] replays the committed log under the rules of the
-//! chain and of sessions. It checks which batches are applied or skipped, each node's place after each batch, the
-//! outcome of each call, and the content and timing of each answer to a caller.
+//! A run is a chronological sequence of [`Event`]s. [`validate`] replays the committed log under the model's rules for
+//! batch order and sessions. It checks which batches are applied or skipped, each node's action count (its *place*)
+//! after each batch, the outcome of each call, and the content and timing of each answer to a caller.
 //!
 //! ```
 //! use conflux_model::batch::{Batch, Record, Verdict};
@@ -36,29 +36,29 @@ use crate::batch::{Batch, Record, Verdict};
 pub use crate::ledger::Applied;
 use crate::ledger::{Ledger, Outcome};
 
-/// An observed event of a run. Names are arbitrary strings, but each thing must have exactly one name.
+/// An observed event of a run. Nodes, batches and sessions are named by arbitrary strings, one name each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A leader created a batch and handed it to the engine.
+    /// A leader created a batch and proposed it to Raft.
     Proposed {
         /// The leader.
         node: String,
         /// Its term.
         term: u64,
-        /// The batch, with full session names. Digests, wall-clock stamps and payloads are irrelevant here. A
-        /// roster record is `Other`.
+        /// The batch, with full session names and without digests, wall-clock times or payloads. A change of the voters
+        /// is a `Record::Other`.
         batch: Batch,
     },
-    /// The engine reported that a batch will never enter the log.
+    /// Raft reported that a proposed batch will never enter the log.
     Refused {
-        /// The batch.
+        /// The batch's id.
         batch: String,
     },
-    /// The leader's engine wrote a batch to its log. Writes by followers are not recorded.
+    /// The leader wrote a batch to its Raft log. Writes by followers are not recorded.
     Appended {
         /// The position in the log.
         index: u64,
-        /// The batch.
+        /// The batch's id.
         batch: String,
     },
     /// An entry was committed. The first node that knows reports it, in log order and without gaps. Other nodes may
@@ -66,7 +66,7 @@ pub enum Event {
     Committed {
         /// The position in the log. The first reported index may have any value.
         index: u64,
-        /// The batch, or `None` for an entry without one, such as a term's first entry or a membership change.
+        /// The batch's id, or `None` for an entry without a batch, such as a term's first entry or a membership change.
         batch: Option<String>,
     },
     /// A node applied a committed batch and published the result. Entries without a batch are not recorded.
@@ -75,11 +75,11 @@ pub enum Event {
         node: String,
         /// The position in the log.
         index: u64,
-        /// The batch.
+        /// The batch's id.
         batch: String,
         /// Whether the batch took effect or was skipped.
         verdict: Applied,
-        /// The place of its state afterwards.
+        /// The number of actions in the node's state afterwards.
         place: u64,
     },
     /// A node's store was replaced: the node started, with or without its own snapshot, or it received a snapshot.
@@ -88,9 +88,9 @@ pub enum Event {
         node: String,
         /// The log position of the last entry in the snapshot, or 0 without a snapshot.
         index: u64,
-        /// The place of its state.
+        /// The number of actions in the restored state.
         place: u64,
-        /// The head of its chain.
+        /// The id of the last batch that took effect in the restored state.
         head: String,
     },
     /// A caller received the outcome of a call, from `perform` or from a lookup by request id.
@@ -111,29 +111,29 @@ pub enum Event {
 pub enum Answer {
     /// The call took effect.
     Done {
-        /// The place of its action.
+        /// The position of its action among all actions, counted from 1.
         place: u64,
     },
-    /// There was nothing to do.
+    /// The method accepted the call without an action.
     Nothing {
-        /// The place of the state that the call was decided on.
+        /// The number of actions in the state that the method saw.
         place: u64,
     },
     /// The method rejected the call.
     Rejected {
-        /// The place of the state that the call was decided on.
+        /// The number of actions in the state that the method saw.
         place: u64,
     },
     /// The method or the reducer failed.
     Failed {
-        /// The place of the state that the call was decided on.
+        /// The number of actions in the state that the method saw.
         place: u64,
     },
     /// Its request id was used for another call.
     Conflict,
-    /// The call is committed, but not yet visible at that node.
+    /// The call is committed, but the answering node has not applied it yet.
     NotVisible {
-        /// The place of its action, or of the state that it was decided on.
+        /// The number of actions up to and including this call.
         place: u64,
     },
     /// The call has not taken effect and never will. This is also the answer if a node closes before it sent the
@@ -150,7 +150,7 @@ pub enum Rule {
     IdsAreGivenOnce,
     /// All batches of a term are made by one node.
     OneProposerATerm,
-    /// A batch's predecessor was proposed before it, and leads to the batch's base place.
+    /// A batch's predecessor was proposed before it, and the action count after that predecessor is the batch's `base`.
     JudgedOnItsPredecessor,
     /// Only proposed batches enter the log.
     ProposedFirst,
@@ -162,15 +162,15 @@ pub enum Rule {
     OneLog,
     /// A node applies only committed batches, in order and without gaps.
     AppliedInOrder,
-    /// A batch takes effect if, and only if, its predecessor is the head of the chain.
+    /// A batch takes effect if, and only if, its predecessor is the last batch that took effect.
     TheChainDecides,
-    /// After the same entry, all nodes have the same place and head.
+    /// After the same log entry, all nodes agree on the action count and on the last batch that took effect.
     PlacesAgree,
     /// Applied batches agree with the session table: each call is decided once, as the next of its session.
     TheTableAgrees,
     /// A session that has expired is not opened again.
     ExpiredStaysExpired,
-    /// An answer matches the decided outcome and its place.
+    /// An answer to a caller matches the outcome and action count that the log gives for the call.
     ToldWhatWasDecided,
     /// A node reports an outcome only after it has applied it.
     ToldAfterOwnApply,
@@ -200,7 +200,7 @@ impl fmt::Display for Refusal {
 pub struct Seen {
     /// Batches that were proposed.
     pub proposed: u64,
-    /// Batches that the engine refused.
+    /// Proposed batches that Raft refused to append.
     pub refused: u64,
     /// Committed batches that take effect.
     pub applied: u64,
@@ -208,7 +208,7 @@ pub struct Seen {
     pub skipped: u64,
     /// Calls that were decided.
     pub decided: u64,
-    /// Decided calls that are void.
+    /// Decided calls that were given up, and so never take effect.
     pub voids: u64,
     /// Times that a node's store was replaced.
     pub restored: u64,
@@ -219,7 +219,7 @@ pub struct Seen {
 /// Checks a run against the rules. `root` is the predecessor of the history's first batch.
 ///
 /// # Errors
-/// Returns a refusal for the first event that breaks a rule.
+/// Returns the first event that breaks a rule, with that rule.
 pub fn validate<'a>(root: &str, events: impl IntoIterator<Item = &'a Event>) -> Result<Seen, Refusal> {
     let mut judge = Judge::new(root);
     for (at, event) in events.into_iter().enumerate() {
@@ -248,7 +248,7 @@ struct Judge {
 
 struct Proposal {
     batch: Batch,
-    /// The place after the batch.
+    /// The number of actions after the batch.
     leads_to: u64,
     fate: Fate,
 }
@@ -263,7 +263,7 @@ enum Fate {
 
 struct Committed {
     batch: Option<(String, Applied)>,
-    /// The place and head after this entry.
+    /// The number of actions, and the last batch that took effect, after this entry.
     place: u64,
     head: String,
 }
@@ -275,7 +275,8 @@ fn broken<T>(rule: Rule, why: impl Into<String>) -> Judged<T> {
 }
 
 impl Judge {
-    /// The history must start empty, not from a restored backup.
+    /// Creates a validator for a run that starts with an empty log, not from a restored backup. `root` is the
+    /// predecessor of the first batch.
     fn new(root: &str) -> Judge {
         Judge {
             root: root.into(),
@@ -543,7 +544,7 @@ impl Judge {
         Ok(())
     }
 
-    /// Checks an answer that has a place but no outcome.
+    /// Checks an `Answer::NotVisible`: the call must be decided, at the reported action count `place`.
     fn tell_not_visible(&self, session: &str, number: u64, place: u64, decided: Option<(u64, Outcome)>) -> Judged {
         match decided {
             Some((_, Outcome::Judged { place: is, .. })) if is == place => Ok(()),

@@ -10,16 +10,16 @@ use crate::ledger::Applied;
 use crate::mutant::Mutant;
 use crate::store::{BatchId, Made, ROOT, SessionId, Store};
 
-/// A state of the model.
+/// One global state of the model, as the checker explores it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     pub nodes: Vec<Node>,
-    /// The calls of each origin; the one at position `i` is at node `i`.
+    /// The pending calls of each caller. Caller `i` is at node `i`.
     pub lines: Vec<Line>,
-    /// Every message that origins have sent. Messages are never removed, so a leader may receive them late,
-    /// repeatedly and out of order.
+    /// Every message that callers have sent. Messages are never removed, so a leader may receive them late, repeatedly
+    /// and out of order.
     pub network: BTreeMap<SessionId, SessionMessages>,
-    /// All committed entries, in order. This is global knowledge that no node has; the promises use it.
+    /// All committed entries, in order. No node has this global view.
     pub committed: Vec<Entry>,
     pub told: Vec<AnsweredCall>,
     pub spent: Spent,
@@ -27,20 +27,20 @@ pub struct World {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
-    /// Stored on disk.
+    /// The node's Raft term, stored on disk.
     pub term: u8,
-    /// Stored on disk. It is never compacted, because the entries that a snapshot covers are the same on every
-    /// node.
+    /// The Raft log, stored on disk. It is never compacted, because the entries that a snapshot covers are the same on
+    /// every node.
     pub log: Vec<Entry>,
     /// The snapshot on disk: the number of entries that it covers, and the resulting store.
     pub saved: Option<(usize, Arc<Store>)>,
     /// Number of entries applied to `store`.
     pub applied: usize,
-    /// The published state.
+    /// The committed state that the node has applied, which its readers see.
     pub store: Arc<Store>,
     /// Set while the node believes that it leads `term`.
     pub leading: Option<Leading>,
-    /// A batch contradicted its store.
+    /// Whether the node has halted, because a committed batch contradicted its store.
     pub stopped: bool,
 }
 
@@ -54,15 +54,15 @@ pub struct AnsweredCall {
 /// An answer to a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
-    /// It took effect at this place.
+    /// The call took effect as action number `place`, counted from 1.
     Done { place: u64 },
-    /// The method rejected the call. It saw the state `seen`, at `place`.
+    /// The method rejected the call. It saw the state `seen`, which has `place` actions.
     Rejected { place: u64, seen: History },
     /// It has not taken effect and never will.
     NeverProposed,
     /// The deadline passed. The outcome may still be reported later.
     Unknown,
-    /// It was given up, and a void is in the log.
+    /// The call was given up, and the log records that it never takes effect.
     Void,
 }
 
@@ -144,12 +144,12 @@ pub struct Line {
     pub session: u8,
     /// Whether this node's store has seen the session open.
     pub opened: bool,
-    /// The replicated clock at this node when it first asked to open the session.
+    /// The logical time of this node's store when it first asked to open the session.
     pub asked: Option<u64>,
     /// The number of the first call that has no outcome here.
     pub first: u64,
-    /// The calls without an outcome. All begin in the initial state, because beginning later is equivalent to being
-    /// sent later.
+    /// The calls without an outcome. All are pending from the model's initial state, because making a call later is
+    /// equivalent to sending it later.
     pub pending: Vec<Pending>,
 }
 
@@ -157,20 +157,20 @@ pub struct Line {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Pending {
     pub call: Call,
-    /// Whether a caller is waiting. Otherwise the call was given up, and should become void.
+    /// Whether the caller still waits for the outcome. Otherwise the call was given up, and should be logged as `Void`.
     pub waits: bool,
 }
 
-/// The messages that an origin has sent for a session, at least once each.
+/// The messages that a caller has sent for a session, at least once each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SessionMessages {
-    /// The replicated clock in the latest request to open the session.
+    /// The logical time that the latest request to open the session carried. Leaders use it to refuse stale requests.
     pub as_of: Option<u64>,
     /// Its calls, from number 1.
     pub calls: Vec<Sent>,
 }
 
-/// The messages that an origin has sent for a call.
+/// The messages that a caller has sent for one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Sent {
     pub call: Call,
@@ -185,15 +185,16 @@ pub struct Sent {
 pub struct Leading {
     /// The counter of the last batch. It never decreases.
     pub counter: u8,
-    /// The state that methods are run on, once there is one.
+    /// The leader's working copy of the store, on which methods run ahead of the commit. `None` until it is created.
     pub fork: Option<Arc<Store>>,
-    /// The batches of this fork that the engine has not answered yet, in order.
+    /// The batches built on `fork` that Raft has not answered yet, in order.
     pub in_flight: Vec<Ticket>,
-    /// Set after an unsuccessful answer or an upgrade. No more batches are made on this fork.
+    /// Set after an unsuccessful answer from Raft, or an upgrade. The leader then builds no batches until `in_flight`
+    /// is empty and it has a new `fork`.
     pub draining: bool,
-    /// Batches whose answers were lost, and which the engine may still take.
+    /// Batches whose answers were lost, and which Raft may still append.
     pub limbo: Vec<Arc<Made>>,
-    /// An answer of this term was lost.
+    /// Whether any of Raft's answers to this term's proposals was lost.
     pub lost: bool,
 }
 
@@ -207,7 +208,7 @@ pub struct Ticket {
 /// The progress of a batch in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// In the engine's queue.
+    /// Proposed to Raft, but not yet in the log.
     Queued,
     /// In the leader's log, at this position.
     Logged(usize),
@@ -215,12 +216,12 @@ pub enum Stage {
     Looked(Applied),
     /// The batch will never enter the log.
     Refused,
-    /// The engine's answer was lost, so the batch's fate is unknown.
+    /// Raft's answer was lost, so the leader does not know whether the batch enters the log.
     Lost,
 }
 
 impl Stage {
-    /// Returns whether the engine's answer is outstanding.
+    /// Returns whether the leader still awaits Raft's answer for the batch.
     pub(crate) fn is_open(self) -> bool {
         matches!(self, Stage::Queued | Stage::Logged(_))
     }
@@ -232,8 +233,9 @@ impl Stage {
 }
 
 impl Leading {
-    /// Processes the engine's answers in batch order. Delays need not be modelled: a batch made during the delay
-    /// could equally have been made before the answer.
+    /// Removes answered batches from the front of `in_flight`, and discards `fork` once all are answered after a
+    /// failure or an upgrade. Delays need not be modelled: a batch made during the delay could equally have been made
+    /// before the answer.
     pub(crate) fn hear(&mut self) {
         while let Some(ticket) = self.in_flight.first()
             && !ticket.stage.is_open()
@@ -247,7 +249,7 @@ impl Leading {
     }
 }
 
-/// Replays `entries` under the unmodified rules, regardless of the mutant.
+/// Replays `entries` under the correct protocol, even if the model under test omits a rule.
 pub(crate) fn by_the_rules(entries: &[Entry]) -> Store {
     Store::default().behind(World::batches(entries), Mutant::None)
 }

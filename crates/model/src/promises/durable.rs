@@ -1,6 +1,6 @@
-//! Promise 3: an action that was reported as done survives a simultaneous crash of all nodes, once a quorum of
-//! disks returns. In every state, each node that some quorum could elect must recover, from its own disk, a history
-//! with that action at that place.
+//! Promise 3: an action that was reported as done survives a simultaneous crash of all nodes, once a quorum of disks
+//! returns. In every state, each node that some quorum could elect must recover, from its own disk, a history with that
+//! action at the reported position.
 
 use crate::model::Model;
 use crate::world::{Answer, World};

@@ -1,7 +1,7 @@
-//! Promise 2: an action that takes effect at place i was produced by running its method on exactly the state after
-//! place i-1. For every decision in every node's history, the method must have seen the state that the earlier
-//! actions produce, and that state's edition must reach the same verdict on it. This also covers rejections, which
-//! is more than promised.
+//! Promise 2: action number i was produced by running its method on exactly the state after action i-1. For every
+//! decision in every node's history, the method must have seen the state that the earlier actions produce, and the code
+//! version current at that point must give the same result on it. This also covers rejections, which is more than
+//! promised.
 
 use crate::batch::Verdict;
 use crate::container::History;

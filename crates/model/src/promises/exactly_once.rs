@@ -1,5 +1,5 @@
-//! Promise 4: a call takes effect at most once, its reported outcome is true on every node forever, and the calls
-//! of one origin are decided in the order in which they were made.
+//! Promise 4: a call takes effect at most once, its reported outcome is true on every node forever, and the calls of
+//! one caller are decided in the order in which they were made.
 
 use crate::batch::Verdict;
 use crate::container::{Call, History};
@@ -17,8 +17,8 @@ fn at_most_once(state: History) -> bool {
     state.calls().enumerate().all(|(at, call)| state.calls().skip(at + 1).all(|other| other != call))
 }
 
-/// Checks that each call is decided once, and after all earlier decided calls of its origin. After a crash, order
-/// is promised only for calls begun after the restart, because an older message may still arrive last.
+/// Checks that each call is decided once, and after all earlier decided calls of its caller. After a crash, order is
+/// promised only for calls begun after the restart, because an older message may still arrive last.
 fn in_order(store: &Store, has_crashed: bool) -> bool {
     store.decided.iter().enumerate().all(|(at, one)| {
         let mut later = store.decided[at + 1..].iter().filter(|later| later.call.origin == one.call.origin);

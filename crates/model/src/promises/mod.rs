@@ -1,5 +1,5 @@
-//! The promises, each as a predicate that must hold in every reachable state. Also the states that must be
-//! reachable, or else the model is too small to be meaningful.
+//! Conflux's guarantees (the promises), each as a predicate that must hold in every reachable state. Also the states
+//! that must be reachable, or else the model is too small to be meaningful.
 
 mod durable;
 mod exact_validation;

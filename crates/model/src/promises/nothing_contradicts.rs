@@ -1,5 +1,5 @@
-//! An invariant that all promises rely on: no batch that fits the chain contradicts the session table. Such a batch
-//! would force a node to stop.
+//! An invariant that all promises rely on: no batch with the right predecessor contradicts the session table. Such a
+//! batch would force a node to stop.
 
 use crate::model::Model;
 use crate::world::World;

@@ -1,9 +1,9 @@
 //! Promise 8: the provisional state is the committed state plus every uncommitted action in the node's log,
 //! including those inherited from an earlier leader. It must therefore equal the result of replaying the whole log.
 //!
-//! Methods see the leader's fork, which is ahead of its log by the batches that the engine has not appended yet.
-//! The fork must equal the log plus those batches, unless one was refused, skipped or lost. After that, only the
-//! chain prevents decisions on the fork from taking effect, which promise 2 checks.
+//! Methods see the leader's working copy of the state (its fork), which is ahead of its log by the batches that Raft
+//! has not appended yet. The fork must equal the log plus those batches, unless one was refused, skipped or lost. After
+//! that, only the predecessor check keeps the fork's later batches from taking effect, which promise 2 checks.
 
 use crate::model::Model;
 use crate::mutant::Mutant;

@@ -84,7 +84,7 @@ fn skips(world: &World) -> bool {
     })
 }
 
-/// A leader has a batch of an earlier term that is not committed yet.
+/// Returns whether some leader has an uncommitted batch of an earlier term.
 fn inherits(world: &World) -> bool {
     world.nodes.iter().filter(|node| node.leading.is_some()).any(|node| {
         let tail = node.log.get(world.committed.len()..).unwrap_or_default();

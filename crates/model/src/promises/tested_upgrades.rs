@@ -1,5 +1,5 @@
-//! A `migrate` runs only on a state of the edition that it was tested on. All upgrades were tested on the initial
-//! edition, so only one of two operators succeeds, and a repeated request does nothing.
+//! An upgrade takes effect only on the code version that it was tested against. All upgrades were tested against the
+//! initial version, so only one of two operators succeeds, and a repeated request does nothing.
 
 use crate::model::Model;
 use crate::world::World;
