@@ -14,10 +14,11 @@ use crate::container::JsContainer;
 use crate::notifier::Teller;
 use crate::outcome;
 
-/// The maximum number of answers in one job.
+/// The maximum number of call outcomes sent to JavaScript in one message.
 const ANSWERS_MAX: usize = 1024;
 
-/// Performs incoming calls in order, until the channel is closed and all calls are answered.
+/// Submits the calls from `written` to the node in order, and sends their outcomes to JavaScript. Returns once the
+/// channel is closed and all calls are answered.
 pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedReceiver<String>, teller: Arc<Teller>) {
     let mut performs = FuturesUnordered::new();
     let mut is_open = true;

@@ -16,14 +16,15 @@ use crate::job_queue::Ended;
 use crate::program::{Edition, Program};
 use crate::state::JsState;
 
-/// One edition of a container whose functions are closures of the application.
+/// One version of a container whose methods and reducer are JavaScript closures of the application.
 pub(crate) struct JsContainer {
     program: Arc<Program>,
-    /// An index into the program's editions.
+    /// The position of this code version in `Program::editions`.
     edition: usize,
 }
 
-/// The number of spaces and tabs that `changes.js` appends to an action's JSON to record its effect.
+/// The number of spaces and tabs that `changes.js` appends to an action's JSON. They are the bits of a hash of the
+/// change that the action made on the leader.
 const EFFECT_BITS: usize = 16;
 
 /// Encodes a string as JSON.
@@ -32,7 +33,7 @@ pub(crate) fn quoted(text: &str) -> String {
 }
 
 impl JsContainer {
-    /// Returns the application's own edition.
+    /// Creates the container for the application's current code, as opposed to its earlier versions.
     pub(crate) fn new(program: Arc<Program>) -> JsContainer {
         JsContainer { program, edition: 0 }
     }
@@ -45,7 +46,8 @@ impl JsContainer {
         Some(JsContainer { program: self.program.clone(), edition: self.program.editions.iter().position(is_it)? })
     }
 
-    /// Runs a job of this edition, and waits for its answer. `arguments` are items of a JSON array.
+    /// Runs the named job on the JavaScript thread with this code version, and waits for its answer. `arguments` are
+    /// items of a JSON array.
     fn ask(&self, job: &str, arguments: std::fmt::Arguments<'_>) -> Result<String, Ended> {
         self.program.queue.ask(|jobs, ticket| {
             let _ = write!(jobs, "[\"{job}\",{},{},{ticket},{arguments}]", self.program.node, self.edition);
@@ -58,8 +60,8 @@ impl JsContainer {
         if message.is_empty() { Ok(()) } else { Err(Failure { message, at: None }) }
     }
 
-    /// Converts a state of another version. `from` is the index of its edition, or -1 if the program lacks that
-    /// edition.
+    /// Migrates a state of another version. `from` is the position of that version in `Program::editions`, or -1 if the
+    /// program lacks it.
     fn convert(&self, from: isize, version: u32, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
         let next = JsState::to_come(&self.program.queue);
         self.attempt("migrate", format_args!("{},{},{from},{version},{is_trial}", state.number(), next.number()))?;
@@ -81,7 +83,8 @@ fn clocks(batch: &BatchContext) -> String {
     }
 }
 
-/// Writes the index, the position in the batch, the origin, the recorded effect or -1, and the JSON of each action.
+/// Appends five JSON array items for each action: its index, its position in the batch, the calling node, the hash of
+/// its effect on the leader (or -1), and the action itself.
 fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
         let json = action.json().trim_end();
@@ -95,7 +98,7 @@ fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     }
 }
 
-/// The sequencer's pause between attempts after the JavaScript thread has ended, until the node is closed.
+/// The leader's pause between attempts to run a batch after the JavaScript thread has ended, until the node is closed.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Container for JsContainer {

@@ -22,7 +22,7 @@ use crate::program::Failed;
 use crate::requests::{OpenNode, Question};
 use crate::{calls, options, recovery};
 
-/// How long the JavaScript thread waits for a provisional state.
+/// How long `Realm::wait` blocks the JavaScript thread for the next job.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// How long a closing node waits for the answers to its calls.
@@ -72,7 +72,7 @@ impl Opened {
 pub struct Realm {
     queue: Arc<Queue>,
     nodes: Arc<Mutex<HashMap<u32, Opened>>>,
-    /// The failure slot of each node that is opening or open.
+    /// For each node that is opening or open, the place where `fail` records a reducer failure.
     failed: Arc<Mutex<HashMap<u32, Arc<Failed>>>>,
     relays: Arc<Mutex<HashMap<u16, Relay>>>,
 }
@@ -86,7 +86,7 @@ async fn close(queue: Arc<Queue>, node: u32, opened: Opened) {
     queue.post(|jobs| jobs.push_str(&format!("[\"closed\",{node}]")));
 }
 
-/// Posts the JSON of an answer, or an error.
+/// Queues the job `told`, which answers JavaScript's request `ticket` with JSON or an error message.
 fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
     queue.post(|jobs| {
         jobs.push_str(&match answer {
@@ -104,7 +104,8 @@ async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
 
 #[napi]
 impl Realm {
-    /// Creates a realm. `wake` is called whenever there are jobs to [`take`](Realm::take).
+    /// Creates the job queue and node table for the calling JavaScript thread. `wake` is called whenever there are jobs
+    /// to [`take`](Realm::take).
     ///
     /// # Errors
     /// Fails if Node.js cannot create the thread-safe callback or register the cleanup hook.
@@ -136,7 +137,7 @@ impl Realm {
         self.queue.wait(PATIENCE)
     }
 
-    /// Answers a job.
+    /// Delivers JavaScript's result for the job with this `ticket` to the Rust thread that waits for it.
     #[napi]
     pub fn answer(&self, ticket: u32, answer: String) {
         self.queue.answer(ticket, answer);
@@ -150,7 +151,8 @@ impl Realm {
         }
     }
 
-    /// Opens a node. The job `opened` reports the result.
+    /// Opens a node with the options in `description` (JSON), under the number `node`. The job `opened` reports the
+    /// result.
     #[napi]
     pub fn open(&self, node: u32, description: String) {
         let (queue, nodes) = (self.queue.clone(), self.nodes.clone());
@@ -209,7 +211,7 @@ impl Realm {
         lock(&self.nodes).get(&node).is_some_and(|opened| opened.calls.send(calls).is_ok())
     }
 
-    /// Requests the provisional state, which the job `provisional` delivers.
+    /// Requests the node's state including uncommitted actions. The job `provisional` delivers it with this `ticket`.
     #[napi]
     pub fn provisional(&self, node: u32, ticket: u32) {
         let queue = self.queue.clone();
@@ -257,8 +259,9 @@ impl Realm {
         RUNTIME.spawn_blocking(move || post_answer(&queue, ticket, recovery::run((&queue, node), &request).as_ref()));
     }
 
-    /// Starts a relay, to which a server in this process forwards connections. The job `told` delivers its port.
-    /// `rooms` maps each room to its token; if it is empty, all rooms are open.
+    /// Starts a WebSocket relay for messages between nodes, on a loopback port to which a server in this process
+    /// forwards connections. The job `told` delivers the port. `rooms` maps each room to its token; if it is empty, all
+    /// rooms are open.
     #[napi]
     pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
         let (queue, relays) = (self.queue.clone(), self.relays.clone());

@@ -15,19 +15,20 @@ use tokio::task::block_in_place;
 /// wait for space.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Above this queue size, the thread is woken even for deferred jobs.
+/// Above this queue size in bytes, `post_for_later` wakes the JavaScript thread instead of deferring its job.
 const LATER_BYTES_MAX: usize = 64 << 10;
 
-/// The maximum number of released states that accumulate before the thread is woken.
+/// The maximum number of dropped state handles that accumulate before the JavaScript thread is woken to free them.
 const RELEASED_MAX: usize = 1024;
 
 /// How long to spin for an answer, which usually arrives faster than a thread can sleep and wake.
 const SPIN_TIME: Duration = Duration::from_micros(20);
 
-/// How long to block for an answer before handing off other tasks. Most answers arrive sooner.
+/// How long to block for JavaScript's answer before moving this thread's other tasks to another thread. Most answers
+/// arrive sooner.
 const SHORT: Duration = Duration::from_micros(500);
 
-/// How long a thread waits for space before it hands off other tasks again.
+/// How long a thread waits for space in a full queue before it again moves its other tasks to another thread.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// A callback that makes the JavaScript thread check the queue. It does not keep the process alive.
@@ -49,12 +50,12 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct PendingJobs {
     jobs: String,
-    /// States that Rust no longer needs.
+    /// The numbers of the states that Rust has dropped, and that JavaScript has yet to free.
     released: Vec<u64>,
     is_woken: bool,
     has_ended: bool,
     next_ticket: u32,
-    /// The senders for pending answers, by ticket.
+    /// The channels of the threads that wait for JavaScript's answers, by the id (ticket) of their job.
     tickets: HashMap<u32, SyncSender<String>>,
     /// The number of threads waiting on `moved`.
     sleepers: usize,
@@ -86,7 +87,7 @@ impl Queue {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Allocates the number of a new state.
+    /// Allocates the number by which Rust and JavaScript refer to a new state.
     pub(crate) fn next_state(&self) -> u64 {
         self.last_state.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -99,7 +100,7 @@ impl Queue {
         self.wake(waiting);
     }
 
-    /// Releases the lock and then wakes the thread, which would otherwise block on the lock immediately.
+    /// Releases the lock and then wakes the JavaScript thread, which would otherwise block on the lock immediately.
     fn wake(&self, mut waiting: MutexGuard<'_, PendingJobs>) {
         let (was_woken, sleepers) = (std::mem::replace(&mut waiting.is_woken, true), waiting.sleepers);
         drop(waiting);
@@ -125,13 +126,13 @@ impl Queue {
         waiting
     }
 
-    /// Adds a job without an answer.
+    /// Queues a job that needs no answer, and wakes the JavaScript thread. `job` appends the job's JSON.
     pub(crate) fn post(&self, job: impl FnOnce(&mut String)) {
         self.add(self.waiting(), job);
     }
 
-    /// Adds a job that can be deferred until the next one, blocking while the queue is full. Must not be called on the
-    /// JavaScript thread.
+    /// Queues a job without waking the JavaScript thread, unless many jobs are queued. Blocks while the queue is full,
+    /// so it must not be called on the JavaScript thread.
     pub(crate) fn post_for_later(&self, job: impl FnOnce(&mut String)) {
         let mut waiting = self.waiting();
         while waiting.jobs.len() > BYTES_MAX && !waiting.has_ended {
@@ -150,7 +151,8 @@ impl Queue {
         }
     }
 
-    /// Adds a job with a ticket for its answer, and waits for the answer.
+    /// Queues a job and blocks until JavaScript answers it. `job` appends the job's JSON, including the given id
+    /// (ticket) that the answer must carry.
     pub(crate) fn ask(&self, job: impl FnOnce(&mut String, u32)) -> Result<String, Ended> {
         let (sender, answer) = sync_channel(1);
         let mut waiting = self.waiting();
@@ -223,7 +225,7 @@ impl Queue {
         self.take()
     }
 
-    /// Marks the thread as ended, discards all jobs and fails pending requests.
+    /// Marks the JavaScript thread as ended, discards all jobs and fails pending requests.
     pub(crate) fn end(&self) {
         let mut waiting = self.waiting();
         let sleepers = waiting.sleepers;

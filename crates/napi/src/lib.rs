@@ -8,16 +8,16 @@
 //!
 //! | module | purpose |
 //! |-|-|
-//! | `queue` | the ordered jobs for the JavaScript thread |
+//! | `job_queue` | the ordered jobs for the JavaScript thread |
 //! | `state` | numbered handles to states that JavaScript holds |
-//! | `program` | the editions of the container that a node can run |
+//! | `program` | the versions of the container's code that a node can run |
 //! | `container` | the container, which runs each function as a job |
-//! | `description` | the options of a node |
+//! | `options` | the options of a node |
 //! | `recovery` | backups, restore and recovery |
 //! | `calls`, `outcome` | calls and their outcomes |
-//! | `questions` | all other requests to a node |
-//! | `teller` | notifies JavaScript of states and answers |
-//! | `realm` | the functions that JavaScript calls |
+//! | `requests` | all other requests to a node |
+//! | `notifier` | notifies JavaScript of states and answers |
+//! | `exports` | the functions that JavaScript calls |
 
 mod calls;
 mod container;

@@ -10,9 +10,9 @@ use crate::state::JsState;
 
 pub(crate) struct Teller {
     queue: Arc<Queue>,
-    /// The number of the node.
+    /// The number by which JavaScript identifies the node.
     node: u32,
-    /// The index and number of the last state sent.
+    /// The action index and the handle number of the last state sent to JavaScript.
     told: Mutex<Option<(Index, u64)>>,
 }
 

@@ -1,4 +1,4 @@
-//! The options of a node and its channel.
+//! Parses the options of a node and its transport, and opens the node.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};

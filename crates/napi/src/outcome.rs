@@ -6,7 +6,7 @@ use conflux::{Done, PerformError, Performed};
 
 use crate::container::{JsContainer, quoted};
 
-/// Writes `call, index, action`, or `call, error, null`.
+/// Appends a call's outcome as three JSON array items: `call, index, action` on success, or `call, error, null`.
 pub(crate) fn write(answers: &mut String, call: u32, performed: &Performed<JsContainer>) {
     if !answers.is_empty() {
         answers.push(',');

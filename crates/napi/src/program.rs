@@ -1,4 +1,4 @@
-//! The editions of a container that one node can run, as `editions.js` lists them.
+//! The versions (editions) of a container's code that one node can run, as `editions.js` lists them.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,9 +12,10 @@ use crate::job_queue::Queue;
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ProgramOptions {
     methods: Vec<String>,
-    /// Texts that identify sets of functions. Many editions share one.
+    /// Texts that each identify a set of JavaScript functions, and are hashed into code digests. Code versions may
+    /// share one.
     functions: Vec<String>,
-    /// The application's own edition first, then the earlier ones.
+    /// The code versions: the application's current one first, then the earlier ones.
     editions: Vec<EditionOptions>,
 }
 
@@ -30,23 +31,24 @@ struct EditionOptions {
     has_wake: bool,
 }
 
-/// One edition, which JavaScript identifies by its index.
+/// One version of the container's code. JavaScript identifies it by its position in `Program::editions`.
 pub(crate) struct Edition {
     pub(crate) version: u32,
     pub(crate) code: Digest,
-    /// Whether it follows the rules of the package's first release, which cannot read a history that contains editions.
+    /// Whether this code follows the rules of the npm package's first release, which cannot read data that records
+    /// upgrades.
     pub(crate) is_legacy: bool,
     pub(crate) has_wake: bool,
 }
 
 impl Edition {
-    /// Returns the bytes that identify the edition in a history.
+    /// Returns the JSON with version and code digest that stands for this code in the log and in snapshots.
     pub(crate) fn name(&self) -> Vec<u8> {
         format!(r#"{{"version":{},"code":"{:032x}"}}"#, self.version, self.code.0).into_bytes()
     }
 }
 
-/// The functions of one node. JavaScript holds them until this is dropped.
+/// A handle to one node's JavaScript functions, in all code versions. JavaScript holds them until this is dropped.
 pub(crate) struct Program {
     pub(crate) queue: Arc<Queue>,
     /// The node's number within its JavaScript thread.

@@ -23,7 +23,7 @@ struct Request {
     id: String,
     disk: String,
     machine: Option<String>,
-    /// The file to restore. Without it, the disk is recovered.
+    /// The backup file to restore. Without it, the new cluster starts from the data in `disk`.
     backup: Option<String>,
     moved: bool,
     changed: bool,
@@ -31,7 +31,8 @@ struct Request {
     dry_run: bool,
 }
 
-/// Restores or recovers, and returns the result as JSON. Blocks, and needs the JavaScript thread to keep running jobs.
+/// Creates a new cluster's data from a backup or from one node's disk, and returns a report as JSON. Blocks, and needs
+/// the JavaScript thread to keep running jobs.
 pub(crate) fn run(place: (&Arc<Queue>, u32), request: &str) -> Result<String, String> {
     let Request { program, id, disk, machine, backup, moved, changed, ignore_actions, dry_run } =
         serde_json::from_str(request).map_err(|error| error.to_string())?;

@@ -19,7 +19,7 @@ use crate::outcome;
 use crate::recovery::write_backup;
 use crate::state::JsState;
 
-/// The maximum number of changes in one answer. JavaScript holds a state for each.
+/// The maximum number of a subscription's changes in one answer. JavaScript holds a state for each.
 const CHANGES_MAX: usize = 32;
 
 #[derive(Deserialize)]
@@ -39,13 +39,13 @@ pub(crate) enum Question {
     DemoteMember(String),
     RemoveMember(String),
     TransferLeadership(Option<String>),
-    /// Fetches the next changes of a stream. The first request starts the stream after index `from`, or at the current
-    /// state.
+    /// Fetches the next committed actions of the subscription `stream`. The first request subscribes after index
+    /// `from`, or at the current state.
     Changes {
         stream: u32,
         from: Option<u64>,
     },
-    /// Closes a stream.
+    /// Ends the subscription with this number.
     EndOfChanges(u32),
     Listen {
         host: String,
@@ -54,12 +54,12 @@ pub(crate) enum Question {
         #[serde(default)]
         cors: Vec<String>,
         www: Option<String>,
-        /// Files that `www` must not serve.
+        /// Files that must not be served from the static directory `www`.
         private: Vec<PathBuf>,
     },
 }
 
-/// An open node, with its streams and HTTP servers.
+/// An open node, with its subscriptions and HTTP servers.
 pub(crate) struct OpenNode {
     pub(crate) node: Node<JsContainer>,
     pub(crate) teller: Arc<Teller>,
@@ -167,8 +167,9 @@ impl OpenNode {
         Ok(format!("[{said}]"))
     }
 
-    /// Returns a flat JSON array with `index, action, state` for each change; a reset has the action `null`. The array
-    /// is empty at the end of the stream.
+    /// Waits for the next changes of subscription `number`, and returns a flat JSON array with `index, action, state`
+    /// for each. The action is `null` if the state was replaced as a whole. The array is empty once the subscription
+    /// ends.
     async fn changes(&self, number: u32, from: Option<Index>) -> (String, Vec<JsState>) {
         let stream = {
             let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);

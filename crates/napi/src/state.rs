@@ -34,8 +34,8 @@ impl JsState {
         self.0.number
     }
 
-    /// Returns the state's JSON text. With `is_shown`, a state of an earlier edition is converted to the form that
-    /// readers see.
+    /// Returns the state's JSON text. With `is_shown`, a state of an earlier code version is converted to the current
+    /// version's form, which readers see.
     fn text(&self, is_shown: bool) -> Result<String, PayloadError> {
         let StateHandle { queue, number } = &*self.0;
         let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown}]")));
