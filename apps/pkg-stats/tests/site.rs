@@ -15,6 +15,13 @@ use crate::registry::{ATTACK, Registry};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Returns a command for the program that ignores the developer's `.npmrc` and proxies.
+fn program() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pkg-stats"));
+    command.env_clear().env("npm_config_userconfig", "/dev/null");
+    command
+}
+
 /// One process of the program.
 struct Site {
     process: Child,
@@ -53,7 +60,7 @@ fn read(response: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Answ
 impl Site {
     fn start(registry: SocketAddr, data: &Path, more: &[&str]) -> Site {
         let registry = format!("http://{registry}");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_pkg-stats"));
+        let mut command = program();
         command.args(["--listen", "127.0.0.1:0", "--registry", &registry, "--downloads", &registry]);
         Site::of(command.arg("--data").arg(data).args(more))
     }
@@ -249,7 +256,7 @@ fn a_private_name_reaches_only_the_registry_of_its_scope() {
     std::fs::write(data.path().join(".npmrc"), format!("@scoped:registry=http://{}/", private.start()))
         .expect("there is room");
     let address = format!("http://made:hidden@{}", public.start());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_pkg-stats"));
+    let mut command = program();
     let site = Site::of(command.current_dir(data.path()).args([
         "--listen",
         "127.0.0.1:0",
@@ -353,7 +360,7 @@ fn three_nodes_share_what_one_has_fetched_and_one_may_die() {
 #[test]
 fn the_registry_is_that_of_npm() {
     let (registry, data) = (Registry::new(), directory());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_pkg-stats"));
+    let mut command = program();
     command.args(["--listen", "127.0.0.1:0"]).arg("--data").arg(data.path());
     command.env("npm_config_registry", format!("http://{}/", registry.start()));
     let site = Site::of(&mut command);
