@@ -32,7 +32,11 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.step("format and lints", lint);
     steps.cargo("build", BUILD, &[]);
-    steps.cargo("tests with Redis, Node and Chromium", "cargo nextest run --workspace --profile servers", &[]);
+    steps.cargo(
+        "tests with servers, and slow ones",
+        "cargo nextest run --workspace --profile check --test-threads 3",
+        &[],
+    );
     steps.cargo("tests in documentation", "cargo test --doc --workspace", &[]);
     steps.cargo("documentation", "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")]);
     steps.step("recipes for production", production::check);

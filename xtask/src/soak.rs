@@ -67,7 +67,7 @@ const FEATURES: [&str; 6] = [
     "-p conflux --no-default-features --all-targets",
     "-p conflux --no-default-features --features redis,tcp,websocket",
     "-p conflux-cli --no-default-features --lib",
-    "-p conflux-commands",
+    "-p conflux-commands --all-targets",
     "-p conflux-commands --features bench,sim",
     "-p conflux-commands --features redis,scripts",
 ];

@@ -107,12 +107,15 @@ mod tests {
             panic!("it is init")
         };
         assert_eq!(directory, home.join("x"));
-        let ProgramCommand::Tls { command: TlsCommand::Init { directory, .. } } =
-            read(&["conflux", "tls", "init", "~/x", "--names", "a"])
-        else {
-            panic!("it is tls init")
-        };
-        assert_eq!(directory, home.join("x"));
+        #[cfg(feature = "tls-init")]
+        {
+            let ProgramCommand::Tls { command: TlsCommand::Init { directory, .. } } =
+                read(&["conflux", "tls", "init", "~/x", "--names", "a"])
+            else {
+                panic!("it is tls init")
+            };
+            assert_eq!(directory, home.join("x"));
+        }
         let ProgramCommand::Dev { app, .. } = read(&["conflux", "dev", "~/x"]) else { panic!("it is dev") };
         assert_eq!(app, home.join("x"));
         assert!(parsed_from::<Program>(["conflux", "backup", "$NOWHERE/x"]).is_err());
