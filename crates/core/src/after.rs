@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::api::container::{Container, sampled};
 use crate::api::hints;
+use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
 use crate::base::digest::Digest;
@@ -400,6 +401,22 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
             }
             Versioned::New(state) => self.new.wake(state),
         }
+    }
+
+    fn users(&self) -> Users<Self::State, New::Method> {
+        if !self.runs_old {
+            return self.new.users().wrapped(
+                |state: &Self::State| if let Versioned::New(state) = &state.0 { Some(state) } else { None },
+                |_, state| Converted(Versioned::New(state)),
+                |method: &New::Method| Some(method.clone()),
+            );
+        }
+        let convert = self.convert;
+        self.old.users().wrapped(
+            |state: &Self::State| if let Versioned::Old { state, .. } = &state.0 { Some(state) } else { None },
+            move |_, state| Converted(Versioned::Old { state, convert, seen: OnceLock::new() }),
+            |method: &New::Method| kept(method, "method").ok(),
+        )
     }
 
     fn methods(&self) -> Vec<String> {

@@ -92,7 +92,11 @@ pub mod held {
 pub use after::After;
 pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
 pub use api::reject::{Never, Reject};
+pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
 pub use api::wake::Wake;
+#[doc(hidden)]
+pub use base::caller::UserCall;
+pub use base::caller::{Caller, CallerError};
 pub use base::context::{Context, Origin, Random, Stamps};
 pub use base::digest::Digest;
 pub use base::ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};

@@ -4,7 +4,9 @@ use std::fmt::{Debug, Display};
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use crate::api::users::Users;
 use crate::api::wake::Wake;
+use crate::base::caller::Caller;
 use crate::base::context::{Context, Origin, Random, Stamps};
 use crate::base::digest::Digest;
 pub use crate::base::failure::Failure;
@@ -24,6 +26,7 @@ use crate::value::payload::Payload;
 /// | purpose | methods |
 /// |-|-|
 /// | timers | [`wake`](Self::wake) |
+/// | access for users | [`users`](Self::users) |
 /// | testing | [`invariant`](Self::invariant), [`sample`](Self::sample) |
 /// | new versions | [`version`](Self::version), [`migrate`](Self::migrate) |
 /// | calls by name | [`methods`](Self::methods), [`method`](Self::method) |
@@ -101,6 +104,13 @@ pub trait Container: Send + Sync + 'static {
     fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
         let _ = state;
         None
+    }
+
+    /// Returns the methods that users may call, and the views that they may see. By default no user is admitted.
+    ///
+    /// A method finds the user in [`Context::caller`]. `docs/guide/users.md` has an example.
+    fn users(&self) -> Users<Self::State, Self::Method> {
+        Users::none()
     }
 
     /// Checks a condition that must hold for every state. A panic also counts as a violation.
@@ -190,41 +200,7 @@ pub trait Container: Send + Sync + 'static {
     where
         Self: Sized,
     {
-        let mut decided = Decided::with_capacity(calls.len());
-        let mut index = batch.base;
-        let (mut bytes, mut written) = (Vec::new(), 0);
-        for (nth, Call { method, origin }) in calls.into_iter().enumerate() {
-            bytes.clear();
-            let decide = || -> Result<Decision<Self::Action, Self::Rejection>, Failure> {
-                let context = batch.deciding(nth, index.next(), &origin);
-                let action = match self.judge(state, method, &context)? {
-                    Ok(Some(action)) => action,
-                    Ok(None) => return Ok(Decision::Nothing),
-                    Err(rejection) => {
-                        let write = || check_written(&rejection, "rejection", &mut bytes);
-                        panics::caught("writing the rejection", write).flatten()?;
-                        return Ok(Decision::Rejected(rejection));
-                    }
-                };
-                // Reduce the action as followers will decode it, so that fields skipped by serde cannot cause
-                // divergence.
-                let write = || check_written(&action, "action", &mut bytes).and_then(|()| read_back(&bytes));
-                let action = panics::caught("writing the action", write).flatten()?;
-                let context = batch.reducing(nth, index.next(), &origin);
-                let reduced = panics::caught("the reducer", || self.reduce(state, &action, &context));
-                decided.damaged = reduced.is_err();
-                reduced?;
-                index = index.next();
-                Ok(Decision::Action(action))
-            };
-            let decision = decide().unwrap_or_else(Decision::Failed);
-            decided.decisions.push(decision);
-            written += bytes.len();
-            if decided.damaged || written > ACTION_BYTES_MAX {
-                break;
-            }
-        }
-        decided
+        decide_each(self, state, batch, calls, &[])
     }
 
     /// Applies the actions of a batch to a state. The default implementation calls [`reduce`](Self::reduce) for each.
@@ -314,6 +290,22 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("migrate", || self.migrate(before.version(), state))
     }
 
+    /// Like [`decide_batch`](Self::decide_batch), for a batch in which some calls come from users. `callers` has one
+    /// item for each call.
+    #[doc(hidden)]
+    fn decide_for(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        calls: Vec<Call<Self::Method>>,
+        callers: &[Option<Caller>],
+    ) -> Decided<Self>
+    where
+        Self: Sized,
+    {
+        decide_each(self, state, batch, calls, callers)
+    }
+
     /// Like [`decide`](Self::decide), but can report a failure without panicking.
     #[doc(hidden)]
     fn judge(
@@ -400,6 +392,53 @@ pub trait Container: Send + Sync + 'static {
         let _ = (earlier, state);
         false
     }
+}
+
+/// Decides one call at a time, and applies each action to `state`.
+#[inline]
+fn decide_each<C: Container>(
+    container: &C,
+    state: &mut C::State,
+    batch: &BatchContext,
+    calls: Vec<Call<C::Method>>,
+    callers: &[Option<Caller>],
+) -> Decided<C> {
+    let mut decided = Decided::with_capacity(calls.len());
+    let mut index = batch.base;
+    let (mut bytes, mut written) = (Vec::new(), 0);
+    for (nth, Call { method, origin }) in calls.into_iter().enumerate() {
+        bytes.clear();
+        let decide = || -> Result<Decision<C::Action, C::Rejection>, Failure> {
+            let context =
+                batch.deciding(nth, index.next(), &origin).with_caller(callers.get(nth).and_then(Option::as_ref));
+            let action = match container.judge(state, method, &context)? {
+                Ok(Some(action)) => action,
+                Ok(None) => return Ok(Decision::Nothing),
+                Err(rejection) => {
+                    let write = || check_written(&rejection, "rejection", &mut bytes);
+                    panics::caught("writing the rejection", write).flatten()?;
+                    return Ok(Decision::Rejected(rejection));
+                }
+            };
+            // Reduce the action as followers will decode it, so that fields skipped by serde cannot cause
+            // divergence.
+            let write = || check_written(&action, "action", &mut bytes).and_then(|()| read_back(&bytes));
+            let action = panics::caught("writing the action", write).flatten()?;
+            let context = batch.reducing(nth, index.next(), &origin);
+            let reduced = panics::caught("the reducer", || container.reduce(state, &action, &context));
+            decided.damaged = reduced.is_err();
+            reduced?;
+            index = index.next();
+            Ok(Decision::Action(action))
+        };
+        let decision = decide().unwrap_or_else(Decision::Failed);
+        decided.decisions.push(decision);
+        written += bytes.len();
+        if decided.damaged || written > ACTION_BYTES_MAX {
+            break;
+        }
+    }
+    decided
 }
 
 /// Checks a container's [invariant](Container::invariant), treating a panic as a violation.

@@ -4,5 +4,6 @@ pub mod container;
 pub mod hints;
 pub mod reject;
 pub mod shared;
+pub(crate) mod users;
 pub mod wake;
 pub mod wrapper;

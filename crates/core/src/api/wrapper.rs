@@ -105,6 +105,21 @@ macro_rules! forward_container {
             $inner(self).wake(state)
         }
 
+        fn users(&self) -> $crate::Users<Self::State, Self::Method> {
+            $inner(self).users()
+        }
+
+        fn decide_for(
+            &self,
+            state: &mut Self::State,
+            batch: &$crate::BatchContext,
+            calls: Vec<$crate::Call<Self::Method>>,
+            callers: &[Option<$crate::Caller>],
+        ) -> $crate::Decided<Self> {
+            let $crate::Decided { decisions, damaged } = $inner(self).decide_for(state, batch, calls, callers);
+            $crate::Decided { decisions, damaged }
+        }
+
         fn methods(&self) -> Vec<String> {
             $inner(self).methods()
         }

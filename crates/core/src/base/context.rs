@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use crate::base::caller::Caller;
 use crate::base::ids::{CallNumber, Incarnation, Index, NodeName, SessionId};
 pub use crate::base::random::Random;
 use crate::base::random::Seed;
@@ -42,6 +43,7 @@ pub struct Context<'a> {
     session: &'a SessionId,
     number: CallNumber,
     seed: Seed,
+    caller: Option<&'a Caller>,
 }
 
 impl Context<'static> {
@@ -70,7 +72,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn of(index: Index, stamps: Stamps, (session, number): (&'a SessionId, CallNumber), seed: Seed) -> Self {
-        Context { index, stamps, session, number, seed }
+        Context { index, stamps, session, number, seed, caller: None }
     }
 
     /// Returns this context with a different index.
@@ -95,6 +97,18 @@ impl<'a> Context<'a> {
     #[must_use]
     pub fn with_seed(self, seed: u64) -> Self {
         Context { seed: Seed::Plain(seed), ..self }
+    }
+
+    /// Returns this context with a different [`caller`](Context::caller).
+    #[must_use]
+    pub fn with_caller(self, caller: impl Into<Option<&'a Caller>>) -> Self {
+        Context { caller: caller.into(), ..self }
+    }
+
+    /// Returns the user who made the call. Returns `None` for an operator's call, for a timer, and always in a reducer.
+    #[must_use]
+    pub fn caller(&self) -> Option<&'a Caller> {
+        self.caller
     }
 
     /// Returns the index that this call's action will have, if it produces one. In a reducer, returns the action's

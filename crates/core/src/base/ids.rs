@@ -169,13 +169,51 @@ pub struct NumberedCall {
     pub number: u64,
 }
 
-impl NumberedCall {
-    /// Returns the `client:<hex>:` prefix that all ids of one client share, or `None` if `id` is not a numbered call.
-    pub(crate) fn prefix(id: &str) -> Option<&str> {
+/// A request id of the form `page:` + 32 hex digits + `:` + 16 hex digits, for a call from a user's browser tab.
+///
+/// The cluster remembers the page's last [`WINDOW`](Self::WINDOW) calls, and performs its calls only in order.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PageCall {
+    /// A hash of the user and the page, so that no user can produce another user's ids.
+    pub page: u128,
+    /// The number of the call, from 1.
+    pub number: u64,
+}
+
+impl PageCall {
+    /// The maximum number of unanswered calls of one page.
+    pub const WINDOW: u64 = 16;
+}
+
+impl fmt::Display for PageCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "page:{:032x}:{:016x}", self.page, self.number)
+    }
+}
+
+/// The parsed request id of a [`NumberedCall`] or a [`PageCall`].
+#[derive(Clone, Copy)]
+pub(crate) struct SeriesId<'a> {
+    /// The text that all ids of the same client or page start with.
+    pub(crate) prefix: &'a str,
+    pub(crate) number: u64,
+    /// How many of the series' latest calls the cluster remembers.
+    pub(crate) window: u64,
+}
+
+impl SeriesId<'_> {
+    pub(crate) fn parse(id: &str) -> Option<SeriesId<'_>> {
         let is_hex =
             |text: &str, len| text.len() == len && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
-        let (client, number) = id.strip_prefix("client:")?.split_once(':')?;
-        (is_hex(client, 32) && is_hex(number, 16)).then(|| &id[..id.len() - number.len()])
+        let (rest, window) = match id.strip_prefix("client:") {
+            Some(rest) => (rest, 1),
+            None => (id.strip_prefix("page:")?, PageCall::WINDOW),
+        };
+        let (series, digits) =
+            rest.split_once(':').filter(|(series, digits)| is_hex(series, 32) && is_hex(digits, 16))?;
+        let prefix = &id[..id.len() - rest.len() + series.len() + 1];
+        Some(SeriesId { prefix, number: u64::from_str_radix(digits, 16).ok()?, window })
     }
 }
 

@@ -2,6 +2,7 @@
 
 #[doc(hidden)]
 pub mod bugs;
+pub(crate) mod caller;
 pub mod codec;
 pub mod context;
 pub mod digest;

@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use crate::api::container::{BatchContext, Call, Container, Decided, Decision};
 use crate::api::hints;
+use crate::api::users::Users;
 use crate::api::wake::Wake;
+use crate::base::caller::{Caller, UserCall};
 use crate::base::context::{Origin, Stamps};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::ids::{
     BatchId, CallNumber, Incarnation, NODE_NAME_BYTES_MAX, NodeName, REQUEST_ID_BYTES_MAX, SessionId, SessionKey,
 };
-use crate::base::random;
+use crate::base::{panics, random};
 use crate::leader::depth_guard::{LEVELS_MAX, Nesting};
 use crate::log::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Verdict};
-use crate::log::level::Addendum;
+use crate::log::level::{Addendum, USERS_NEED_LEVEL};
 use crate::log::roster::{Roster, RosterChange};
 use crate::log::shared_action::{SharedAction, Together};
 use crate::state::request_ids::is_same_call;
@@ -89,6 +91,10 @@ impl<C: Container> Request<C> {
 /// The elapsed time at which each call with a user-chosen request id was first sent, by session and call number. It
 /// detects retries whose id may have expired: see [`Fork::batch_of_tries`].
 pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
+
+/// The calls that come from users: see [`Fork::batch_of_users`].
+#[doc(hidden)]
+pub type UserCalls = BTreeMap<(SessionKey, CallNumber), UserCall>;
 
 /// Retention limits for sessions and request ids. Only the leader's limits apply, because expiry is recorded in the
 /// log.
@@ -253,10 +259,30 @@ impl<C: Container> Fork<C> {
     pub fn batch_of_tries(
         &mut self,
         counter: u64,
-        mut stamps: Stamps,
+        stamps: Stamps,
         seed: u64,
         requests: Vec<Request<C>>,
         first_tries: &FirstTries,
+        compare: bool,
+    ) -> Result<Option<Batch<C>>, Halt> {
+        self.batch_of_users(counter, stamps, seed, requests, (first_tries, &UserCalls::new()), compare)
+    }
+
+    /// Like [`batch_of_tries`](Self::batch_of_tries), with the callers of the calls that come from users.
+    ///
+    /// Such a call fails unless the container lets users call its method. A call from a page becomes a void unless it
+    /// is that page's next one, or a repeat.
+    ///
+    /// # Errors
+    /// As [`batch`](Self::batch).
+    #[doc(hidden)]
+    pub fn batch_of_users(
+        &mut self,
+        counter: u64,
+        mut stamps: Stamps,
+        seed: u64,
+        requests: Vec<Request<C>>,
+        (first_tries, user_calls): (&FirstTries, &UserCalls),
         compare: bool,
     ) -> Result<Option<Batch<C>>, Halt> {
         if !first_tries.is_empty() {
@@ -270,11 +296,12 @@ impl<C: Container> Fork<C> {
             // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
             self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
         }
-        let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries);
+        let Admitted { roster, opens, calls, callers, open, mut records } =
+            self.admit(requests, first_tries, user_calls);
         let context = BatchContext { base: self.store.index, stamps, seed };
         if !calls.is_empty() {
             let key = self.addendum.as_ref().map(|addendum| addendum.key);
-            let decided = random::scope(seed, key, || self.decide(&context, calls));
+            let decided = random::scope(seed, key, || self.decide(&context, calls, &callers));
             if let Some(first) = open.get(decided.decisions.len()) {
                 // The container stopped before this call.
                 records.truncate(*first);
@@ -308,12 +335,23 @@ impl<C: Container> Fork<C> {
     }
 
     /// Runs the calls, or a prefix of them, on the working copy of the state.
-    fn decide(&mut self, context: &BatchContext, mut calls: Vec<Call<C::Method>>) -> Decided<C> {
+    fn decide(
+        &mut self,
+        context: &BatchContext,
+        mut calls: Vec<Call<C::Method>>,
+        callers: &[Option<Caller>],
+    ) -> Decided<C> {
         // The remaining calls will be resent.
         calls.truncate(self.nesting.calls_max());
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
-        let mut decided = C::decide_batch(&self.store.container, state, context, calls);
+        let mut decided = match callers {
+            [] => C::decide_batch(&self.store.container, state, context, calls),
+            _ => {
+                let callers = &callers[..calls.len()];
+                C::decide_for(&self.store.container, state, context, calls, callers)
+            }
+        };
         if !decided.damaged && self.nesting.is_too_deep::<C>(state, &decided.decisions) {
             decided = self.give_up_state(is_one);
         }
@@ -339,13 +377,15 @@ impl<C: Container> Fork<C> {
     }
 
     /// Selects the requests that may go into the next batch.
-    fn admit(&self, requests: Vec<Request<C>>, first_tries: &FirstTries) -> Admitted<C> {
+    fn admit(&self, requests: Vec<Request<C>>, first_tries: &FirstTries, user_calls: &UserCalls) -> Admitted<C> {
+        let users = (!user_calls.is_empty()).then(|| panics::caught("users", || self.store.container.users()));
         let sessions = &self.store.sessions;
         let most = requests.len();
         let mut admitted = Admitted {
             roster: None,
             opens: Vec::new(),
             calls: Vec::with_capacity(most),
+            callers: Vec::new(),
             open: Vec::with_capacity(most),
             // One more for the addendum.
             records: Vec::with_capacity(most + 1),
@@ -396,17 +436,29 @@ impl<C: Container> Fork<C> {
                         Some(if is_same_call(known?, chosen.call) { Verdict::Repeated } else { Verdict::Conflict })
                     });
                     if known.is_none() {
+                        let user = users.as_ref().and_then(|users| Some((users, user_calls.get(&(session, number))?)));
                         if let Some(chosen) = &chosen {
                             let first_try = first_tries.get(&(session, number));
                             let is_forgotten =
                                 first_try.is_some_and(|first_try| *first_try < sessions.chosen_forgotten());
                             let remembered = sessions.chosen_count() + chosen_here.len();
                             let is_full = remembered >= self.retention.chosen_ids_max;
-                            if is_forgotten || (is_full && !sessions.chosen.replaces_one(&chosen.id)) {
+                            let oldest_open = user.and_then(|(_, user)| user.oldest_open);
+                            let is_early = oldest_open
+                                .is_some_and(|oldest| !sessions.chosen.is_next(&chosen_here, &chosen.id, oldest));
+                            if is_forgotten || is_early || (is_full && !sessions.chosen.replaces_one(&chosen.id)) {
                                 admitted.records.push(Record::Void { session, number, floor });
                                 continue;
                             }
                             chosen_here.insert(chosen.id.clone(), chosen.call);
+                        }
+                        if let Some(Err(failure)) = user.map(|(users, _)| self.admit_user(users, &method)) {
+                            let verdict = Verdict::Failed(Arc::new(failure));
+                            admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
+                            continue;
+                        }
+                        if users.is_some() {
+                            admitted.callers.push(user.map(|(_, user)| user.caller.clone()));
                         }
                         admitted.calls.push(Call { method, origin: Origin { session: by.id().clone(), number } });
                         admitted.open.push(admitted.records.len());
@@ -420,6 +472,19 @@ impl<C: Container> Fork<C> {
         admitted
     }
 
+    /// Checks that a user may call a method. The node that took the call may still run an earlier container.
+    #[cold]
+    fn admit_user(
+        &self,
+        users: &Result<Users<C::State, C::Method>, Failure>,
+        method: &C::Method,
+    ) -> Result<(), Failure> {
+        if self.addendum.is_none() {
+            return Err(Failure { message: USERS_NEED_LEVEL.into(), at: None });
+        }
+        users.as_ref().map_err(Failure::clone)?.allows(method)
+    }
+
     /// Looks up a call's outcome, including outcomes that are not committed yet.
     #[must_use]
     pub fn find(&self, id: &SessionId, number: CallNumber) -> Found<C> {
@@ -431,6 +496,8 @@ struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
     calls: Vec<Call<C::Method>>,
+    /// The caller of each entry of `calls`. Empty if the batch has no calls from users.
+    callers: Vec<Option<Caller>>,
     /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,
     records: Vec<Record<C>>,

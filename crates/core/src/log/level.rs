@@ -3,7 +3,7 @@
 //! | level | adds |
 //! |-|-|
 //! | 2 | all formats of the releases that had no numbered level |
-//! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes |
+//! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -19,6 +19,10 @@ pub const FORMAT_LEVEL: u8 = 3;
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
+
+/// The reason that a user is refused below level 3, where an earlier release would not know callers.
+#[doc(hidden)]
+pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `conflux upgrade --format-level`";
 
 /// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;

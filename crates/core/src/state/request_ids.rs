@@ -1,14 +1,14 @@
 //! The table of request ids that callers chose, with the outcomes of their calls.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::container::Container;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
-use crate::base::ids::NumberedCall;
+use crate::base::ids::SeriesId;
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, ChosenId, chosen_id, elapsed, put_elapsed};
 use crate::state::outcome::Outcome;
@@ -26,6 +26,13 @@ pub const OUTCOME_BYTES_MAX: usize = 32 << 20;
 /// Returns whether the digest `call` matches `known`, the digest stored with a request id, so that the call is a retry.
 pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
     known == ANY_CALL || known == call
+}
+
+/// Returns the highest number among the ids of one series.
+fn last_number<V>(ids: &BTreeMap<Arc<str>, V>, prefix: &str) -> Option<u64> {
+    let end = format!("{prefix}g");
+    let series = ids.range::<str, _>((Included(prefix), Excluded(&*end)));
+    series.rev().find_map(|(id, _)| Some(SeriesId::parse(id)?.number))
 }
 
 #[derive(Debug)]
@@ -100,22 +107,35 @@ impl<C: Container> ChosenIds<C> {
         self.find(id).map(|(call, _)| call)
     }
 
-    fn prefix<'a>(&self, id: &'a str) -> Option<&'a str> {
-        NumberedCall::prefix(id).filter(|_| self.is_bounded)
+    fn series<'a>(&self, id: &'a str) -> Option<SeriesId<'a>> {
+        SeriesId::parse(id).filter(|_| self.is_bounded)
     }
 
-    /// Returns whether `id` is a `NumberedCall`, and `ids` has one from the same client with a higher number.
+    /// Returns whether `ids` has a higher number of the same series.
     fn has_later<V>(&self, ids: &BTreeMap<Arc<str>, V>, id: &str) -> bool {
-        self.prefix(id).is_some_and(|prefix| {
-            let later = ids.range::<str, _>((Excluded(id), Unbounded)).map(|(later, _)| later);
-            later.take_while(|later| later.starts_with(prefix)).any(|later| NumberedCall::prefix(later).is_some())
-        })
+        self.series(id).is_some_and(|id| last_number(ids, id.prefix).is_some_and(|last| last > id.number))
     }
 
-    /// If `id` is a `NumberedCall`, returns a stored id from the same client with a lower number.
+    /// Returns a remembered id of the same series that `id` pushes out of the series' window.
     fn earlier(&self, id: &str) -> Option<&Arc<str>> {
-        let mut earlier = self.entries.range::<str, _>((Included(self.prefix(id)?), Excluded(id))).map(|(id, _)| id);
-        earlier.find(|earlier| NumberedCall::prefix(earlier).is_some())
+        let SeriesId { prefix, number, window } = self.series(id)?;
+        let mut earlier = self.entries.range::<str, _>((Included(prefix), Excluded(id)));
+        let (oldest, its_number) = earlier.find_map(|(id, _)| Some((id, SeriesId::parse(id)?.number)))?;
+        (number - its_number >= window).then_some(oldest)
+    }
+
+    /// Returns the highest remembered number in the series of `id`.
+    pub(crate) fn last_of_series(&self, id: &str) -> Option<u64> {
+        last_number(&self.entries, self.series(id)?.prefix)
+    }
+
+    /// Returns whether a page's new call is the next one in its order, once the ids in `added` are inserted. The page
+    /// has given up on every undecided call below `oldest_open`.
+    pub(crate) fn is_next(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str, oldest_open: u64) -> bool {
+        self.series(id).is_some_and(|id| {
+            let last = last_number(added, id.prefix).or_else(|| last_number(&self.entries, id.prefix));
+            id.number == last.map_or(0, |last| last.saturating_add(1)).max(oldest_open)
+        })
     }
 
     /// Returns whether this id would replace an entry instead of growing the table.

@@ -239,6 +239,13 @@ impl<C: Container> Sessions<C> {
         self.chosen.find(id).map(|(_, outcome)| outcome)
     }
 
+    /// Returns the number of a page's last decided call, if the cluster still remembers one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_of_page(&self, page: u128) -> Option<u64> {
+        self.chosen.last_of_series(&crate::base::ids::PageCall { page, number: 0 }.to_string())
+    }
+
     /// Returns the number of user-chosen request ids that are remembered.
     #[must_use]
     pub fn chosen_count(&self) -> usize {

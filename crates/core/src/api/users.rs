@@ -1,0 +1,250 @@
+//! What a container offers to users: the methods that they may call, and the views that they may see.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::api::reject::Reject;
+use crate::base::caller::Caller;
+use crate::base::failure::Failure;
+use crate::base::panics;
+use crate::base::random::Random;
+
+/// The maximum size of a view's value as JSON.
+pub const VIEW_BYTES_MAX: usize = 1 << 20;
+
+type Predicate<M> = Arc<dyn Fn(&M) -> bool + Send + Sync>;
+type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<String, ViewError> + Send + Sync>;
+type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync>;
+
+/// The rules for users of a container with state `S` and methods `M`. See [`Container::users`](crate::Container::users).
+pub struct Users<S, M> {
+    is_public: Option<Predicate<M>>,
+    views: Vec<(Arc<str>, View<S>)>,
+    disguise: Option<Disguise<S>>,
+    is_revealing: Option<Predicate<M>>,
+}
+
+// Not derived, because the state and the methods need not be `Clone`.
+impl<S, M> Clone for Users<S, M> {
+    fn clone(&self) -> Self {
+        Users {
+            is_public: self.is_public.clone(),
+            views: self.views.clone(),
+            disguise: self.disguise.clone(),
+            is_revealing: self.is_revealing.clone(),
+        }
+    }
+}
+
+/// The user for whom a view runs.
+pub struct Viewer<'a> {
+    caller: &'a Caller,
+    was_read: Cell<bool>,
+}
+
+impl<'a> Viewer<'a> {
+    /// Returns the user. A view that does not call this runs only once for all users who pass the same arguments.
+    #[must_use]
+    pub fn caller(&self) -> &'a Caller {
+        self.was_read.set(true);
+        self.caller
+    }
+
+    /// Returns the user to a runtime that calls [`caller`](Self::caller) afterwards if its view has read the user.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peek(&self) -> &'a Caller {
+        self.caller
+    }
+}
+
+/// The reason that a view has no value.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ViewError {
+    /// The view refused. The user gets the rejection.
+    #[error("{0}")]
+    Rejected(Reject),
+    /// The view does not exist, got wrong arguments, or has a bug. The user learns only that it failed.
+    #[error("{0}")]
+    Failed(Failure),
+}
+
+impl ViewError {
+    /// Creates a failure without a location.
+    pub fn failed(message: impl Into<String>) -> ViewError {
+        ViewError::Failed(Failure { message: message.into(), at: None })
+    }
+}
+
+/// The result of running a view.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ViewRun {
+    /// The value as JSON text.
+    pub value: Result<String, ViewError>,
+    /// Whether the view did not read the caller, so that every user would get this result on this state.
+    pub is_shared: bool,
+}
+
+impl<S: 'static, M: 'static> Users<S, M> {
+    /// Returns rules that admit no user.
+    #[must_use]
+    pub fn none() -> Self {
+        Users { is_public: None, views: Vec::new(), disguise: None, is_revealing: None }
+    }
+
+    /// Returns rules under which users may call the methods for which `is_public` returns `true`. Users are admitted
+    /// once there is a [`view`](Self::view).
+    #[must_use]
+    pub fn new(is_public: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
+        Users { is_public: Some(Arc::new(is_public)), ..Users::none() }
+    }
+
+    /// Adds a view: a pure function of the committed state, the user and the arguments. `A` is the tuple of the
+    /// arguments, or `()` for none.
+    ///
+    /// # Panics
+    /// Panics if there is a view with this name already.
+    #[must_use]
+    pub fn view<A: DeserializeOwned, V: Serialize>(
+        self,
+        name: &str,
+        view: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
+    ) -> Self {
+        self.json_view(name, move |state, viewer, arguments| {
+            let parsed = serde_json::from_value(Value::Array(arguments.to_vec()))
+                .or_else(|error| if arguments.is_empty() { A::deserialize(Value::Null) } else { Err(error) })
+                .map_err(|error| ViewError::failed(format!("wrong arguments for the view: {error}")))?;
+            let value = view(state, viewer, parsed).map_err(ViewError::Rejected)?;
+            serde_json::to_string(&value).map_err(|error| ViewError::failed(format!("the view is not JSON: {error}")))
+        })
+    }
+
+    /// Like [`view`](Self::view), for a runtime that produces JSON text itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn json_view(
+        mut self,
+        name: &str,
+        view: impl Fn(&S, &Viewer<'_>, &[Value]) -> Result<String, ViewError> + Send + Sync + 'static,
+    ) -> Self {
+        assert!(self.views().all(|known| known != name), "there are two views named {name:?}");
+        self.views.push((name.into(), Arc::new(view)));
+        self
+    }
+
+    /// Enables the leak check of the simulation. `disguise` returns a state in which everything that the user must not
+    /// know is changed at random. The user's views and rejections must be the same on both states.
+    #[must_use]
+    pub fn disguise(self, disguise: impl Fn(&S, &Caller, &mut Random) -> S + Send + Sync + 'static) -> Self {
+        self.try_disguise(move |state, caller, random| Ok(disguise(state, caller, random)))
+    }
+
+    /// Like [`disguise`](Self::disguise), for a runtime that reports failures without panicking.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn try_disguise(
+        self,
+        disguise: impl Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        Users { disguise: Some(Arc::new(disguise)), ..self }
+    }
+
+    /// Exempts methods from the leak check, because their rejections reveal a secret on purpose.
+    #[must_use]
+    pub fn revealing(self, is_revealing: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
+        Users { is_revealing: Some(Arc::new(is_revealing)), ..self }
+    }
+
+    /// Returns the names of the views.
+    pub fn views(&self) -> impl Iterator<Item = &str> {
+        self.views.iter().map(|(name, _)| &**name)
+    }
+
+    /// Checks that users may call a method.
+    ///
+    /// # Errors
+    /// Returns the reason that they may not. It is meant for the operator, not for the user.
+    pub fn allows(&self, method: &M) -> Result<(), Failure> {
+        let message = match &self.is_public {
+            Some(is_public) if !self.views.is_empty() => match panics::caught("users", || is_public(method))? {
+                true => return Ok(()),
+                false => "this method is internal, so it cannot be performed with a caller",
+            },
+            _ => "the container has no views, so it admits no users: add a view, or perform without a caller",
+        };
+        Err(Failure { message: message.into(), at: None })
+    }
+
+    /// Runs a view. A panic counts as a failure.
+    #[must_use]
+    pub fn run(&self, name: &str, state: &S, caller: &Caller, arguments: &[Value]) -> ViewRun {
+        let viewer = Viewer { caller, was_read: Cell::new(false) };
+        let value = match self.views.iter().find(|(known, _)| **known == *name) {
+            Some((_, view)) => panics::caught("the view", || view(state, &viewer, arguments))
+                .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
+            None if self.views.is_empty() => Err(ViewError::failed("the container has no views")),
+            None => {
+                let known = self.views().collect::<Vec<_>>().join(", ");
+                Err(ViewError::failed(format!("there is no view {name:?}; the views are {known}")))
+            }
+        };
+        let value = value.and_then(|json| match json.len() {
+            ..=VIEW_BYTES_MAX => Ok(json),
+            bytes => Err(ViewError::failed(format!(
+                "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: let it return one page of the data"
+            ))),
+        });
+        ViewRun { value, is_shared: !viewer.was_read.get() }
+    }
+
+    /// Applies [`disguise`](Self::disguise). Returns `None` if there is none.
+    #[doc(hidden)]
+    pub fn disguised(&self, state: &S, caller: &Caller, random: &mut Random) -> Option<Result<S, Failure>> {
+        let disguise = self.disguise.as_ref()?;
+        Some(panics::caught("disguise", || disguise(state, caller, random)).flatten())
+    }
+
+    /// Returns whether a method is exempt from the leak check.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reveals(&self, method: &M) -> bool {
+        self.is_revealing.as_ref().is_some_and(|is_revealing| is_revealing(method))
+    }
+
+    /// Converts the rules for a wrapper with other types. `unwrap` and `method` return `None` for a value that the
+    /// inner container cannot represent; such a view fails, and such a method is not public.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wrapped<T: 'static, N: 'static>(
+        self,
+        unwrap: fn(&T) -> Option<&S>,
+        wrap: impl Fn(&T, S) -> T + Send + Sync + 'static,
+        method: fn(&N) -> Option<M>,
+    ) -> Users<T, N> {
+        let other = || Failure { message: "the state belongs to another version of the container".into(), at: None };
+        let predicate =
+            |inner: Predicate<M>| -> Predicate<N> { Arc::new(move |it| method(it).is_some_and(|it| inner(&it))) };
+        let view = |inner: View<S>| -> View<T> {
+            Arc::new(move |state, viewer, arguments| {
+                inner(unwrap(state).ok_or_else(|| ViewError::Failed(other()))?, viewer, arguments)
+            })
+        };
+        let disguise = |inner: Disguise<S>| -> Disguise<T> {
+            Arc::new(move |state, caller, random| {
+                Ok(wrap(state, inner(unwrap(state).ok_or_else(other)?, caller, random)?))
+            })
+        };
+        Users {
+            is_public: self.is_public.map(predicate),
+            views: self.views.into_iter().map(|(name, inner)| (name, view(inner))).collect(),
+            disguise: self.disguise.map(disguise),
+            is_revealing: self.is_revealing.map(predicate),
+        }
+    }
+}

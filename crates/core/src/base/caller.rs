@@ -1,0 +1,134 @@
+//! The user on whose behalf a method or a view runs.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use serde_json::{Map, Value};
+
+use crate::base::codec::{CodecError, Reader, Writer};
+
+/// The maximum length of a caller's id, in bytes.
+const ID_BYTES_MAX: usize = 512;
+
+/// The maximum size of a caller's claims as JSON. They travel to the leader with every call.
+const CLAIMS_BYTES_MAX: usize = 16 << 10;
+
+/// An authenticated user. A call without one comes from an operator or from the application itself.
+///
+/// The caller is never written to the log, so reducers do not see it. A method copies into its action what the reducer
+/// needs.
+#[derive(Clone)]
+pub struct Caller(Arc<Identity>);
+
+struct Identity {
+    id: Box<str>,
+    claims_json: Box<str>,
+    /// Parsed on first use. Scripts need only the text.
+    claims: OnceLock<Map<String, Value>>,
+}
+
+/// An id or claims that cannot identify a caller.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CallerError(String);
+
+impl Caller {
+    /// Creates a caller without claims.
+    ///
+    /// # Errors
+    /// Fails if the id is empty or longer than 512 bytes.
+    pub fn new(id: &str) -> Result<Caller, CallerError> {
+        if !(1..=ID_BYTES_MAX).contains(&id.len()) {
+            return Err(CallerError(format!("a caller's id must have 1 to {ID_BYTES_MAX} bytes, got {}", id.len())));
+        }
+        Ok(Caller::of(id, "{}"))
+    }
+
+    /// Returns this caller with claims: facts that the login vouches for, such as a role.
+    ///
+    /// # Errors
+    /// Fails if the claims are larger than 16 KiB as JSON.
+    pub fn with_claims(self, claims: &Map<String, Value>) -> Result<Caller, CallerError> {
+        let json = serde_json::to_string(claims).map_err(|error| CallerError(error.to_string()))?;
+        if json.len() > CLAIMS_BYTES_MAX {
+            let bytes = json.len();
+            return Err(CallerError(format!("the claims have {bytes} bytes; at most {CLAIMS_BYTES_MAX} are allowed")));
+        }
+        // Check what the leader will check, because it drops a whole message that it cannot decode.
+        serde_json::from_str::<Map<String, Value>>(&json)
+            .map_err(|error| CallerError(format!("the claims cannot be read back: {error}")))?;
+        Ok(Caller::of(self.id(), &json))
+    }
+
+    fn of(id: &str, claims_json: &str) -> Caller {
+        Caller(Arc::new(Identity { id: id.into(), claims_json: claims_json.into(), claims: OnceLock::new() }))
+    }
+
+    /// Returns the user's id.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.0.id
+    }
+
+    /// Returns the user's claims. For a JSON Web Token, they are its payload.
+    #[must_use]
+    pub fn claims(&self) -> &Map<String, Value> {
+        self.0.claims.get_or_init(|| serde_json::from_str(&self.0.claims_json).unwrap_or_default())
+    }
+
+    /// Returns the claims as the text of a JSON object.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn claims_json(&self) -> &str {
+        &self.0.claims_json
+    }
+}
+
+impl PartialEq for Caller {
+    fn eq(&self, other: &Caller) -> bool {
+        self.id() == other.id() && self.claims_json() == other.claims_json()
+    }
+}
+
+impl Eq for Caller {}
+
+/// Shows only the id, because claims can hold personal data.
+impl fmt::Debug for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Caller").field(&self.id()).finish()
+    }
+}
+
+/// The part of a user's call that travels to the leader but not into the log.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserCall {
+    /// The user.
+    pub caller: Caller,
+    /// For a [`PageCall`](crate::ids::PageCall): the page's lowest call number that still awaits an answer.
+    pub oldest_open: Option<u64>,
+}
+
+impl UserCall {
+    /// Appends the encoding to `bytes`.
+    pub fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_bytes(self.caller.id().as_bytes());
+        bytes.put_bytes(self.caller.claims_json().as_bytes());
+        // Pages count from 1.
+        bytes.put_varint(self.oldest_open.unwrap_or(0));
+    }
+
+    /// Reads what [`encode`](Self::encode) wrote.
+    ///
+    /// # Errors
+    /// Fails if the bytes are truncated or do not describe a caller.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<UserCall, CodecError> {
+        let id = reader.text("a caller", ID_BYTES_MAX)?;
+        let claims = reader.text("a caller's claims", CLAIMS_BYTES_MAX)?;
+        if id.is_empty() || !claims.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(claims).is_err() {
+            return Err(CodecError::invalid("a caller", "an empty id, or claims that are not a JSON object"));
+        }
+        let oldest_open = Some(reader.varint("a page's oldest call")?).filter(|number| *number > 0);
+        Ok(UserCall { caller: Caller::of(id, claims), oldest_open })
+    }
+}
