@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
-use conflux_core::{BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, SessionId};
+use conflux_core::{BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, SessionId, UserCall};
 
 use crate::disk::EntryId;
 use crate::member::Member;
@@ -145,6 +145,8 @@ pub(crate) enum SentCall<M = Bytes> {
         first_try: Option<Duration>,
         /// Whether the sender wants the leader's decision before the commit.
         predict: bool,
+        /// Set if a user made the call.
+        user: Option<Box<UserCall>>,
     },
     /// A placeholder for a call that the sender abandoned. It keeps the call numbers contiguous.
     Void,
@@ -501,6 +503,8 @@ const VOID: u8 = 1;
 const HAS_ID: u8 = 2;
 const PREDICT: u8 = 4;
 const HAS_FIRST_TRY: u8 = 8;
+/// A leader of an earlier release rejects the whole message, so it never takes a user for an operator.
+const HAS_USER: u8 = 16;
 
 impl Calls {
     /// Removes `first_try` from every call. A leader of the previous release rejects a whole message that contains one.
@@ -525,16 +529,20 @@ impl Calls {
         for call in &self.calls {
             match call {
                 SentCall::Void => bytes.put_u8(VOID),
-                SentCall::Run { method, chosen, first_try, predict } => {
+                SentCall::Run { method, chosen, first_try, predict, user } => {
+                    let has_user = if user.is_some() { HAS_USER } else { 0 };
                     let has_id = if chosen.is_some() { HAS_ID } else { 0 };
                     let has_first_try = if first_try.is_some() { HAS_FIRST_TRY } else { 0 };
-                    bytes.put_u8(has_id | has_first_try | if *predict { PREDICT } else { 0 });
+                    bytes.put_u8(has_id | has_first_try | has_user | if *predict { PREDICT } else { 0 });
                     if let Some(first_try) = first_try {
                         bytes.put_u64(first_try.as_nanos() as u64);
                     }
                     if let Some(ChosenId { id, call }) = chosen.as_deref() {
                         bytes.put_bytes(id.as_bytes());
                         bytes.put_digest(*call);
+                    }
+                    if let Some(user) = user {
+                        user.encode(&mut bytes);
                     }
                     bytes.put_bytes(method);
                 }
@@ -565,7 +573,7 @@ impl SentCall {
         if flags == VOID {
             return Ok(SentCall::Void);
         }
-        if flags & !(HAS_ID | PREDICT | HAS_FIRST_TRY) != 0 {
+        if flags & !(HAS_ID | PREDICT | HAS_FIRST_TRY | HAS_USER) != 0 {
             return Err(CodecError::invalid("the kind of a call", flags));
         }
         let has_first_try = flags & HAS_FIRST_TRY != 0;
@@ -576,9 +584,10 @@ impl SentCall {
             let id: Arc<str> = reader.text("a request id", REQUEST_ID_BYTES_MAX)?.into();
             Some(Box::new(ChosenId { id, call: reader.digest("the call of a request id")? }))
         };
+        let user = (flags & HAS_USER != 0).then(|| UserCall::decode(reader).map(Box::new)).transpose()?;
         let method = body.slice_ref(reader.bytes("a method")?);
         let (first_try, predict) = (first_try.map(Duration::from_nanos), flags & PREDICT != 0);
-        Ok(SentCall::Run { method, chosen, first_try, predict })
+        Ok(SentCall::Run { method, chosen, first_try, predict, user })
     }
 }
 
@@ -647,12 +656,22 @@ mod tests {
             first: CallNumber(6),
             calls: vec![
                 SentCall::Void,
-                SentCall::Run { method: Bytes::from_static(b"m"), chosen: None, first_try: None, predict: true },
+                SentCall::Run {
+                    method: Bytes::from_static(b"m"),
+                    chosen: None,
+                    first_try: None,
+                    predict: true,
+                    user: None,
+                },
                 SentCall::Run {
                     method: Bytes::new(),
                     chosen: Some(Box::new(ChosenId { id: "order".into(), call: Digest(9) })),
                     first_try: Some(Duration::from_millis(7)),
                     predict: false,
+                    user: Some(Box::new(UserCall {
+                        caller: conflux_core::Caller::new("u1").unwrap(),
+                        oldest_open: Some(7),
+                    })),
                 },
             ],
         };

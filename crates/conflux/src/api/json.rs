@@ -4,8 +4,9 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::ids::PageCall;
 use conflux_core::json_patch::patch_between;
-use conflux_core::{CallError, Digest, Edition, Failure, Index, NodeName};
+use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, ViewRun};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use serde_json::Value;
@@ -171,6 +172,58 @@ impl JsonState for Value {
     }
 }
 
+/// The position of a call in the order of its page (one browser tab).
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct PageOrder {
+    /// The call's request id.
+    pub call: PageCall,
+    /// The page's lowest call number that still awaits an answer; at least 1.
+    pub oldest_open: u64,
+    /// The cluster time before the call was first sent.
+    pub first_try: ClusterTime,
+}
+
+/// Runs a view, given its name, the user and the arguments.
+type RunView = Box<dyn Fn(&str, &Caller, &[Value]) -> ViewRun + Send>;
+
+/// One committed state, on which views can run.
+#[doc(hidden)]
+pub struct JsonViews {
+    /// Differs whenever the state or the container does. Never send it to a user.
+    pub version: (Index, u64),
+    /// For each requested page, the number of its last call that the state includes.
+    pub last_calls: Vec<Option<u64>>,
+    /// Runs a view. It may block for as long as the container allows.
+    pub run: RunView,
+}
+
+/// The part of a node that serves users, independent of its container type.
+#[doc(hidden)]
+pub trait JsonUsers: Send + Sync {
+    /// Returns the reason that the cluster admits no users now, for the operator.
+    fn obstacle(&self) -> Option<String>;
+
+    /// Queues a user's call.
+    ///
+    /// # Errors
+    /// Fails if the method does not exist or is internal, or if its arguments are invalid. The error is for the
+    /// operator: it may name internal methods.
+    fn perform_as(
+        &self,
+        caller: &Caller,
+        method: &str,
+        arguments: Vec<Value>,
+        order: Option<PageOrder>,
+    ) -> Result<BoxFuture<'static, JsonOutcome>, CallError>;
+
+    /// Returns the committed state for running views. While it is held, the next batch may have to copy it.
+    fn views(&self, pages: &[u128]) -> JsonViews;
+
+    /// Yields after the committed state or the container has changed. Ends when the node is closed.
+    fn changes(&self) -> BoxStream<'static, ()>;
+}
+
 fn own_code() -> UpgradeError {
     UpgradeError::Refused("this node can only run its own code: start the new program".into())
 }
@@ -182,6 +235,12 @@ pub trait JsonNode: Send + Sync {
 
     /// Returns the names of the container's methods.
     fn methods(&self) -> Vec<String>;
+
+    /// Returns the interface for users, or `None` if this implementation has none.
+    #[doc(hidden)]
+    fn users(&self) -> Option<&dyn JsonUsers> {
+        None
+    }
 
     /// Performs a method. The call is queued in this node's call order immediately, before the future is polled.
     ///

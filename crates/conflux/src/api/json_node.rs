@@ -6,14 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
-use conflux_core::{CallError, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId};
+use conflux_core::level::USERS_NEED_LEVEL;
+use conflux_core::{
+    CallError, Caller, Committed, Container, Digest, Edition, FORMAT_LEVEL, Index, NodeName, Payload, RequestId,
+    UserCall,
+};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
 use crate::api::json::{
-    JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState,
+    JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState, JsonUsers,
+    JsonViews, PageOrder,
 };
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
@@ -139,6 +144,54 @@ fn described<C: Container>(
     Ok(perform)
 }
 
+impl<C: Container> JsonUsers for Node<C> {
+    fn obstacle(&self) -> Option<String> {
+        if self.container().users().views().next().is_none() {
+            return Some("the cluster's container has no views, so it admits no users".into());
+        }
+        self.format_level().is_some_and(|level| level < FORMAT_LEVEL).then(|| USERS_NEED_LEVEL.into())
+    }
+
+    fn perform_as(
+        &self,
+        caller: &Caller,
+        name: &str,
+        arguments: Vec<Value>,
+        order: Option<PageOrder>,
+    ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
+        let container = self.container();
+        let method = container.method(name, arguments)?;
+        // The leader checks again. Refusing here as well makes an internal method look like one that does not exist.
+        let refused =
+            |failure: conflux_core::Failure| CallError::Arguments { name: name.into(), message: failure.message };
+        container.users().allows(&method).map_err(refused)?;
+        let user = UserCall { caller: caller.clone(), oldest_open: order.map(|order| order.oldest_open) };
+        let mut perform = Node::perform(self, method).user(user);
+        if let Some(PageOrder { call, first_try, .. }) = order {
+            perform = perform.request_id(call.to_string()).first_tried(first_try);
+        }
+        Ok(perform.start().heard().map(heard::<C>).boxed())
+    }
+
+    fn views(&self, pages: &[u128]) -> JsonViews {
+        let store = self.local().store();
+        let last_calls = pages.iter().map(|page| store.sessions().last_of_page(*page)).collect();
+        let (container, state) = (store.container().clone(), store.state().clone());
+        let version = (store.index(), self.local().resets());
+        drop(store);
+        let users = container.users();
+        JsonViews {
+            version,
+            last_calls,
+            run: Box::new(move |name, caller, arguments| users.run(name, &state, caller, arguments)),
+        }
+    }
+
+    fn changes(&self) -> BoxStream<'static, ()> {
+        self.watch_state().map(drop).boxed()
+    }
+}
+
 impl<C: Container> JsonNode for Node<C> {
     fn id(&self) -> &str {
         Node::id(self)
@@ -146,6 +199,10 @@ impl<C: Container> JsonNode for Node<C> {
 
     fn methods(&self) -> Vec<String> {
         self.container().methods()
+    }
+
+    fn users(&self) -> Option<&dyn JsonUsers> {
+        Some(self)
     }
 
     fn perform(

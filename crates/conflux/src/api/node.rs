@@ -5,8 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::{Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RosterChange};
+use conflux_core::{
+    Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RosterChange, ViewError,
+};
 use futures_util::future::BoxFuture;
+use serde_json::Value;
 
 use crate::api::perform::Perform;
 use crate::api::snapshot::{Snapshot, StateWatch};
@@ -123,6 +126,16 @@ impl<C: Container> Node<C> {
     /// Returns a future that performs a method. Nothing happens until the future is polled or started.
     pub fn perform(&self, method: C::Method) -> Perform<C> {
         Perform::new(self.handle.handles.here(), method)
+    }
+
+    /// Runs one of the container's [views](Container::users) for a user, on this node's committed state.
+    ///
+    /// # Errors
+    /// Fails if the view rejects, fails or does not exist.
+    pub fn view(&self, name: &str, caller: &Caller, arguments: &[Value]) -> Result<Value, ViewError> {
+        let present = self.local().present();
+        let json = present.container.users().run(name, &present.state, caller, arguments).value?;
+        serde_json::from_str(&json).map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     }
 
     /// Looks up the outcome of a call by its request id. The call may have been made on any node.

@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
-use conflux_core::{ChosenId, Container, Digest, Payload, PayloadError, RequestId};
+use conflux_core::level::USERS_NEED_LEVEL;
+use conflux_core::{Caller, ChosenId, Container, Digest, FORMAT_LEVEL, Payload, PayloadError, RequestId, UserCall};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -37,12 +38,20 @@ struct CallRequest<C: Container> {
     timeout: Option<Duration>,
     request_id: Option<Arc<str>>,
     first_try: Option<ClusterTime>,
+    user: Option<Box<UserCall>>,
 }
 
 impl<C: Container> Perform<C> {
     pub(crate) fn new(node: ThreadHandle<C>, method: C::Method) -> Self {
         Perform {
-            state: State::Waiting(CallRequest { node, method, timeout: None, request_id: None, first_try: None }),
+            state: State::Waiting(CallRequest {
+                node,
+                method,
+                timeout: None,
+                request_id: None,
+                first_try: None,
+                user: None,
+            }),
         }
     }
 
@@ -83,6 +92,23 @@ impl<C: Container> Perform<C> {
     /// Panics if the future was already polled.
     pub fn first_tried(mut self, time: ClusterTime) -> Self {
         self.request().first_try = Some(time);
+        self
+    }
+
+    /// Performs the method on behalf of a user whom the program has authenticated. The method finds the user in
+    /// [`Context::caller`](conflux_core::Context::caller). The call fails unless [`Container::users`] makes the method
+    /// public.
+    ///
+    /// Request ids are shared by all callers. If users choose them, prefix each with the user's id.
+    ///
+    /// # Panics
+    /// Panics if the future was already polled.
+    pub fn caller(self, caller: Caller) -> Self {
+        self.user(UserCall { caller, oldest_open: None })
+    }
+
+    pub(crate) fn user(mut self, user: UserCall) -> Self {
+        self.request().user = Some(Box::new(user));
         self
     }
 
@@ -135,8 +161,11 @@ fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Resu
 
 /// Validates a call and queues it.
 fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<Prediction<C>>>) -> PerformHandle<C> {
-    let CallRequest { node, method, timeout, request_id, first_try } = request;
+    let CallRequest { node, method, timeout, request_id, first_try, user } = request;
     let refuse = |reason: String| PerformHandle::refused(PerformError::NeverProposed { reason });
+    if user.is_some() && node.core.node.published.news_now().level.is_some_and(|level| level < FORMAT_LEVEL) {
+        return refuse(USERS_NEED_LEVEL.into());
+    }
     let chosen = match request_id {
         Some(id) if id.len() > REQUEST_ID_BYTES_MAX => {
             let bytes = id.len();
@@ -160,7 +189,7 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
     let longest = node.core.node.options.retention.session / 4;
     let deadline = Instant::now() + timeout.unwrap_or(node.core.node.options.deadline).min(longest);
     let id = chosen.as_ref().map(|chosen| chosen.id.clone());
-    match node.calls.begin(method, chosen, first_try, deadline, predict) {
+    match node.calls.begin(method, chosen, first_try, user, deadline, predict) {
         Ok((numbers, answer)) => {
             let numbers = id.is_none().then_some((node, numbers));
             let request_id = id.map_or_else(OnceLock::new, |id| RequestId::Chosen(id).into());

@@ -9,7 +9,7 @@ use conflux_core::container::ACTION_BYTES_MAX;
 use conflux_core::payload::encode_foreign;
 use conflux_core::{
     CallNumber, ChosenId, Container, Incarnation, Index, NodeName, Outcome, Payload, RequestId, SessionId, SessionKey,
-    Store, Verdict,
+    Store, UserCall, Verdict,
 };
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -113,6 +113,7 @@ impl<C: Container> CallQueue<C> {
         method: C::Method,
         chosen: Option<Box<ChosenId>>,
         first_try: Option<ClusterTime>,
+        user: Option<Box<UserCall>>,
         deadline: Instant,
         predict: Option<oneshot::Sender<Prediction<C>>>,
     ) -> Result<Begun<C>, PerformError<C::Rejection>> {
@@ -134,6 +135,7 @@ impl<C: Container> CallQueue<C> {
             method: Some(method),
             chosen,
             first_try: first_try.map(Box::new),
+            user,
             answer: Some(sender),
             predict,
             deadline,
@@ -335,6 +337,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
                 method: pending.method.take(),
                 chosen: pending.chosen.take(),
                 first_try: pending.first_try.take(),
+                user: pending.user.take(),
                 answer: pending.answer.take(),
                 predict: pending.predict.take(),
                 span: pending.span.take(),
@@ -389,7 +392,7 @@ mod tests {
         let wake = Arc::new(Notify::new());
         let calls: CallQueue<Idle> = CallQueue::new("a".into(), Incarnation(1), 1, 100, wake.clone());
         let deadline = Instant::now() + Duration::from_secs(60);
-        let call = || drop(calls.begin(1, None, None, deadline, None));
+        let call = || drop(calls.begin(1, None, None, None, deadline, None));
         let has_rung = || wake.notified().now_or_never().is_some();
         let taken = || calls.take_local(100, Duration::ZERO, 1).map_or(0, |taken| taken.calls.len());
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use conflux_core::{CallNumber, ChosenId, Container, Found, Index, Outcome, SessionId, Sessions, Store};
+use conflux_core::{CallNumber, ChosenId, Container, Found, Index, Outcome, SessionId, Sessions, Store, UserCall};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
@@ -61,6 +61,7 @@ pub(super) struct PendingCall<C: Container> {
     pub(super) method: Option<C::Method>,
     pub(super) chosen: Option<Box<ChosenId>>,
     pub(super) first_try: Option<Box<ClusterTime>>,
+    pub(super) user: Option<Box<UserCall>>,
     pub(super) answer: Option<oneshot::Sender<Heard<C>>>,
     pub(super) predict: Option<oneshot::Sender<Prediction<C>>>,
     pub(super) deadline: Instant,
@@ -171,7 +172,13 @@ impl<C: Container> Window<C> {
                 Some(Ok((method, length))) => {
                     bytes += length;
                     let (chosen, predict) = (pending.chosen.clone(), pending.predict.is_some());
-                    SentCall::Run { method, chosen, first_try: pending.first_tried(cluster), predict }
+                    SentCall::Run {
+                        method,
+                        chosen,
+                        first_try: pending.first_tried(cluster),
+                        predict,
+                        user: pending.user.clone(),
+                    }
                 }
                 // The call cannot be encoded, so it never takes effect. A void keeps the numbers contiguous.
                 Some(Err(reason)) => {

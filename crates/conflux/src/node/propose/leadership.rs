@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
+use conflux_core::fork::UserCalls;
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, SessionId, SessionKey,
     Stamps,
@@ -64,6 +65,8 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) wanted: Vec<(SessionId, CallNumber)>,
     /// The cluster time at which each call in the current batch was first tried, if its caller gave one.
     pub(crate) first_tries: FirstTries,
+    /// The callers of the calls in the current batch that come from users.
+    pub(crate) user_calls: UserCalls,
     /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
     /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
     /// leadership.
@@ -112,6 +115,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             compare_due: (compare_after, Instant::now()),
             quiet_since: Instant::now(),
             wanted: Vec::new(),
+            user_calls: UserCalls::new(),
             first_tries: FirstTries::new(),
             batch_calls_max: BATCH_CALLS_MIN,
             parked: false,
@@ -162,7 +166,14 @@ impl<'a, C: Container> Leadership<'a, C> {
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
         let batch = proposer.deciding.run_of(&container, || {
-            let batch = self.fork.batch_of_tries(counter, stamps, seed, requests, &self.first_tries, compare);
+            let batch = self.fork.batch_of_users(
+                counter,
+                stamps,
+                seed,
+                requests,
+                (&self.first_tries, &self.user_calls),
+                compare,
+            );
             if !self.fork.is_damaged() {
                 let start = Instant::now();
                 self.fork.look_ahead();

@@ -274,6 +274,7 @@ impl<C: Container> Leadership<'_, C> {
     /// is opened first if it is new, in a separate batch.
     async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
         let mut requests = Vec::new();
+        self.user_calls.clear();
         let changes = self.proposer.mailbox.inbound.take_changes();
         if !changes.is_empty() {
             let voters: BTreeSet<_> =
@@ -343,7 +344,10 @@ impl<C: Container> Leadership<'_, C> {
         for (number, call) in numbers.zip(calls.calls).filter(|(number, _)| *number >= next) {
             let call = match call {
                 SentCall::Void => None,
-                SentCall::Run { method, chosen, first_try, predict } => {
+                SentCall::Run { method, chosen, first_try, predict, user } => {
+                    if let Some(user) = user {
+                        self.user_calls.insert((key, number), *user);
+                    }
                     if let Some(first_try) = first_try {
                         self.first_tries.insert((key, number), first_try);
                     }
