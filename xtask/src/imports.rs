@@ -28,8 +28,11 @@ const STACKS: [(&str, &str); 7] = [
         "lib.rs api node archive replica raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
     ),
     ("crates/core/src", "lib.rs after.rs leader state log api value reflect base"),
-    ("crates/http/src", "lib.rs startup.rs router.rs embed.rs handlers auth context server config client protocol"),
-    ("crates/script/src", "lib.rs container.rs state.rs check runtime source draft world tree base"),
+    (
+        "crates/http/src",
+        "lib.rs startup.rs router.rs embed.rs users handlers auth context server config client protocol",
+    ),
+    ("crates/script/src", "lib.rs container.rs users.rs state.rs check runtime source draft world tree base"),
     ("crates/sim/src", "lib.rs simulation.rs shrink.rs run.rs actors cluster check record trace subject plan base"),
 ];
 

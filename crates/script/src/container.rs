@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
 use conflux_core::{
-    BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Origin, Payload,
-    PayloadError, Random, Reduction, Reject, Wake,
+    BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Origin, Payload,
+    PayloadError, Random, Reduction, Reject, Users, Wake,
 };
 use serde_json::Value;
 
@@ -23,6 +23,7 @@ use crate::source::semantics_version::RULES;
 use crate::source::{Sources, supported};
 use crate::state::ScriptState;
 use crate::tree::{self, Tree};
+use crate::users;
 
 /// A container whose methods and reducer are in a JavaScript file.
 ///
@@ -40,6 +41,7 @@ pub struct ScriptContainer {
     check: Option<Check>,
     /// The script's files, serialized for the cluster's log and snapshots. `None` unless upgrades are enabled.
     edition: Option<Arc<[u8]>>,
+    users: Users<ScriptState, Method>,
 }
 
 impl ScriptContainer {
@@ -158,7 +160,19 @@ impl ScriptContainer {
         }
         let initial = ScriptState::new(initial);
         let (code, earlier_codes) = (sources.digest(), sources.earlier_digests());
-        Ok(ScriptContainer { engine, sources, options, initial, code, earlier_codes, shown, check, edition: None })
+        let users = users::of_script(&engine.script, &sources, &options);
+        Ok(ScriptContainer {
+            engine,
+            sources,
+            options,
+            initial,
+            code,
+            earlier_codes,
+            shown,
+            check,
+            edition: None,
+            users,
+        })
     }
 
     /// Enables storing the script's files in the cluster's replicated history. The cluster can then upgrade to other
@@ -240,7 +254,7 @@ impl Container for ScriptContainer {
     /// # Panics
     /// Panics if the method fails. [`decide_batch`](Container::decide_batch) returns a failure instead.
     fn decide(&self, state: &ScriptState, method: Method, context: &Context<'_>) -> Result<Option<Action>, Reject> {
-        let call = Call { method, origin: context.origin() };
+        let call = Call { method: method.with_caller(context.caller()), origin: context.origin() };
         match self.engine.judge(state.tree(), &batch_of(context), context.random(), context.index(), &call) {
             Decision::Action(action) => Ok(Some(action)),
             Decision::Nothing => Ok(None),
@@ -338,6 +352,22 @@ impl Container for ScriptContainer {
     /// Panics if `wake` fails, or returns anything other than `{ at, method, args }` or null.
     fn wake(&self, state: &ScriptState) -> Option<Wake<Method>> {
         self.engine.next_wake(state.tree()).unwrap_or_else(|failure| std::panic::panic_any(failure))
+    }
+
+    fn users(&self) -> Users<ScriptState, Method> {
+        self.users.clone()
+    }
+
+    fn decide_for(
+        &self,
+        state: &mut ScriptState,
+        batch: &BatchContext,
+        calls: Vec<Call<Method>>,
+        callers: &[Option<Caller>],
+    ) -> Decided<Self> {
+        let calls = calls.into_iter().zip(callers);
+        let calls = calls.map(|(call, caller)| Call { method: call.method.with_caller(caller.as_ref()), ..call });
+        self.decide_batch(state, batch, calls.collect())
     }
 
     fn methods(&self) -> Vec<String> {

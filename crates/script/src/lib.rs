@@ -49,6 +49,7 @@ mod runtime;
 mod source;
 mod state;
 mod tree;
+mod users;
 mod world;
 
 pub use base::call::{Action, Method};

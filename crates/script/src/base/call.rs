@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use conflux_core::{CallError, Digest, Payload, PayloadError};
+use conflux_core::{CallError, Caller, Digest, Payload, PayloadError};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -16,13 +16,15 @@ pub struct Method {
     name: Arc<str>,
     /// A JSON array without surrounding whitespace.
     arguments: Arc<str>,
+    /// Set by the leader just before the method runs, and never encoded.
+    caller: Option<Caller>,
 }
 
 impl Method {
     /// Creates a call from a name and arguments, without checking that the method exists.
     #[must_use]
     pub fn new(name: &str, arguments: Vec<Value>) -> Method {
-        Method { name: name.into(), arguments: Value::Array(arguments).to_string().into() }
+        Method { name: name.into(), arguments: Value::Array(arguments).to_string().into(), caller: None }
     }
 
     /// The method's name.
@@ -35,6 +37,14 @@ impl Method {
     #[must_use]
     pub fn arguments(&self) -> &str {
         &self.arguments
+    }
+
+    pub(crate) fn with_caller(self, caller: Option<&Caller>) -> Method {
+        Method { caller: caller.cloned(), ..self }
+    }
+
+    pub(crate) fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
     }
 }
 
@@ -66,7 +76,7 @@ impl Payload for Method {
             rest if rest.trim() == "]" => "[]".into(),
             rest => format!("[{}", rest.trim_start().strip_prefix(',').ok_or_else(not_a_call)?).into(),
         };
-        Ok(Method { name: name.into(), arguments })
+        Ok(Method { name: name.into(), arguments, caller: None })
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {

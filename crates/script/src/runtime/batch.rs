@@ -139,13 +139,20 @@ impl<'js, 'a> Running<'js, 'a> {
         let origin = self.name_of(call.origin.node())?;
         self.chance.begin(Turn::Method, nth);
         let arguments = self.read_arguments(call.method.arguments())?;
+        let user = match call.method.caller() {
+            Some(caller) => {
+                let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
+                (id.into_value(), self.read_action(caller.claims_json())?)
+            }
+            None => (Value::new_null(self.ctx.clone()), Value::new_null(self.ctx.clone())),
+        };
         let lent = &self.lent;
         lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, &self.state)?)?;
         let mut args = Args::new(self.ctx.clone(), arguments.len() + 1);
         match &self.plain_this {
             Some(this) => args.this(this.clone())?,
             None => {
-                lent.fill(place, origin)?;
+                lent.fill(place, origin, user)?;
                 args.push_arg(lent.object.clone())?;
             }
         }
@@ -337,6 +344,8 @@ struct Lent<'js> {
     time: Atom<'js>,
     elapsed: Atom<'js>,
     origin: Atom<'js>,
+    caller: Atom<'js>,
+    claims: Atom<'js>,
     /// The batch's wall-clock time and the cluster's elapsed time, in milliseconds.
     times: (f64, f64),
 }
@@ -346,10 +355,18 @@ impl<'js> Lent<'js> {
         let name = |name| Atom::from_str(object.ctx().clone(), name);
         let (state, index, origin) = (name("state")?, name("index")?, name("origin")?);
         let (time, elapsed) = (name("time")?, name("elapsed")?);
-        Ok(Lent { object, state, index, time, elapsed, origin, times })
+        let (caller, claims) = (name("caller")?, name("claims")?);
+        Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, times })
     }
 
-    fn fill(&self, place: Index, origin: Value<'js>) -> rquickjs::Result<()> {
+    fn fill(
+        &self,
+        place: Index,
+        origin: Value<'js>,
+        (caller, claims): (Value<'js>, Value<'js>),
+    ) -> rquickjs::Result<()> {
+        self.object.set(self.caller.clone(), caller)?;
+        self.object.set(self.claims.clone(), claims)?;
         self.object.set(self.index.clone(), number(place.0))?;
         self.object.set(self.time.clone(), self.times.0)?;
         self.object.set(self.elapsed.clone(), self.times.1)?;

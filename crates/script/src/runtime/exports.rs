@@ -33,6 +33,15 @@ pub(crate) struct Script {
     pub(crate) sampler_place: Option<String>,
     /// Whether the script exports `sample`.
     pub(crate) has_sampler: bool,
+    /// How many of `methods` are public. The internal ones follow them.
+    pub(crate) public_count: usize,
+    /// The names of the views, and where each begins.
+    pub(crate) views: Vec<String>,
+    pub(crate) view_places: Vec<Option<String>>,
+    /// Whether the script exports `disguise`.
+    pub(crate) has_disguise: bool,
+    /// The methods that the leak check skips.
+    pub(crate) revealing: Vec<String>,
 }
 
 impl Script {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, Reduction, Stamps};
+use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps};
 use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Runtime};
 
 use crate::base::call::{Action, Method};
@@ -213,6 +213,25 @@ impl Heap {
     /// for no call.
     pub(crate) fn invent(&mut self) -> Result<String, Cut> {
         self.ask(|ctx| function(ctx, "invent")?.call(()))
+    }
+
+    /// Calls the script's `nth` view. Returns the text that `runView` in `users.js` describes.
+    pub(crate) fn view(&mut self, nth: usize, state: &Tree, caller: &Caller, arguments: &str) -> Result<String, Cut> {
+        let drafts = self.drafts.clone();
+        self.ask(|ctx| {
+            function(ctx, "runView")?.call((
+                nth,
+                drafts.lend(ctx, state)?,
+                arguments,
+                caller.id(),
+                caller.claims_json(),
+            ))
+        })
+    }
+
+    /// Calls the script's `disguise` on the JSON of a state. Returns a tag letter followed by JSON.
+    pub(crate) fn disguise(&mut self, state: &str, caller: &Caller) -> Result<String, Cut> {
+        self.ask(|ctx| function(ctx, "runDisguise")?.call((state, caller.id(), caller.claims_json())))
     }
 
     /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call.

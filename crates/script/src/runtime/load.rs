@@ -53,9 +53,11 @@ pub(crate) fn load_script(
     let adopted = adopt(ctx, drafts, (exports, plain, sources.may_have_accessors())).catch(ctx).map_err(threw)?;
     let (mut script, initial) =
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
-    let Script { places, reducer_place, invariant_place, migrator_place, waker_place, sampler_place, .. } = &mut script;
+    let Script {
+        places, view_places, reducer_place, invariant_place, migrator_place, waker_place, sampler_place, ..
+    } = &mut script;
     let others = [reducer_place, invariant_place, migrator_place, waker_place, sampler_place];
-    for place in places.iter_mut().chain(others).flatten() {
+    for place in places.iter_mut().chain(view_places).chain(others).flatten() {
         if let Some(original) = sources.unbundled(place) {
             *place = original;
         }
@@ -89,6 +91,11 @@ fn adopt<'js>(
         has_waker: adopted.get("waker")?,
         sampler_place: adopted.get("samplerPlace")?,
         has_sampler: adopted.get("sampler")?,
+        public_count: adopted.get("publicCount")?,
+        views: adopted.get("viewNames")?,
+        view_places: adopted.get("viewPlaces")?,
+        has_disguise: adopted.get("disguiser")?,
+        revealing: adopted.get("revealing")?,
     };
     let initial: Value<'js> = adopted.get("initial")?;
     match drafts.tree(&initial) {

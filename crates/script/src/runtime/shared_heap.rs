@@ -286,7 +286,7 @@ impl Engine {
         made.map_err(|failure| placed(failure, &self.script.sampler_place))
     }
 
-    fn enter(&self) -> MutexGuard<'_, Heap> {
+    pub(crate) fn enter(&self) -> MutexGuard<'_, Heap> {
         // Poisoning would be a bug in this crate. The heap is consistent between calls into it.
         match self.heap.try_lock() {
             Ok(heap) => heap,

@@ -13,7 +13,7 @@ const lend = (context, functions) => {
   for (const name of keys(functions)) defineProperty(context, name, { value: functions[name], enumerable: true });
   return Object.seal(context);
 };
-const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0 }, { random, uuid, reject });
+const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null }, { random, uuid, reject });
 const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random, uuid });
 const samplerContext = lend({}, { random });
 

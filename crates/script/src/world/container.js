@@ -1,5 +1,7 @@
 // The container: what the script exports.
 
+const METHOD_NAME = /^[\p{L}_$][\p{L}\p{N}_$.-]*$/u;
+
 // Takes what the script exports; gives what is wrong with it, or what Rust has to know.
 function adopt(exports, isPlain, mayHaveAccessors) {
   if (mayHaveAccessors) look.closely = true;
@@ -29,7 +31,7 @@ function adopt(exports, isPlain, mayHaveAccessors) {
   for (let i = 0; i < found.length; i++) {
     const name = found[i];
     // In a line, `with space` would be two words, `:state` a command, `#x` a comment and `@b` a node.
-    if (!matches(/^[\p{L}_$][\p{L}\p{N}_$.-]*$/u, name)) {
+    if (!matches(METHOD_NAME, name)) {
       return problem(
         'the method ' + stringify(name) + ' has a name that cannot be called everywhere: it begins with a letter, _ or $, and '
         + 'has only letters, digits, _, $, - and . in it',
@@ -54,6 +56,8 @@ function adopt(exports, isPlain, mayHaveAccessors) {
   ({ reduce: reducer, invariant = null, sample: sampler = null, migrate: migrator = null } = source);
   // Anything else of this name is the script's own: earlier releases knew no `wake`.
   waker = typeof source.wake === 'function' ? source.wake : null;
+  const publicCount = names.length;
+  adoptUsers(source);
   let version = 1;
   if (migrator !== null) {
     // Only beside `migrate`: without it, the name is the script's own.
@@ -70,6 +74,7 @@ function adopt(exports, isPlain, mayHaveAccessors) {
   return {
     initial: initial.state, names, places, lengths, version, reducerPlace: place(reducer),
     ignoredVersion: migrator === null && typeof source.version === 'number' && source.version > 1 ? source.version >>> 0 : undefined,
+    publicCount, viewNames, viewPlaces, revealing, disguiser: disguiser !== null,
     migrator: migrator !== null, migratorPlace: place(migrator),
     waker: waker !== null, wakerPlace: place(waker),
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),

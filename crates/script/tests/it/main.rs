@@ -13,5 +13,6 @@ mod plain;
 mod redux;
 mod sample;
 mod spread;
+mod users;
 mod values;
 mod world;

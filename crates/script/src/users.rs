@@ -1,0 +1,84 @@
+//! The views and public methods of a script, as the rules that a node applies to users.
+
+use std::sync::{Arc, OnceLock};
+
+use conflux_core::{Caller, Failure, Random, Users, ViewError, Viewer};
+use serde_json::Value;
+
+use crate::base::argument;
+use crate::base::call::Method;
+use crate::base::options::Options;
+use crate::runtime::exports::{Script, failure, placed};
+use crate::runtime::host::{Purpose, Streams};
+use crate::runtime::shared_heap::Engine;
+use crate::source::Sources;
+use crate::state::ScriptState;
+use crate::tree;
+
+/// A second heap for the script's views, so that they do not delay methods and reducers. It is loaded on first use.
+struct ViewHeap {
+    sources: Arc<Sources>,
+    options: Options,
+    engine: OnceLock<Result<Engine, Failure>>,
+}
+
+/// Returns the rules that the script's exports describe.
+pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Options) -> Users<ScriptState, Method> {
+    let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
+    let heap = Arc::new(ViewHeap { sources: sources.clone(), options: options.clone(), engine: OnceLock::new() });
+    let mut users = Users::new(is_among(script.methods[..script.public_count].to_vec()))
+        .revealing(is_among(script.revealing.clone()));
+    for (nth, name) in script.views.iter().enumerate() {
+        let heap = heap.clone();
+        users = users.json_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
+    }
+    if script.has_disguise {
+        users = users.try_disguise(move |state, caller, random| heap.disguise(state, caller, random));
+    }
+    users
+}
+
+impl ViewHeap {
+    fn engine(&self) -> Result<&Engine, Failure> {
+        let loaded = self.engine.get_or_init(|| {
+            let loaded = Engine::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, Purpose::Node);
+            loaded.map(|(engine, _)| engine).map_err(|error| Failure { message: error.to_string(), at: None })
+        });
+        loaded.as_ref().map_err(Failure::clone)
+    }
+
+    fn view(
+        &self,
+        nth: usize,
+        state: &ScriptState,
+        viewer: &Viewer<'_>,
+        arguments: &[Value],
+    ) -> Result<String, ViewError> {
+        let engine = self.engine().map_err(ViewError::Failed)?;
+        let (name, place) = (&engine.script.views[nth], &engine.script.view_places[nth]);
+        argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
+        let arguments = serde_json::to_string(arguments).expect("JSON can be written to memory");
+        let result = engine.enter().view(nth, state.tree(), viewer.peek(), &arguments);
+        // A view that was stopped may have read the user, too.
+        if !result.as_ref().is_ok_and(|text| text.starts_with('0')) {
+            let _ = viewer.caller();
+        }
+        let failed = |failure| ViewError::Failed(placed(failure, place));
+        let text = result.map_err(|cut| failed(cut.into_failure(&format!("the view {name}"), &self.options)))?;
+        match text[1..].split_at(1) {
+            ("V", json) => Ok(json.to_owned()),
+            ("R", json) => Err(serde_json::from_str(json).map_or_else(|_| failed(failure(json)), ViewError::Rejected)),
+            (_, json) => Err(failed(failure(json))),
+        }
+    }
+
+    fn disguise(&self, state: &ScriptState, caller: &Caller, random: &mut Random) -> Result<ScriptState, Failure> {
+        let plain = |message: String| Failure { message, at: None };
+        let json = state.json().map_err(|error| plain(error.to_string()))?;
+        let mut heap = self.engine()?.enter();
+        heap.chance.set(Streams::One(Random::new(random.next_u64())));
+        let text = heap.disguise(&json, caller).map_err(|cut| cut.into_failure("disguise", &self.options))?;
+        let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
+        tree::read(json).map(ScriptState::new).map_err(|error| plain(error.to_string()))
+    }
+}

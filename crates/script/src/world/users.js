@@ -1,0 +1,100 @@
+// Users: the views and internal methods that a script exports.
+
+const viewFunctions = [], viewNames = [], viewPlaces = [];
+let disguiser = null, revealing = [];
+
+// The view that runs now, or null.
+let viewing = null;
+const viewContext = freeze({
+  get state() { return viewing?.state; },
+  get caller() { return readViewer()?.caller; },
+  get claims() { return readViewer()?.claims; },
+  reject,
+});
+
+function readViewer() {
+  if (viewing !== null) viewing.wasRead = true;
+  return viewing;
+}
+
+function isTableOfFunctions(table) {
+  if (typeof table !== 'object' || table === null || isArray(table)) return false;
+  const found = keys(table);
+  for (let i = 0; i < found.length; i++) {
+    if (typeof table[found[i]] !== 'function') return false;
+  }
+  return true;
+}
+
+// Adds the views, and appends the internal methods to the public ones. A script for an earlier release may export these names
+// for something else, so a wrong form is a warning, and the script then runs without users.
+function adoptUsers(source) {
+  const { views, internal = {} } = source;
+  if (views === undefined && source.internal === undefined) return;
+  const why = !isTableOfFunctions(views) || keys(views).length === 0 ? '`views` is not an object with at least one function'
+    : !isTableOfFunctions(internal) ? '`internal` is not an object of functions'
+      : plain ? 'its methods get no context, so they cannot know the caller'
+        : badInternalName(keys(internal));
+  if (why !== null) {
+    host.log(1, 'the script admits no users, and its exports `views` and `internal` are ignored: ' + why, '');
+    return;
+  }
+  for (const name of keys(internal)) {
+    const at = names.length;
+    methods[at] = internal[name];
+    names[at] = name;
+    places[at] = place(internal[name]);
+    lengths[at] = lengthOf(internal[name]);
+  }
+  for (const name of keys(views)) {
+    const at = viewNames.length;
+    viewFunctions[at] = views[name];
+    viewNames[at] = name;
+    viewPlaces[at] = place(views[name]);
+  }
+  if (typeof source.disguise === 'function') disguiser = source.disguise;
+  if (isArray(source.revealing)) revealing = source.revealing.filter((name) => typeof name === 'string');
+}
+
+function badInternalName(found) {
+  for (const name of found) {
+    if (apply(ArrayPrototype_includes, names, [name])) return stringify(name) + ' is both in `methods` and in `internal`';
+    if (!matches(METHOD_NAME, name)) return stringify(name) + ' in `internal` is not a valid name for a method';
+  }
+  return null;
+}
+
+// Returns 1 or 0 for whether the view read the user, then V and the value's JSON, or a rejection or a failure.
+function runView(nth, state, argumentsText, caller, claimsText) {
+  const name = 'the view ' + viewNames[nth];
+  const run = viewing = { state, caller, claims: sealText(claimsText), wasRead: false };
+  let outcome;
+  host.begin(INVARIANT);
+  try {
+    const value = apply(viewFunctions[nth], undefined, [viewContext, ...sealText(argumentsText)]) ?? null;
+    const text = host.text(value);
+    outcome = text !== undefined ? 'V' + text
+      : failed(name + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')));
+  } catch (error) {
+    outcome = threw(name, error);
+  } finally {
+    viewing = null;
+    host.begin(LOADING);
+  }
+  return (run.wasRead ? '1' : '0') + outcome;
+}
+
+// Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.
+function runDisguise(stateText, caller, claimsText) {
+  host.begin(METHOD);
+  try {
+    const copy = JSON.parse(stateText);
+    const state = disguiser(copy, caller, random, sealText(claimsText)) ?? copy;
+    const text = host.text(state);
+    return text === undefined ? failed('disguise returned ' + complaint(state, 'state')) : 'S' + text;
+  } catch (error) {
+    return broke('disguise', error);
+  } finally {
+    host.begin(LOADING);
+  }
+}
