@@ -1,20 +1,26 @@
-//! Joins the modules of the store into one file: pages and programs expect `/store.js` to need only `/client.js`.
+//! Joins each browser client's modules into one file: pages expect `/store.js` to need only `/client.js`, and `/users.js`
+//! to need nothing.
 
 use std::path::Path;
 use std::{env, fs, io};
 
-/// In the order of their imports. They share one scope in the result, so their top-level names must differ.
-const MODULES: [&str; 3] = ["values.js", "draft.js", "store.js"];
+/// The modules of each file, in the order of their imports. They share one scope in the result, so their top-level
+/// names must differ. The last one names the file.
+const FILES: [&[&str]; 2] = [&["values.js", "draft.js", "store.js"], &["values.js", "users.js"]];
 
 fn main() -> io::Result<()> {
-    let is_inner_import = |line: &str| MODULES.iter().any(|name| line.ends_with(&format!(" from './{name}'")));
-    let mut joined = String::new();
-    for name in MODULES {
-        println!("cargo::rerun-if-changed={name}");
-        for line in fs::read_to_string(name)?.lines().filter(|line| !is_inner_import(line)) {
-            joined += if name == "store.js" { line } else { line.strip_prefix("export ").unwrap_or(line) };
-            joined.push('\n');
+    for modules in FILES {
+        let file = modules[modules.len() - 1];
+        let is_inner_import = |line: &str| modules.iter().any(|name| line.ends_with(&format!(" from './{name}'")));
+        let mut joined = String::new();
+        for name in modules {
+            println!("cargo::rerun-if-changed={name}");
+            for line in fs::read_to_string(name)?.lines().filter(|line| !is_inner_import(line)) {
+                joined += if *name == file { line } else { line.strip_prefix("export ").unwrap_or(line) };
+                joined.push('\n');
+            }
         }
+        fs::write(Path::new(&env::var_os("OUT_DIR").expect("cargo sets it")).join(file), joined)?;
     }
-    fs::write(Path::new(&env::var_os("OUT_DIR").expect("cargo sets it")).join("store.js"), joined)
+    Ok(())
 }

@@ -84,9 +84,10 @@ mod protocol;
 mod router;
 mod server;
 mod startup;
+pub mod users;
 
 #[doc(hidden)]
-pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
+pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS, USERS_JS};
 pub use protocol::json;
 #[doc(hidden)]
 pub use server::resources;

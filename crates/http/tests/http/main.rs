@@ -15,4 +15,5 @@ mod read;
 mod schema;
 mod scripted;
 mod subscribe;
+mod users;
 mod world;

@@ -1,0 +1,251 @@
+//! The task that keeps the views of all pages up to date.
+//!
+//! It works in rounds. A round takes one committed state, and builds an update for each page that is behind and has
+//! sent its previous one. A slow page therefore skips states, and holds at most one update.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use conflux::{Caller, Index, JsonNode};
+use futures_util::StreamExt;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::users::messages::End;
+use crate::users::update::{self, OpenView, Round};
+
+/// A node that cannot confirm its state with a leader for this long closes its sockets. It might otherwise keep serving
+/// a user whom the cluster has banned.
+const WITHOUT_LEADER_MAX: Duration = Duration::from_secs(5);
+
+const LEADER_CHECK: Duration = Duration::from_secs(1);
+
+/// A page whose views take longer than this waits [`SLOW_FACTOR`] times as long for its next update, so that it cannot
+/// occupy the hub.
+const SLOW_VIEWS: Duration = Duration::from_millis(50);
+const SLOW_FACTOR: u32 = 4;
+
+/// The state of one socket that its task shares with the hub.
+pub(super) struct Page {
+    /// The page's part of its calls' request ids.
+    pub(super) key: u128,
+    state: Mutex<PageState>,
+    /// Notified when `outbox` or `end` is set.
+    pub(super) ready: Notify,
+}
+
+pub(super) struct PageState {
+    pub(super) caller: Caller,
+    pub(super) views: BTreeMap<u32, OpenView>,
+    /// Counts the changes of `caller` and `views`.
+    pub(super) edits: u64,
+    /// Answers that wait for an update whose state includes their calls.
+    pub(super) answers: Vec<String>,
+    /// The highest number among the page's calls.
+    pub(super) highest: u64,
+    /// The last call that an update has named.
+    last: u64,
+    /// The state's version and the edit count of the last round that included this page.
+    seen: Option<((Index, u64), u64)>,
+    paused_until: Instant,
+    pub(super) outbox: Option<String>,
+    /// Set from the start of a page's round until its update is written.
+    pub(super) is_busy: bool,
+    /// Whether a round has skipped the page because it was busy.
+    pub(super) was_skipped: bool,
+    pub(super) end: Option<End>,
+}
+
+impl Page {
+    pub(super) fn new(key: u128, caller: Caller, highest: u64) -> Page {
+        let state = PageState {
+            caller,
+            views: BTreeMap::new(),
+            edits: 0,
+            answers: Vec::new(),
+            highest,
+            last: 0,
+            seen: None,
+            paused_until: Instant::now(),
+            outbox: None,
+            is_busy: false,
+            was_skipped: false,
+            end: None,
+        };
+        Page { key, state: Mutex::new(state), ready: Notify::new() }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, PageState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Builds the page's next update, if it is behind. `plan` was made before the round's state was taken. Returns when
+    /// the page needs another round, if it does.
+    fn update(&self, round: &mut Round, plan: &Plan, last: Option<u64>) -> Option<Instant> {
+        let (mut page, began) = (self.lock(), Instant::now());
+        let seen = Some((round.state.version, page.edits));
+        if page.seen == seen && plan.answers == 0 {
+            return None;
+        }
+        if !plan.needs_last && page.highest > page.last {
+            // The state may include a call that arrived after the plan.
+            return Some(began);
+        }
+        let (caller, mut views) = (page.caller.clone(), page.views.clone());
+        let is_current = page.seen == seen;
+        let answers: Vec<String> = page.answers.drain(..plan.answers).collect();
+        page.is_busy = true;
+        drop(page);
+
+        let items = if is_current { String::new() } else { round.changes(&caller, &mut views) };
+
+        let mut page = self.lock();
+        if Some((round.state.version, page.edits)) != seen {
+            // The page may have closed a view and reused its id. Start again, so that no patch meets the wrong value.
+            page.answers.splice(0..0, answers);
+            page.is_busy = false;
+            page.paused_until = pause_after(began);
+            return Some(page.paused_until);
+        }
+        (page.views, page.seen, page.paused_until) = (views, seen, pause_after(began));
+        page.is_busy = !items.is_empty() || !answers.is_empty();
+        if page.is_busy {
+            let last = last.filter(|last| *last > page.last);
+            page.last = last.unwrap_or(page.last);
+            page.outbox = Some(update::message(&items, &answers, last));
+            self.ready.notify_one();
+        }
+        None
+    }
+}
+
+fn pause_after(began: Instant) -> Instant {
+    let took = began.elapsed();
+    if took > SLOW_VIEWS { Instant::now() + took * SLOW_FACTOR } else { began }
+}
+
+/// A page's needs, noted before a round takes its state.
+struct Plan {
+    page: Arc<Page>,
+    /// How many answers were waiting. The state includes their calls.
+    answers: usize,
+    /// Whether the state may include a call of the page that no update has named.
+    needs_last: bool,
+}
+
+pub(super) struct Hub {
+    node: Arc<dyn JsonNode>,
+    /// The pages, and whether the hub's task runs.
+    pages: Mutex<(Vec<Weak<Page>>, bool)>,
+    pub(super) wake: Notify,
+}
+
+impl Hub {
+    pub(super) fn new(node: Arc<dyn JsonNode>) -> Arc<Hub> {
+        Arc::new(Hub { node, pages: Mutex::default(), wake: Notify::new() })
+    }
+
+    /// Serves a page until it is dropped.
+    pub(super) fn add(self: &Arc<Self>, page: &Arc<Page>) {
+        let (pages, is_running) = &mut *self.pages.lock().unwrap_or_else(PoisonError::into_inner);
+        pages.push(Arc::downgrade(page));
+        if !std::mem::replace(is_running, true) {
+            tokio::spawn(self.clone().run());
+        }
+    }
+
+    fn pages(&self) -> Vec<Arc<Page>> {
+        let (pages, _) = &mut *self.pages.lock().unwrap_or_else(PoisonError::into_inner);
+        pages.retain(|page| page.strong_count() > 0);
+        pages.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    async fn run(self: Arc<Self>) {
+        loop {
+            let why = tokio::select! {
+                biased;
+                why = self.watch_leader() => why,
+                why = self.clone().rounds() => Some(why),
+            };
+            let (pages, is_running) = &mut *self.pages.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(why) = why {
+                for page in pages.drain(..).filter_map(|page| page.upgrade()) {
+                    page.lock().end = Some(End::unavailable(why));
+                    page.ready.notify_one();
+                }
+            }
+            if pages.is_empty() {
+                *is_running = false;
+                return;
+            }
+        }
+    }
+
+    /// Returns the reason to close all sockets, or `None` once there are none.
+    async fn watch_leader(&self) -> Option<&'static str> {
+        let mut confirmed = Instant::now();
+        while confirmed.elapsed() < WITHOUT_LEADER_MAX {
+            sleep(LEADER_CHECK).await;
+            if self.pages().is_empty() {
+                return None;
+            }
+            let asked = Instant::now();
+            // Measure from the question: a node that was paused may get an answer that is long out of date.
+            if self.node.serves(LEADER_CHECK * 2).await.is_ok() {
+                confirmed = asked;
+            }
+        }
+        Some("this node has no leader")
+    }
+
+    /// Runs a round after each change. Returns the reason that there will be no more.
+    async fn rounds(self: Arc<Self>) -> &'static str {
+        let Some(mut changes) = self.node.users().map(|users| users.changes()) else {
+            return "users are not supported";
+        };
+        let mut again = None;
+        loop {
+            tokio::select! {
+                biased;
+                changed = changes.next() => if changed.is_none() { return "this node is closing" },
+                () = self.wake.notified() => {}
+                () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
+            }
+            let hub = self.clone();
+            match tokio::task::spawn_blocking(move || hub.round()).await {
+                Ok(next) => again = next,
+                Err(_) => return "this node cannot run views",
+            }
+        }
+    }
+
+    /// Updates all pages that are behind. Returns when the next round is due even if nothing changes.
+    fn round(&self) -> Option<Instant> {
+        let (now, mut plans, mut again) = (Instant::now(), Vec::new(), Vec::new());
+        for page in self.pages() {
+            let mut state = page.lock();
+            if state.views.is_empty() && state.answers.is_empty() {
+                continue;
+            } else if state.is_busy {
+                state.was_skipped = true;
+            } else if state.paused_until > now {
+                again.push(state.paused_until);
+            } else {
+                let (answers, needs_last) = (state.answers.len(), state.highest > state.last);
+                drop(state);
+                plans.push(Plan { page, answers, needs_last });
+            }
+        }
+        if !plans.is_empty() {
+            let keys: Vec<u128> = plans.iter().filter(|plan| plan.needs_last).map(|plan| plan.page.key).collect();
+            let mut round = Round::new(self.node.users()?.views(&keys));
+            let mut last_calls = std::mem::take(&mut round.state.last_calls).into_iter();
+            for plan in &plans {
+                let last = if plan.needs_last { last_calls.next().flatten() } else { None };
+                again.extend(plan.page.update(&mut round, plan, last));
+            }
+        }
+        again.into_iter().min()
+    }
+}

@@ -1,0 +1,128 @@
+//! Counts the sockets and the message rate of each user and each address.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use crate::server::resources::{Counted, connections_allowed};
+use crate::users::options::UserLimits;
+
+/// The cost of a failed call, in messages. A method that loops stops the whole cluster until its time limit.
+pub(super) const FAILURE_COST: u32 = 100;
+
+/// The messages of this much time may arrive at once.
+const BURST: Duration = Duration::from_secs(2);
+
+/// The message budget of one user or address. Each socket holds a reference, so the reference count is the number of
+/// sockets, plus one for the table.
+pub(super) struct Budget {
+    per_message: Duration,
+    /// When the messages so far will have been paid for.
+    paid_at: Mutex<Instant>,
+}
+
+impl Budget {
+    /// Charges for `count` messages. Returns when the next one may be read.
+    pub(super) fn charge(&self, count: u32) -> Instant {
+        let now = Instant::now();
+        let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
+        *paid_at = now.max(*paid_at) + self.per_message * count;
+        now + (*paid_at - now).saturating_sub(BURST)
+    }
+
+    fn is_paid(&self) -> bool {
+        *self.paid_at.lock().unwrap_or_else(PoisonError::into_inner) <= Instant::now()
+    }
+}
+
+/// The budgets by user or by address.
+struct Table<K> {
+    sockets_max: usize,
+    per_message: Duration,
+    /// The budgets, and the number at which unused ones are removed.
+    budgets: Mutex<(HashMap<K, Arc<Budget>>, usize)>,
+}
+
+impl<K: Eq + Hash> Table<K> {
+    fn new(sockets_max: usize, rate: u32) -> Self {
+        Table { sockets_max, per_message: Duration::from_secs(1) / rate.max(1), budgets: Mutex::default() }
+    }
+
+    /// Returns the budget for a new socket, or `None` if there are too many.
+    fn admit(&self, key: K) -> Option<Arc<Budget>> {
+        let (budgets, sweep_at) = &mut *self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
+        if budgets.len() >= *sweep_at {
+            // A debt outlives its sockets, so that reconnecting does not clear it.
+            budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.is_paid());
+            *sweep_at = budgets.len() * 2 + 64;
+        }
+        let new = || Arc::new(Budget { per_message: self.per_message, paid_at: Mutex::new(Instant::now()) });
+        let budget = budgets.entry(key).or_insert_with(new);
+        (Arc::strong_count(budget) <= self.sockets_max).then(|| budget.clone())
+    }
+}
+
+pub(super) struct Quotas {
+    sockets: Arc<Semaphore>,
+    users: Table<String>,
+    addresses: Table<IpAddr>,
+}
+
+/// One socket's share of the limits, released on drop.
+pub(super) struct Admitted {
+    pub(super) address: Arc<Budget>,
+    _socket: (OwnedSemaphorePermit, Counted),
+}
+
+impl Quotas {
+    pub(super) fn new(limits: &UserLimits) -> Quotas {
+        Quotas {
+            sockets: Arc::new(Semaphore::new(limits.sockets_max.min(Semaphore::MAX_PERMITS))),
+            users: Table::new(limits.user_sockets_max, limits.user_rate),
+            addresses: Table::new(limits.address_sockets_max, limits.address_rate),
+        }
+    }
+
+    /// Admits a socket before its user is known. The error names the limit.
+    pub(super) fn admit_address(&self, address: IpAddr) -> Result<Admitted, &'static str> {
+        let key = match address {
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & u128::MAX << 64).into(),
+            address => address,
+        };
+        let address = self.addresses.admit(key).ok_or("this address has too many sockets")?;
+        if address.charge(0) > Instant::now() + BURST {
+            return Err("this address has sent too much");
+        }
+        // A quarter of the connections stay free for operators and for pages.
+        let allowed = connections_allowed() / 4 * 3;
+        let socket = self.sockets.clone().try_acquire_owned().ok().zip(Counted::within(allowed));
+        Ok(Admitted { address, _socket: socket.ok_or("this node has too many sockets")? })
+    }
+
+    pub(super) fn admit_user(&self, id: &str) -> Option<Arc<Budget>> {
+        self.users.admit(id.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_debt_outlives_its_sockets() {
+        let table = Table::new(1, 10);
+        let first = table.admit(0).unwrap();
+        assert!(table.admit(0).is_none(), "one socket is the limit");
+        assert!(first.charge(20) <= Instant::now(), "a burst passes");
+        first.charge(1000);
+        drop(first);
+        (1..1000).for_each(|other| drop(table.admit(other)));
+        assert!(table.admit(0).unwrap().charge(0) > Instant::now() + Duration::from_secs(50));
+        assert!(table.budgets.lock().unwrap().0.len() < 100, "unused budgets are removed");
+    }
+}

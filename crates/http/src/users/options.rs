@@ -1,0 +1,165 @@
+//! The options of the users' port: who may sign in, from which pages, and within which limits.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use conflux::Caller;
+use futures_core::future::BoxFuture;
+
+/// Verifies the tokens that pages present.
+///
+/// It is implemented for closures that take the token and return a future:
+///
+/// ```
+/// use conflux::Caller;
+/// use conflux_http::users::{SignInError, SignedIn, UserOptions};
+///
+/// # async fn user_of_session(_: &str) -> Option<Caller> { None }
+/// let options = UserOptions::default().authenticate(|token: String| async move {
+///     let caller = user_of_session(&token).await;
+///     caller.map(SignedIn::new).ok_or_else(|| SignInError::Refused("no such session".into()))
+/// });
+/// ```
+pub trait Authenticate: Send + Sync + 'static {
+    /// Returns the user whom a token identifies.
+    fn authenticate(&self, token: String) -> BoxFuture<'_, Result<SignedIn, SignInError>>;
+}
+
+impl<F, R> Authenticate for F
+where
+    F: Fn(String) -> R + Send + Sync + 'static,
+    R: Future<Output = Result<SignedIn, SignInError>> + Send + 'static,
+{
+    fn authenticate(&self, token: String) -> BoxFuture<'_, Result<SignedIn, SignInError>> {
+        Box::pin(self(token))
+    }
+}
+
+/// A user whose token is valid.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SignedIn {
+    /// The user.
+    pub caller: Caller,
+    /// When the socket ends unless the page renews the token.
+    pub expires: Option<SystemTime>,
+}
+
+impl SignedIn {
+    /// Signs a user in for as long as the socket lasts.
+    #[must_use]
+    pub fn new(caller: Caller) -> SignedIn {
+        SignedIn { caller, expires: None }
+    }
+
+    /// Sets when the sign-in expires.
+    #[must_use]
+    pub fn until(self, expires: SystemTime) -> SignedIn {
+        SignedIn { expires: Some(expires), ..self }
+    }
+}
+
+/// The reason that a token was not accepted. The text goes to the node's log, not to the user.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SignInError {
+    /// The token is invalid.
+    #[error("{0}")]
+    Refused(String),
+    /// The token cannot be checked now, for example because the issuer is down. The page tries again.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// The limits that one node applies to users. An IPv6 address counts by its first 64 bits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserLimits {
+    /// The maximum number of sockets, if the open file limit allows that many. Default: 16,384.
+    pub sockets_max: usize,
+    /// The maximum number of sockets of one user. Default: 16.
+    pub user_sockets_max: usize,
+    /// The maximum number of sockets from one address. Default: 256.
+    pub address_sockets_max: usize,
+    /// The maximum number of open views on one socket. Default: 64.
+    pub views_max: usize,
+    /// The maximum size of a message from a page, in bytes. Default: 64 KiB.
+    pub message_bytes_max: usize,
+    /// The messages per second that one user may send before the node pauses their sockets. A failed call counts as 100
+    /// messages. Bursts of twice this number pass at once. Default: 100.
+    pub user_rate: u32,
+    /// Like `user_rate`, for one address. Opening a socket counts as one message. Default: 500.
+    pub address_rate: u32,
+}
+
+impl Default for UserLimits {
+    fn default() -> Self {
+        UserLimits {
+            sockets_max: 16_384,
+            user_sockets_max: 16,
+            address_sockets_max: 256,
+            views_max: 64,
+            message_bytes_max: 64 << 10,
+            user_rate: 100,
+            address_rate: 500,
+        }
+    }
+}
+
+/// The options of the users' port. By default no one can sign in.
+#[derive(Clone, Default)]
+pub struct UserOptions {
+    pub(super) authenticate: Option<Arc<dyn Authenticate>>,
+    pub(super) guests: bool,
+    pub(super) origins: Vec<String>,
+    pub(super) trusted_proxies: Vec<IpAddr>,
+    pub(super) limits: UserLimits,
+}
+
+impl UserOptions {
+    /// Sets how tokens are verified.
+    #[must_use]
+    pub fn authenticate(self, authenticate: impl Authenticate) -> Self {
+        UserOptions { authenticate: Some(Arc::new(authenticate)), ..self }
+    }
+
+    /// Sets whether pages without a token are admitted. A guest's id is `guest:` and the SHA-256 of a secret that the
+    /// browser keeps.
+    #[must_use]
+    pub fn guests(self, guests: bool) -> Self {
+        UserOptions { guests, ..self }
+    }
+
+    /// Admits pages from an origin other than the port's own, such as `https://app.example`. `*` admits all.
+    #[must_use]
+    pub fn origin(mut self, origin: impl Into<String>) -> Self {
+        self.origins.push(origin.into().trim_end_matches('/').to_owned());
+        self
+    }
+
+    /// Lets the proxy at this address state users' addresses in `X-Forwarded-For`.
+    #[must_use]
+    pub fn trusted_proxy(mut self, address: IpAddr) -> Self {
+        self.trusted_proxies.push(address.to_canonical());
+        self
+    }
+
+    /// Sets the limits.
+    #[must_use]
+    pub fn limits(self, limits: UserLimits) -> Self {
+        UserOptions { limits, ..self }
+    }
+}
+
+impl std::fmt::Debug for UserOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let UserOptions { guests, origins, trusted_proxies, limits, .. } = self;
+        f.debug_struct("UserOptions")
+            .field("guests", guests)
+            .field("origins", origins)
+            .field("trusted_proxies", trusted_proxies)
+            .field("limits", limits)
+            .finish_non_exhaustive()
+    }
+}
