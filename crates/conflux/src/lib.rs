@@ -176,4 +176,6 @@ mod documents {
     struct Nodes;
     #[doc = include_str!("../../../docs/guide/testing.md")]
     struct Testing;
+    #[doc = include_str!("../../../docs/guide/users.md")]
+    struct Users;
 }
