@@ -4,18 +4,27 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::{Node, Payload, PerformError, Performed};
+use conflux::{Node, Payload, Perform, PerformError, Performed};
 use conflux_script::Method;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use serde::Deserialize;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::container::JsContainer;
 use crate::notifier::Teller;
 use crate::outcome;
+use crate::users::User;
 
 /// The maximum number of call outcomes sent to JavaScript in one message.
 const ANSWERS_MAX: usize = 1024;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct CallOptions {
+    request_id: Option<String>,
+    user: Option<User>,
+}
 
 /// Submits the calls from `written` to the node in order, and sends their outcomes to JavaScript. Returns once the
 /// channel is closed and all calls are answered.
@@ -43,7 +52,7 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
 }
 
 /// Parses and starts calls. Each call has two lines. The first has its number, its timeout in milliseconds (0 for the
-/// default) and an optional request id as JSON. The second has its name and arguments as a JSON array.
+/// default) and optional [`CallOptions`] as JSON. The second has its name and arguments as a JSON array.
 fn begun(
     node: &Node<JsContainer>,
     written: &str,
@@ -54,24 +63,36 @@ fn begun(
             let mut parts = head.splitn(3, ' ');
             let mut number = || parts.next().and_then(|part| part.parse::<u32>().ok()).unwrap_or_default();
             let (number, timeout) = (number(), number());
-            let id = parts.next().map(|id| serde_json::from_str::<String>(id).unwrap_or_default());
-            let started = Method::decode(call.as_bytes()).map(|method| {
-                let mut perform = node.perform(method);
-                if timeout > 0 {
-                    perform = perform.timeout(Duration::from_millis(timeout.into()));
-                }
-                if let Some(id) = id {
-                    perform = perform.request_id(id);
-                }
-                perform.start()
-            });
+            let started = describe(node, call, timeout, parts.next()).map(Perform::start);
             async move {
                 match started {
                     Ok(started) => (number, started.await),
-                    Err(error) => (number, Err(PerformError::NeverProposed { reason: error.to_string() })),
+                    Err(reason) => (number, Err(PerformError::NeverProposed { reason })),
                 }
             }
         })
         .collect::<Vec<_>>()
         .into_iter()
+}
+
+fn describe(
+    node: &Node<JsContainer>,
+    call: &str,
+    timeout: u32,
+    options: Option<&str>,
+) -> Result<Perform<JsContainer>, String> {
+    let mut perform = node.perform(Method::decode(call.as_bytes()).map_err(|error| error.to_string())?);
+    if timeout > 0 {
+        perform = perform.timeout(Duration::from_millis(timeout.into()));
+    }
+    let Some(options) = options else { return Ok(perform) };
+    // An error must end the call. Without its user, it would run as an operator's.
+    let CallOptions { request_id, user } = serde_json::from_str(options).map_err(|error| error.to_string())?;
+    if let Some(id) = request_id {
+        perform = perform.request_id(id);
+    }
+    if let Some(user) = user {
+        perform = perform.caller(user.caller()?);
+    }
+    Ok(perform)
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux::{
-    BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Index, Origin, Payload,
-    PayloadError, Random, RandomKey, Reduction, Reject, Wake, long,
+    BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Index, Origin,
+    Payload, PayloadError, Random, RandomKey, Reduction, Reject, Users, ViewError, Viewer, Wake, long,
 };
 use conflux_script::{Action, Method};
 use serde_json::Value;
@@ -17,6 +17,7 @@ use crate::program::{Edition, Program};
 use crate::state::JsState;
 
 /// One version of a container whose methods and reducer are JavaScript closures of the application.
+#[derive(Clone)]
 pub(crate) struct JsContainer {
     program: Arc<Program>,
     /// The position of this code version in `Program::editions`.
@@ -36,6 +37,10 @@ impl JsContainer {
     /// Creates the container for the application's current code, as opposed to its earlier versions.
     pub(crate) fn new(program: Arc<Program>) -> JsContainer {
         JsContainer { program, edition: 0 }
+    }
+
+    pub(crate) fn program(&self) -> &Program {
+        &self.program
     }
 
     fn about(&self) -> &Edition {
@@ -68,6 +73,33 @@ impl JsContainer {
         *state = next;
         Ok(())
     }
+
+    /// Runs a view. The answer is 1 or 0 for whether the view read the user, then one letter for the kind, then JSON.
+    fn view(&self, name: &str, state: &JsState, viewer: &Viewer<'_>, arguments: &[Value]) -> Result<String, ViewError> {
+        let call = Method::from_call(name, arguments.to_vec()).map_err(|error| ViewError::failed(error.to_string()))?;
+        let (name, user) = (quoted(name), user_json(viewer.peek()));
+        let answer = self.ask("view", format_args!("{},{name},{},{user}", state.number(), call.arguments()));
+        let answer = answer.map_err(|Ended| ViewError::failed("the JavaScript thread has ended"))?;
+        if !answer.starts_with('0') {
+            let _ = viewer.caller();
+        }
+        match answer.get(1..).and_then(|rest| rest.split_at_checked(1)) {
+            Some(("V", json)) => Ok(json.to_owned()),
+            Some(("R", json)) => Err(match serde_json::from_str(json) {
+                Ok(rejection) => ViewError::Rejected(rejection),
+                Err(error) => {
+                    ViewError::failed(format!("the rejection cannot be read back as it was written: {error}"))
+                }
+            }),
+            Some((_, json)) => Err(ViewError::Failed(failure(json))),
+            None => Err(ViewError::failed("the reducer failed here")),
+        }
+    }
+}
+
+/// Encodes a user as a JSON object with `caller` and `claims`.
+fn user_json(caller: &Caller) -> String {
+    format!(r#"{{"caller":{},"claims":{}}}"#, quoted(caller.id()), caller.claims_json())
 }
 
 /// Formats a batch's timestamps, followed by its seed in decimal or its key as 64 hex digits.
@@ -123,7 +155,8 @@ impl Container for JsContainer {
             seed: 0,
         };
         let origin: Origin = context.origin();
-        let decided = self.decide_batch(&mut state.clone(), &batch, vec![Call { method, origin }]);
+        let callers = [context.caller().cloned()];
+        let decided = self.decide_for(&mut state.clone(), &batch, vec![Call { method, origin }], &callers);
         match decided.decisions.into_iter().next() {
             Some(Decision::Action(action)) => Ok(Some(action)),
             Some(Decision::Nothing) => Ok(None),
@@ -200,6 +233,20 @@ impl Container for JsContainer {
         wake.or_else(|| std::panic::panic_any(failure(answer.trim_start_matches('F'))))
     }
 
+    fn users(&self) -> Users<JsState, Method> {
+        // JavaScript fails a method that this edition lacks, and says which version has it.
+        let container = self.clone();
+        let mut users =
+            Users::new(move |method: &Method| container.about().internal.iter().all(|name| name != method.name()));
+        for (nth, name) in self.about().views.iter().enumerate() {
+            let container = self.clone();
+            users = users.json_view(name, move |state, viewer, arguments| {
+                container.view(&container.about().views[nth], state, viewer, arguments)
+            });
+        }
+        users
+    }
+
     fn invariant(&self, state: &JsState) -> Result<(), String> {
         self.attempt("invariant", format_args!("{}", state.number())).map_err(|failure| failure.message)
     }
@@ -240,6 +287,16 @@ impl Container for JsContainer {
     }
 
     fn decide_batch(&self, state: &mut JsState, batch: &BatchContext, calls: Vec<Call<Method>>) -> Decided<Self> {
+        self.decide_for(state, batch, calls, &[])
+    }
+
+    fn decide_for(
+        &self,
+        state: &mut JsState,
+        batch: &BatchContext,
+        calls: Vec<Call<Method>>,
+        callers: &[Option<Caller>],
+    ) -> Decided<Self> {
         let next = JsState::to_come(&self.program.queue);
         let mut written = Vec::new();
         for Call { method, origin } in &calls {
@@ -252,7 +309,10 @@ impl Container for JsContainer {
         }
         let written = String::from_utf8(written).expect("it is made of texts");
         let (from, to, base) = (state.number(), next.number(), batch.base.0);
-        let said = self.ask("decide", format_args!("{from},{to},{base},{},[{written}]", clocks(batch)));
+        let users: Vec<String> =
+            callers.iter().map(|it| it.as_ref().map_or_else(|| "null".to_owned(), user_json)).collect();
+        let (clocks, users) = (clocks(batch), users.join(","));
+        let said = self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{users}]"));
         let Ok(said) = said else {
             // Decide nothing: any decision would be committed as if the application's functions had made it.
             long::goes_on();

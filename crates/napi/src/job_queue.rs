@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use conflux::long;
 use napi::Status;
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
+use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 /// The maximum size of the queued jobs. The thread may be busy while a remote leader keeps committing; reduce jobs then
@@ -57,11 +58,27 @@ struct PendingJobs {
     next_ticket: u32,
     /// The channels of the threads that wait for JavaScript's answers, by the id (ticket) of their job.
     tickets: HashMap<u32, SyncSender<String>>,
+    /// The same for the tasks that wait.
+    async_tickets: HashMap<u32, oneshot::Sender<String>>,
     /// The number of threads waiting on `moved`.
     sleepers: usize,
 }
 
+/// Forgets a task's ticket on drop, because JavaScript may never answer it.
+struct AsyncTicket<'a>(&'a Queue, u32);
+
+impl Drop for AsyncTicket<'_> {
+    fn drop(&mut self) {
+        self.0.waiting().async_tickets.remove(&self.1);
+    }
+}
+
 impl PendingJobs {
+    fn new_ticket(&mut self) -> Result<u32, Ended> {
+        self.next_ticket = self.next_ticket.wrapping_add(1);
+        if self.has_ended { Err(Ended) } else { Ok(self.next_ticket) }
+    }
+
     fn add(&mut self, job: impl FnOnce(&mut String)) {
         if !self.jobs.is_empty() {
             self.jobs.push(',');
@@ -156,11 +173,7 @@ impl Queue {
     pub(crate) fn ask(&self, job: impl FnOnce(&mut String, u32)) -> Result<String, Ended> {
         let (sender, answer) = sync_channel(1);
         let mut waiting = self.waiting();
-        if waiting.has_ended {
-            return Err(Ended);
-        }
-        waiting.next_ticket = waiting.next_ticket.wrapping_add(1);
-        let ticket = waiting.next_ticket;
+        let ticket = waiting.new_ticket()?;
         waiting.tickets.insert(ticket, sender);
         self.add(waiting, |jobs| job(jobs, ticket));
         let begun = Instant::now();
@@ -179,9 +192,26 @@ impl Queue {
         said.map_err(|_| Ended)
     }
 
+    /// Like [`ask`](Self::ask), without blocking a thread, for a job that awaits a promise. Safe to cancel.
+    pub(crate) async fn ask_async(&self, job: impl FnOnce(&mut String, u32)) -> Result<String, Ended> {
+        let (sender, answer) = oneshot::channel();
+        let _ticket = {
+            let mut waiting = self.waiting();
+            let ticket = waiting.new_ticket()?;
+            waiting.async_tickets.insert(ticket, sender);
+            self.add(waiting, |jobs| job(jobs, ticket));
+            AsyncTicket(self, ticket)
+        };
+        answer.await.map_err(|_| Ended)
+    }
+
     pub(crate) fn answer(&self, ticket: u32, answer: String) {
-        let sender = self.waiting().tickets.remove(&ticket);
-        if let Some(sender) = sender {
+        let mut waiting = self.waiting();
+        let (thread, task) = (waiting.tickets.remove(&ticket), waiting.async_tickets.remove(&ticket));
+        drop(waiting);
+        if let Some(sender) = thread {
+            let _ = sender.send(answer);
+        } else if let Some(sender) = task {
             let _ = sender.send(answer);
         }
     }

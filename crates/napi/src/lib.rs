@@ -15,6 +15,8 @@
 //! | `options` | the options of a node |
 //! | `recovery` | backups, restore and recovery |
 //! | `calls`, `outcome` | calls and their outcomes |
+//! | `users` | callers, views and the users' port |
+//! | `log` | prints why users were refused |
 //! | `requests` | all other requests to a node |
 //! | `notifier` | notifies JavaScript of states and answers |
 //! | `exports` | the functions that JavaScript calls |
@@ -23,6 +25,7 @@ mod calls;
 mod container;
 mod exports;
 mod job_queue;
+mod log;
 mod notifier;
 mod options;
 mod outcome;
@@ -30,3 +33,4 @@ mod program;
 mod recovery;
 mod requests;
 mod state;
+mod users;

@@ -29,6 +29,10 @@ struct EditionOptions {
     initial: String,
     is_legacy: bool,
     has_wake: bool,
+    #[serde(default)]
+    views: Vec<String>,
+    #[serde(default)]
+    internal: Vec<String>,
 }
 
 /// One version of the container's code. JavaScript identifies it by its position in `Program::editions`.
@@ -39,6 +43,9 @@ pub(crate) struct Edition {
     /// upgrades.
     pub(crate) is_legacy: bool,
     pub(crate) has_wake: bool,
+    pub(crate) views: Vec<String>,
+    /// The methods that users may not call.
+    pub(crate) internal: Vec<String>,
 }
 
 impl Edition {
@@ -65,9 +72,9 @@ impl Program {
         failed: Arc<Failed>,
     ) -> Result<Arc<Program>, String> {
         let ProgramOptions { methods, functions, editions } = options;
-        let edition = |EditionOptions { version, functions: nth, initial, is_legacy, has_wake }| {
+        let edition = |EditionOptions { version, functions: nth, initial, is_legacy, has_wake, views, internal }| {
             let code = Digest::of_bytes(format!("{}\n{initial}", functions.get(nth)?).as_bytes());
-            Some(Edition { version, code, is_legacy, has_wake })
+            Some(Edition { version, code, is_legacy, has_wake, views, internal })
         };
         let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let editions = editions.ok_or("the list of editions is invalid")?;

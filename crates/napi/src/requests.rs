@@ -2,22 +2,25 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conflux::{Event, Index, Node, PastOutcome, RequestId, Subscription};
-use conflux_http::{Access, MemberReport, NodeReport, Options, Tokens, router, serve, with_pages_except};
+use conflux_http::{Access, MemberReport, NodeReport, Options, ServeError, Tokens, router, serve, with_pages_except};
 use futures_util::FutureExt;
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::container::JsContainer;
 use crate::notifier::Teller;
-use crate::outcome;
 use crate::recovery::write_backup;
 use crate::state::JsState;
+use crate::users::{self, PortOptions, User};
+use crate::{log, outcome};
 
 /// The maximum number of a subscription's changes in one answer. JavaScript holds a state for each.
 const CHANGES_MAX: usize = 32;
@@ -56,6 +59,19 @@ pub(crate) enum Question {
         www: Option<String>,
         /// Files that must not be served from the static directory `www`.
         private: Vec<PathBuf>,
+    },
+    ListenForUsers {
+        host: String,
+        port: u16,
+        options: Box<PortOptions>,
+        www: Option<String>,
+        private: Vec<PathBuf>,
+    },
+    /// Runs a view on the committed state.
+    View {
+        name: String,
+        args: Vec<Value>,
+        user: User,
     },
 }
 
@@ -154,6 +170,13 @@ impl OpenNode {
             Question::Listen { host, port, tokens, cors, www, private } => {
                 self.listen((&host, port), tokens.as_deref(), cors, (www, private)).await
             }
+            Question::ListenForUsers { host, port, options, www, private } => {
+                self.listen_for_users((&host, port), *options, (www, private)).await
+            }
+            Question::View { name, args, user } => {
+                let node = node.clone();
+                spawn_blocking(move || users::view(&node, &name, &user, &args)).await.map_err(|error| error.to_string())
+            }
         }
     }
 
@@ -211,28 +234,69 @@ impl OpenNode {
             Some(file) => Access::Tokens(Arc::new(Tokens::load(Path::new(file)).map_err(|error| error.to_string())?)),
         };
         let options = Options { access, cors: cors.into(), ..Options::default() };
-        let in_use = |error| format!("cannot listen at {host}:{port}: {error}");
-        let listener = TcpListener::bind((host, port)).await.map_err(in_use)?;
-        let address = listener.local_addr().map_err(in_use)?;
+        let (listener, address) = bind(host, port).await?;
         if !address.ip().to_canonical().is_loopback() && matches!(options.access, Access::Loopback) {
             return Err(format!(
                 "{address} can be reached from other machines: give a file of tokens, or listen at 127.0.0.1"
             ));
         }
+        let mut routes = router(Arc::new(self.node.clone()), &options);
+        if let Some(directory) = checked_directory(www)? {
+            routes = with_pages_except(routes, directory, private);
+        }
+        let closed = self.closed();
+        self.run_server(address, async move { serve(listener, routes, &options, closed).await })
+    }
+
+    /// Opens the users' port and returns the bound address.
+    async fn listen_for_users(
+        &self,
+        (host, port): (&str, u16),
+        options: PortOptions,
+        (www, private): (Option<String>, Vec<PathBuf>),
+    ) -> Result<String, String> {
+        let options = options.load(self.node.container().program())?;
+        let mut routes = conflux_http::users::router(Arc::new(self.node.clone()), options);
+        if let Some(directory) = checked_directory(www)? {
+            routes = with_pages_except(routes, directory, private);
+        }
+        let (listener, address) = bind(host, port).await?;
+        log::start();
+        self.run_server(address, conflux_http::users::serve(listener, routes, self.closed()))
+    }
+
+    /// Returns a future that completes when the node starts to close.
+    fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut closing = self.closing.subscribe();
-        let routes = router(Arc::new(self.node.clone()), &options);
-        let router = match www {
-            None => routes,
-            Some(directory) if Path::new(&directory).is_dir() => with_pages_except(routes, directory, private),
-            Some(directory) => return Err(format!("there is no directory {directory}")),
-        };
+        async move { drop(closing.wait_for(|closing| *closing).await) }
+    }
+
+    /// Runs a server in the background, and returns its address as JSON.
+    fn run_server(
+        &self,
+        address: SocketAddr,
+        server: impl Future<Output = Result<(), ServeError>> + Send + 'static,
+    ) -> Result<String, String> {
         let server = tokio::spawn(async move {
-            let closed = async move { drop(closing.wait_for(|closing| *closing).await) };
-            if let Err(error) = serve(listener, router, &options, closed).await {
+            if let Err(error) = server.await {
                 eprintln!("conflux: the server at {address} ended: {error}");
             }
         });
         self.servers.lock().unwrap_or_else(PoisonError::into_inner).push(server);
         json(&BTreeMap::from([("host", address.ip().to_string()), ("port", address.port().to_string())]))
+    }
+}
+
+async fn bind(host: &str, port: u16) -> Result<(TcpListener, SocketAddr), String> {
+    let in_use = |error: std::io::Error| format!("cannot listen at {host}:{port}: {error}");
+    let listener = TcpListener::bind((host, port)).await.map_err(in_use)?;
+    let address = listener.local_addr().map_err(in_use)?;
+    Ok((listener, address))
+}
+
+fn checked_directory(www: Option<String>) -> Result<Option<String>, String> {
+    match www {
+        Some(directory) if !Path::new(&directory).is_dir() => Err(format!("there is no directory {directory}")),
+        www => Ok(www),
     }
 }

@@ -1,0 +1,144 @@
+//! Users: callers that JavaScript names, their views, and the options of their port.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use conflux::{Caller, Node, ViewError};
+use conflux_http::users::{Issuer, Jwt, JwtError, SignInError, SignedIn, UserLimits, UserOptions};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::container::{JsContainer, quoted};
+use crate::job_queue::{Ended, Queue};
+use crate::program::Program;
+
+/// A user, after validation by `users.js`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct User {
+    caller: String,
+    #[serde(default)]
+    claims: Map<String, Value>,
+}
+
+impl User {
+    pub(crate) fn caller(&self) -> Result<Caller, String> {
+        Caller::new(&self.caller).and_then(|caller| caller.with_claims(&self.claims)).map_err(|error| error.to_string())
+    }
+}
+
+/// Runs a view, and returns `{value}` or `{code, error}` as JSON. Blocks until the JavaScript thread has run it.
+pub(crate) fn view(node: &Node<JsContainer>, name: &str, user: &User, arguments: &[Value]) -> String {
+    let answer = match user.caller().map(|caller| node.view(name, &caller, arguments)) {
+        Ok(Ok(value)) => json!({"value": value}),
+        Ok(Err(ViewError::Rejected(rejection))) => json!({"code": "rejected", "error": rejection}),
+        Ok(Err(error)) => json!({"code": "failed", "error": {"message": error.to_string()}}),
+        Err(message) => json!({"code": "invalid", "error": {"message": message}}),
+    };
+    answer.to_string()
+}
+
+/// The options of `listenForUsers`, after validation by `users.js`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct PortOptions {
+    guests: bool,
+    issuers: Vec<String>,
+    audience: Option<String>,
+    issuer_key: Option<PathBuf>,
+    /// The number by which JavaScript identifies the application's `authenticate`.
+    authenticate: Option<u32>,
+    origins: Vec<String>,
+    trusted_proxies: Vec<String>,
+    limits: LimitOptions,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct LimitOptions {
+    sockets_max: Option<usize>,
+    user_sockets_max: Option<usize>,
+    address_sockets_max: Option<usize>,
+    views_max: Option<usize>,
+    message_bytes_max: Option<usize>,
+    user_rate: Option<u32>,
+    address_rate: Option<u32>,
+}
+
+impl PortOptions {
+    /// Reads the key file, if there is one, and returns the options for the router.
+    pub(crate) fn load(self, program: &Program) -> Result<UserOptions, String> {
+        let mut options = UserOptions::default().guests(self.guests).limits(self.limits.with_defaults());
+        if let Some(audience) = &self.audience {
+            options = options.authenticate(self.jwt(audience).map_err(|error| error.to_string())?);
+        }
+        if let Some(function) = self.authenticate {
+            let (queue, node) = (program.queue.clone(), program.node);
+            options = options.authenticate(move |token: String| authenticate(queue.clone(), node, function, token));
+        }
+        for proxy in &self.trusted_proxies {
+            let wrong = |_| format!("trustedProxies has {proxy:?}, which is not an IP address such as 127.0.0.1");
+            options = options.trusted_proxy(proxy.parse::<std::net::IpAddr>().map_err(wrong)?);
+        }
+        Ok(self.origins.into_iter().fold(options, |options, origin| options.origin(origin)))
+    }
+
+    fn jwt(&self, audience: &str) -> Result<Jwt, JwtError> {
+        let mut issuers = Vec::new();
+        for text in &self.issuers {
+            let issuer = Issuer::parse(text)?;
+            issuers.push(match &self.issuer_key {
+                Some(file) => issuer.key_file(file)?,
+                None => issuer,
+            });
+        }
+        Jwt::new(issuers, audience)
+    }
+}
+
+impl LimitOptions {
+    fn with_defaults(&self) -> UserLimits {
+        let mut limits = UserLimits::default();
+        limits.sockets_max = self.sockets_max.unwrap_or(limits.sockets_max);
+        limits.user_sockets_max = self.user_sockets_max.unwrap_or(limits.user_sockets_max);
+        limits.address_sockets_max = self.address_sockets_max.unwrap_or(limits.address_sockets_max);
+        limits.views_max = self.views_max.unwrap_or(limits.views_max);
+        limits.message_bytes_max = self.message_bytes_max.unwrap_or(limits.message_bytes_max);
+        limits.user_rate = self.user_rate.unwrap_or(limits.user_rate);
+        limits.address_rate = self.address_rate.unwrap_or(limits.address_rate);
+        limits
+    }
+}
+
+/// The result of the application's `authenticate`, as `users.js` writes it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Verdict {
+    /// The user, and when the sign-in expires in milliseconds since 1970.
+    SignedIn(User, Option<u64>),
+    Refused(String),
+    Unavailable(String),
+}
+
+async fn authenticate(queue: Arc<Queue>, node: u32, function: u32, token: String) -> Result<SignedIn, SignInError> {
+    let token = quoted(&token);
+    let job = move |jobs: &mut String, ticket: u32| {
+        jobs.push_str(&format!("[\"authenticate\",{node},{ticket},{function},{token}]"));
+    };
+    let unavailable = SignInError::Unavailable;
+    let answer = queue.ask_async(job).await.map_err(|Ended| unavailable("the JavaScript thread has ended".into()))?;
+    let unreadable = |error: serde_json::Error| format!("the result of authenticate cannot be read: {error}");
+    match serde_json::from_str::<Verdict>(&answer).map_err(unreadable).map_err(unavailable)? {
+        Verdict::SignedIn(user, expires) => {
+            let signed_in = SignedIn::new(user.caller().map_err(|why| unavailable(format!("authenticate: {why}")))?);
+            // A time that the system cannot represent is never reached.
+            Ok(match expires.and_then(|time| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(time))) {
+                Some(time) => signed_in.until(time),
+                None => signed_in,
+            })
+        }
+        Verdict::Refused(why) => Err(SignInError::Refused(why)),
+        Verdict::Unavailable(why) => Err(unavailable(why)),
+    }
+}
