@@ -86,7 +86,6 @@ mod server;
 mod startup;
 pub mod users;
 
-#[doc(hidden)]
 pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS, USERS_JS};
 pub use protocol::json;
 #[doc(hidden)]

@@ -1,6 +1,7 @@
 //! The `Container` implementation for scripts.
 
 use std::io::Read;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -41,7 +42,8 @@ pub struct ScriptContainer {
     check: Option<Check>,
     /// The script's files, serialized for the cluster's log and snapshots. `None` unless upgrades are enabled.
     edition: Option<Arc<[u8]>>,
-    users: Users<ScriptState, Method>,
+    /// Its closures only lock a heap that survives panics, like `engine`.
+    users: AssertUnwindSafe<Users<ScriptState, Method>>,
 }
 
 impl ScriptContainer {
@@ -160,7 +162,7 @@ impl ScriptContainer {
         }
         let initial = ScriptState::new(initial);
         let (code, earlier_codes) = (sources.digest(), sources.earlier_digests());
-        let users = users::of_script(&engine.script, &sources, &options);
+        let users = AssertUnwindSafe(users::of_script(&engine.script, &sources, &options));
         Ok(ScriptContainer {
             engine,
             sources,
@@ -355,7 +357,7 @@ impl Container for ScriptContainer {
     }
 
     fn users(&self) -> Users<ScriptState, Method> {
-        self.users.clone()
+        self.users.0.clone()
     }
 
     fn decide_for(
