@@ -98,7 +98,7 @@ pub(crate) enum ProgramCommand {
     /// Commands that contact running nodes over HTTP
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// List an application's methods, and check it for nondeterminism
+    /// List an application's methods and views, and check it for nondeterminism
     #[command(after_help = CHECK_EXAMPLES)]
     Check {
         /// The application's code: a JavaScript file, or with the npm package a TypeScript file
@@ -252,11 +252,13 @@ pub(crate) enum OwnCommand {
 
 const DEV_EXAMPLES: &str = "\
 Lines are METHOD [JSON ARGUMENT]... ; `@b METHOD ...` performs at node b; `:help` lists the commands.
+`as u1 METHOD ...` performs as a user, and `:view u1 NAME ...` shows a view as that user sees it.
 
 Examples:
   conflux dev words.js                              a prompt
   conflux dev words.js --watch                      the same, reloading words.js when it is edited
   conflux dev words.js --http 127.0.0.1:8001 --www public     nodes at 8001 to 8003, each with the page
+  conflux dev shop.js --users 127.0.0.1:3000 --www public     the same for users, who sign in as guests
   conflux dev words.js --nodes 5 < lines.txt        answers in the order of the lines, a JSON object each
   conflux dev words.js --data ./words-data          keeps its state across restarts
   conflux dev words.js --data ./words-data --changed     the same after words.js was edited
@@ -278,6 +280,10 @@ Examples, on one machine:
 The same through a Redis server, or a relay:
   conflux node app.js --id a --data ./a --channel 'redis://127.0.0.1/?channel=words' --cluster-size 3
   conflux node app.js --id a --data ./a --channel ws://127.0.0.1:9000/words --cluster-size 3 --cluster-key-file key
+
+With a port for users, next to the options in conflux.toml:
+  conflux node shop.js --users 0.0.0.0:3000 --www public --guests
+  conflux node shop.js --users 0.0.0.0:3000 --issuer https://login.example --audience shop
 
 Exit status: 0 ended by a signal, 1 the node could not continue, 2 usage, file or address.";
 
@@ -361,8 +367,8 @@ Examples:
 /// Options of `check`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CheckOptions {
-    /// Files of calls, one METHOD [JSON ARGUMENT]... per line (- is standard input), or tests that `replay --test`
-    /// wrote; each is checked separately
+    /// Files of calls, one [as USER] METHOD [JSON ARGUMENT]... per line (- is standard input), or tests that
+    /// `replay --test` wrote; each is checked separately
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }

@@ -22,10 +22,17 @@ export interface Context {
   uuid(): string
 }
 
+/** Facts that the login vouches for, such as a role: the payload of the user's token. A guest has none. */
+export type Claims = { readonly [name: string]: Json | undefined }
+
 /** The first argument of every method. */
 export interface MethodContext<State> extends Context {
   /** The newest state, with every action before this one. */
   readonly state: Frozen<State>
+  /** The user's id, or null if an operator or a timer calls. Reducers do not get it, so copy it into the action. */
+  readonly caller: string | null
+  /** The user's claims, or null if `caller` is null. */
+  readonly claims: Claims | null
   /** Rejects the call. The caller gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
@@ -35,6 +42,36 @@ export type Method<State, Action> = (context: MethodContext<State>, ...args: any
 
 /** The methods by their names. */
 export type Methods<State, Action> = { readonly [name: string]: Method<State, Action> }
+
+/** The export `internal`: methods that operators and timers may call, and users may not. It requires `views`. */
+export type Internal<State, Action> = Methods<State, Action>
+
+/** The first argument of every view. */
+export interface ViewContext<State> {
+  /** The committed state. */
+  readonly state: Frozen<State>
+  /** The user's id. A view that reads neither `caller` nor `claims` runs once for all users. */
+  readonly caller: string
+  /** The user's claims. */
+  readonly claims: Claims
+  /** Refuses the view. The user gets the message and `data`. */
+  reject(message: string, data?: Json): never
+}
+
+/** Returns JSON that the user may see. It must depend only on its arguments. */
+export type View<State> = (context: ViewContext<State>, ...args: any[]) => unknown
+
+/** The views by their names. Only a container with views admits users. */
+export type Views<State> = { readonly [name: string]: View<State> }
+
+/**
+ * Changes at random everything that the user must not know, in a copy of the state or in a new state that it returns.
+ * `conflux sim` reports a leak if the user's views or rejections differ between the two states.
+ */
+export type Disguise<State> = (state: State, caller: string, random: () => number, claims: Claims) => State | Frozen<State> | void
+
+/** The names of the methods whose rejections reveal a secret on purpose. The leak check skips them. */
+export type Revealing = readonly string[]
 
 /** Either changes the state in place and returns nothing, or returns the new state. */
 export type Reducer<State, Action> = (state: State, action: Frozen<Action>, context: Context) => State | Frozen<State> | void

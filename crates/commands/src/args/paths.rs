@@ -7,7 +7,8 @@ use clap::{Command, Parser};
 use conflux::secret;
 
 /// Options that name a secret file, or a file stored next to one.
-const OF_SECRETS: [&str; 6] = ["cluster-key-file", "room-token-file", "token-file", "tls-cert", "tls-key", "tls-ca"];
+const OF_SECRETS: [&str; 7] =
+    ["cluster-key-file", "issuer-key", "room-token-file", "token-file", "tls-cert", "tls-key", "tls-ca"];
 
 /// Shell and Windows spellings of the home directory. They are not expanded in single quotes, in a file or in
 /// `--data=~/a`.

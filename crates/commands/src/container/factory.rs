@@ -18,6 +18,11 @@ pub(crate) trait Factory: Send + Sync + 'static {
     /// Returns the container's name for messages.
     fn name(&self) -> String;
 
+    /// Returns the names of the container's views. A factory overrides this if `make` is expensive or can fail.
+    fn views(&self) -> Vec<String> {
+        self.make().map(|container| view_names(&container)).unwrap_or_default()
+    }
+
     /// Fails if the user named no script and the backup or incident `file` contains none (`carries_code` is false).
     fn check_code(&self, file: &Path, carries_code: bool) -> Result<(), Refusal> {
         if carries_code || !self.is_of_the_data() {
@@ -46,6 +51,10 @@ pub(crate) trait Factory: Send + Sync + 'static {
     fn advice(&self) -> Vec<String> {
         Vec::new()
     }
+}
+
+pub(crate) fn view_names(container: &impl Container) -> Vec<String> {
+    container.users().views().map(str::to_owned).collect()
 }
 
 /// Tracks the containers of running nodes, and the messages already reported.

@@ -7,7 +7,7 @@ use conflux_core::{Container, Digest};
 use conflux_script::{Options, ScriptContainer, ScriptError};
 
 use crate::container::bundle::Bundle;
-use crate::container::factory::{Factory, Made};
+use crate::container::factory::{Factory, Made, view_names};
 use crate::ui::exit::Refusal;
 
 /// A script that does nothing. It stands in until the real one is read from a backup or an incident file.
@@ -135,6 +135,10 @@ impl Factory for ScriptFactory {
 
     fn name(&self) -> String {
         self.name.clone()
+    }
+
+    fn views(&self) -> Vec<String> {
+        view_names(&self.first)
     }
 
     fn is_of_the_data(&self) -> bool {

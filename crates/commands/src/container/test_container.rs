@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use conflux_core::{Container, Context, Reject};
+use conflux_core::{Container, Context, Reject, Users};
 use serde::{Deserialize, Serialize};
 
 #[derive(Default)]
@@ -54,6 +54,11 @@ impl Container for Words {
             Action::Clear => words.clear(),
             Action::Hidden => words.push(self.hidden.fetch_add(1, Ordering::Relaxed).to_string()),
         }
+    }
+
+    fn users(&self) -> Users<Vec<String>, Method> {
+        let users: Users<Vec<String>, Method> = Users::new(|method: &Method| matches!(method, Method::Append(_)));
+        users.view("count", |words, _, (): ()| Ok(words.len()))
     }
 
     fn invariant(&self, words: &Vec<String>) -> Result<(), String> {

@@ -1,16 +1,20 @@
 //! Parses meta commands: input lines that begin with `:`.
 
-use conflux_core::{CallError, Index};
+use conflux_core::{CallError, Caller, Index};
+use serde_json::Value;
 
 use crate::ui::text::{WHITE_SPACE, shortened};
 
 /// The default number of actions that `:log` shows.
 pub(crate) const LOG_COUNT: usize = 10;
 
+pub(crate) const VIEW_USAGE: &str = ":view USER NAME [JSON]...";
+
 /// The usage and description of each command, in the order of `:help`.
-pub(crate) const COMMANDS: [(&str, &str); 14] = [
+pub(crate) const COMMANDS: [(&str, &str); 15] = [
     (":state", "the committed state, and its index"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
+    (VIEW_USAGE, "a view of the committed state, as that user sees it"),
     (":status", "the status of each node"),
     (":kill b", "close a node, or the `leader`; its disk is kept"),
     (":restart b [--wiped]", "open it again with its disk, or as a new node with an empty one"),
@@ -29,6 +33,7 @@ pub(crate) const COMMANDS: [(&str, &str); 14] = [
 pub(crate) enum Command {
     State,
     Provisional,
+    View { caller: Caller, name: String, arguments: Vec<Value> },
     Status,
     Kill { node: String },
     Restart { node: String, wiped: bool },
@@ -54,7 +59,7 @@ pub(crate) enum CommandError {
 }
 
 impl Command {
-    /// Parses a command line such as `:kill b`, given without its colon.
+    /// Parses a command line such as `:kill b`, given without its colon. `Line` parses `:view`, which takes JSON.
     pub(crate) fn parse(text: &str) -> Result<Command, CommandError> {
         // `|` separates groups, with or without spaces around it.
         let spaced = text.replace('|', " | ");
@@ -64,6 +69,7 @@ impl Command {
         let command = match name {
             "state" => Command::State,
             "provisional" => Command::Provisional,
+            "view" => return Err(words.error("a space must follow the command".into())),
             "status" => Command::Status,
             "kill" => Command::Kill { node: words.take("the node to kill")?.to_owned() },
             "restart" => {
@@ -172,7 +178,7 @@ mod tests {
 
     #[test]
     fn every_command_of_the_help_is_one() {
-        for (usage, _) in COMMANDS {
+        for (usage, _) in COMMANDS.into_iter().filter(|(usage, _)| *usage != VIEW_USAGE) {
             let text = usage
                 .replace(['[', ']'], "")
                 .replace("INDEX", "3")

@@ -3,3 +3,4 @@
 pub(crate) mod meta_command;
 pub(crate) mod parser;
 pub(crate) mod reader;
+mod user;

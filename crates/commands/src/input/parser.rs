@@ -4,19 +4,25 @@ use std::fmt;
 
 use conflux::digits::too_long;
 use conflux::text::NotText;
+use conflux_core::{CallError, Caller};
 use conflux_http::json::{self, TooDeep};
 use serde_json::Value;
 
-use crate::input::meta_command::{Command, CommandError};
+use crate::input::meta_command::{Command, CommandError, VIEW_USAGE};
+use crate::input::user::split_user;
 use crate::ui::text::WHITE_SPACE;
 use crate::ui::text::shortened;
 
 pub(crate) const LINE_BYTES_MAX: usize = 16 << 20;
 
+pub(crate) const AS_USAGE: &str = "as USER METHOD [JSON]...";
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Line {
     /// The node selected by a leading `@NAME`, for this line only.
     pub(crate) at: Option<String>,
+    /// The user named by `as USER` before a call. Only `Line::parse_with_users` sets it.
+    pub(crate) caller: Option<Caller>,
     pub(crate) body: Body,
 }
 
@@ -63,6 +69,8 @@ pub(crate) enum LineError {
     LongNumber { method: String, nth: usize, number: String },
     #[error("there is an invisible character ({}) at column {column}; write a plain space", code(*character))]
     Invisible { character: char, column: usize },
+    #[error("calls cannot name a user here: leave out `as USER`, or run the line with `dev` or `check`")]
+    NoUsers,
     #[error("the line is {0}")]
     Encoding(String),
     #[error("the line is longer than {LINE_BYTES_MAX} bytes and was skipped")]
@@ -95,8 +103,18 @@ impl LineError {
 }
 
 impl Line {
-    /// Parses a line. Returns `None` for a blank line or a comment.
+    /// Parses a line for a command that cannot call as a user. Such a call is an error, so that it never runs with an
+    /// operator's rights.
+    #[cfg_attr(not(any(feature = "bench", feature = "sim")), allow(dead_code))]
     pub(crate) fn parse(text: &str) -> Result<Option<Line>, LineError> {
+        match Line::parse_with_users(text)? {
+            Some(Line { caller: Some(_), .. }) => Err(LineError::NoUsers),
+            line => Ok(line),
+        }
+    }
+
+    /// Parses a line. Returns `None` for a blank line or a comment.
+    pub(crate) fn parse_with_users(text: &str) -> Result<Option<Line>, LineError> {
         // Keep the line ending out of an unterminated string.
         let text = text.trim_end_matches(['\r', '\n']);
         let body = text.trim_start_matches(WHITE_SPACE);
@@ -115,14 +133,55 @@ impl Line {
                 (Some(node), rest.trim_start_matches(WHITE_SPACE))
             }
         };
-        let body = match (at, body.strip_prefix(':')) {
-            (_, Some(command)) => Body::Command(Command::parse(command)?),
+        let (first, rest) = split_word(body);
+        let (caller, body) = match (at, body.strip_prefix(':')) {
+            _ if first == ":view" => (None, Body::Command(parse_view(text, rest)?)),
+            (_, Some(command)) => (None, Body::Command(Command::parse(command)?)),
             (Some(node), None) if body.is_empty() || body.starts_with('#') => {
                 return Err(LineError::NothingAt { node: shortened(node, 40) });
             }
-            (_, None) => Body::Request(Request::parse(text, body)?),
+            (_, None) => match Request::parse(text, body) {
+                // A method may be named `as`. Its arguments are all JSON, and the METHOD after a USER is not.
+                Err(_) if first == "as" => {
+                    let (caller, call) = split_user_call(rest, "method", AS_USAGE)?;
+                    (Some(caller), Body::Request(Request::parse(text, call)?))
+                }
+                request => (None, Body::Request(request?)),
+            },
         };
-        Ok(Some(Line { at: at.map(str::to_owned), body }))
+        Ok(Some(Line { at: at.map(str::to_owned), caller, body }))
+    }
+}
+
+/// Parses `rest`, the part of `line` after `:view`.
+fn parse_view(line: &str, rest: &str) -> Result<Command, CommandError> {
+    let (caller, call) = split_user_call(rest, "view", VIEW_USAGE)?;
+    let wrong = |error: LineError| CommandError::Usage { problem: error.to_string(), usage: VIEW_USAGE };
+    let Request { method, arguments } = Request::parse(line, call).map_err(wrong)?;
+    Ok(Command::View { caller, name: method, arguments })
+}
+
+/// Returns the user at the start of `text`, and the rest, which starts with the name of a method or view (`what`).
+fn split_user_call<'a>(text: &'a str, what: &str, usage: &'static str) -> Result<(Caller, &'a str), CommandError> {
+    let wrong = |problem: String| CommandError::Usage { problem, usage };
+    let (caller, call) = split_user(text).map_err(wrong)?;
+    match call.chars().next() {
+        None | Some('#') => Err(wrong(format!("a {what} must follow the user {:?}", shortened(caller.id(), 40)))),
+        Some('@') => Err(wrong("the node must come first in the line".into())),
+        Some(':' | '"' | '[' | '{') => {
+            Err(wrong(format!("expected the name of a {what}, got {}", shortened(split_word(call).0, 40))))
+        }
+        Some(_) => Ok((caller, call)),
+    }
+}
+
+/// Describes an invalid call. An `as` line without a method is parsed as a call of a method named `as`.
+pub(crate) fn invalid_call(error: &CallError) -> String {
+    match error {
+        CallError::UnknownMethod { name, .. } if name == "as" => {
+            format!("a user and a method must follow `as`; usage: {AS_USAGE}")
+        }
+        error => error.to_string(),
     }
 }
 
@@ -361,7 +420,7 @@ mod tests {
 
     fn request(text: &str) -> (Option<String>, String, Value) {
         match Line::parse(text).expect("a good line").expect("not an empty one") {
-            Line { at, body: Body::Request(Request { method, arguments }) } => (at, method, arguments.into()),
+            Line { at, body: Body::Request(Request { method, arguments }), .. } => (at, method, arguments.into()),
             other => panic!("{other:?} is no request"),
         }
     }
@@ -382,6 +441,44 @@ mod tests {
             request("@b append \"\u{1f600} # @\""),
             (Some("b".into()), "append".into(), json!(["\u{1f600} # @"]))
         );
+    }
+
+    #[test]
+    fn as_names_a_user_unless_only_json_follows() {
+        for (text, id, claims) in [
+            ("as u1 book 12", "u1", "{}"),
+            ("@b as 7 book 12", "7", "{}"),
+            (r#"as "Anna B" {"role": "admin"} book 12"#, "Anna B", r#"{"role":"admin"}"#),
+            (r#"as login:u1{"n":1} book 12"#, "login:u1", r#"{"n":1}"#),
+        ] {
+            let Ok(Some(Line { caller: Some(caller), body, .. })) = Line::parse_with_users(text) else {
+                panic!("{text} names no user")
+            };
+            assert_eq!((caller.id(), caller.claims_json()), (id, claims));
+            assert_eq!(body, Body::Request(Request { method: "book".into(), arguments: vec![json!(12)] }));
+            assert_eq!(Line::parse(text), Err(LineError::NoUsers));
+        }
+        assert_eq!(request(r#"as "u1" {"a": 1} true"#), (None, "as".into(), json!(["u1", {"a": 1}, true])));
+    }
+
+    #[test]
+    fn errors_in_lines_with_users_name_the_problem() {
+        for (line, beginning) in [
+            ("as u1", "a method must follow the user \"u1\"; usage: as USER METHOD"),
+            ("as {} book", "the user is missing"),
+            ("as \"\" book", "a caller's id must have 1 to 512 bytes"),
+            ("as 'u1' book", "the user \"'u1'\" is not a word"),
+            ("as \"u1 book", "the user is not a JSON string"),
+            ("as u1 {role: 1} book", "the claims are not a JSON object: key must be a string; usage"),
+            ("as u1 @b book", "the node must come first"),
+            ("as u1 :state", "expected the name of a method, got :state"),
+            ("as u1 book x", "book: argument 1 is not JSON at column 12"),
+            (":view", "the user is missing; usage: :view USER NAME"),
+            (":view mine", "a view must follow the user \"mine\""),
+            (":view u1 seat x", "seat: argument 1 is not JSON at column 15"),
+        ] {
+            assert!(error(line).starts_with(beginning), "{line}: {}", error(line));
+        }
     }
 
     #[test]
@@ -496,7 +593,7 @@ mod tests {
         }
 
         #[test]
-        fn no_almost_good_line_panics(text in "[@:#]?[ a-c\\\\\"'{}\\[\\],:0-9eé|\u{1f600}-]{0,40}") {
+        fn no_almost_good_line_panics(text in "([@:#]|as |:view )?[ a-c\\\\\"'{}\\[\\],:0-9eé|\u{1f600}-]{0,40}") {
             let _ = Line::parse(&text);
         }
 
@@ -508,7 +605,7 @@ mod tests {
         ) {
             let request = Request { method, arguments };
             let text = at.as_ref().map_or_else(|| request.to_string(), |at| format!("@{at} {request}"));
-            prop_assert_eq!(Line::parse(&text), Ok(Some(Line { at, body: Body::Request(request) })));
+            prop_assert_eq!(Line::parse(&text), Ok(Some(Line { at, caller: None, body: Body::Request(request) })));
         }
     }
 }

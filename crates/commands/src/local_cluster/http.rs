@@ -1,4 +1,4 @@
-//! HTTP for the nodes of `conflux dev`: one port for each node.
+//! HTTP for the nodes of `conflux dev`: each node has one port for operators and one for users.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,11 +9,14 @@ use std::time::Duration;
 use clap::Args;
 use conflux::JsonNode;
 use conflux_core::NodeName;
+use conflux_http::users::UserOptions;
 use conflux_http::{Limits, Options};
 use tokio::net::{TcpListener, lookup_host};
 
-use crate::local_cluster::http_server::{HttpServer, check_pages, check_www};
+use crate::container::factory::Factory;
+use crate::local_cluster::http_server::{HttpServer, check_origins, check_pages, check_www};
 use crate::local_cluster::names::name_of;
+use crate::local_cluster::user_server::{UserServer, check_views};
 use crate::ui::exit::Refusal;
 
 /// How long the server of a closed node may take to finish pending requests.
@@ -29,6 +32,13 @@ pub(crate) struct DevHttpOptions {
     /// Origins whose pages may call the nodes, such as http://localhost:5173; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     cors: Vec<String>,
+    /// Serve users, who sign in as guests: node a at this address, b at the next port, and so on. The nodes keep
+    /// running when piped input ends
+    #[arg(long, value_name = "HOST:PORT")]
+    users: Option<String>,
+    /// Other origins whose pages may connect to --users, such as http://localhost:5173; `*` for all
+    #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
+    origin: Vec<String>,
     /// A directory of static files that each node serves, with `index.html` at `/`
     #[arg(long, value_name = "DIR")]
     www: Option<PathBuf>,
@@ -37,43 +47,53 @@ pub(crate) struct DevHttpOptions {
 /// The HTTP servers of the nodes of `dev`. A node that is down does not listen.
 #[derive(Default)]
 pub(crate) struct DevHttp {
-    addresses: Vec<(NodeName, SocketAddr)>,
+    addresses: Addresses,
     servers: BTreeMap<NodeName, HttpServer>,
     options: Options,
+    user_addresses: Addresses,
+    /// The users' ports until their nodes first open.
+    user_listeners: BTreeMap<NodeName, TcpListener>,
+    user_servers: BTreeMap<NodeName, UserServer>,
+    user_options: UserOptions,
     www: Option<PathBuf>,
 }
 
+type Addresses = Vec<(NodeName, SocketAddr)>;
+
 impl DevHttp {
-    /// Binds the ports of `size` nodes, if `--http` is given.
-    pub(crate) async fn bind(given: DevHttpOptions, size: usize) -> Result<DevHttp, Refusal> {
-        let DevHttpOptions { http, mut cors, www } = given;
-        check_pages(http.is_some(), &cors, www.is_some())?;
-        let Some(wanted) = http else { return Ok(DevHttp::default()) };
+    /// Binds the ports of `size` nodes for `--http` and `--users`, if they are given.
+    pub(crate) async fn bind(given: DevHttpOptions, size: usize, factory: &impl Factory) -> Result<DevHttp, Refusal> {
+        let DevHttpOptions { http, mut cors, users, mut origin, www } = given;
+        check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
+        check_origins("--origin", &origin)?;
         check_www(www.as_deref())?;
-        let refused = |why: String| Refusal::new(format!("--http {wanted:?} cannot be served: {why}"));
-        let found = lookup_host(&wanted).await.map_err(|error| refused(format!("{error}; write HOST:PORT")))?;
-        let first = found.min().filter(|address| address.ip().to_canonical().is_loopback());
-        let first = first.ok_or_else(|| refused("`dev` has no tokens, so it only listens on 127.0.0.1".into()))?;
-        let (mut addresses, mut listeners) = (Vec::new(), Vec::new());
-        for nth in 0..size {
-            let port = if first.port() == 0 { 0 } else { usize::from(first.port()) + nth };
-            let port = u16::try_from(port).map_err(|_| refused(format!("{size} nodes need ports beyond 65535")))?;
-            let failed = |error| refused(format!("port {port} for node {}: {error}", name_of(nth)));
-            let listener = TcpListener::bind((first.ip(), port)).await.map_err(failed)?;
-            let address = listener.local_addr().map_err(failed)?;
+        if users.is_some() {
+            check_views(factory)?;
+        } else if !origin.is_empty() {
+            return Err(Refusal::new("--origin requires the users' port: pass --users HOST:PORT"));
+        }
+        let (addresses, listeners) = bind_each("--http", http.as_deref(), size, true).await?;
+        let (user_addresses, user_listeners) = bind_each("--users", users.as_deref(), size, false).await?;
+        if www.is_some() {
             // A page served by one node also calls the other nodes.
-            cors.extend(
-                www.iter().flat_map(|_| [format!("http://{address}"), format!("http://localhost:{}", address.port())]),
-            );
-            addresses.push((name_of(nth), address));
-            listeners.push(listener);
+            cors.extend(origins_of(&addresses));
+            origin.extend(origins_of(&addresses).chain(origins_of(&user_addresses)));
         }
         let limits = Limits { grace: GRACE, ..Limits::default() };
         let options = Options { cors: cors.into(), limits, ..Options::default() };
         let servers = addresses.iter().zip(listeners).map(|((name, address), listener)| {
             (name.clone(), HttpServer::serve((listener, *address, options.clone()), www.as_deref(), Vec::new()))
         });
-        Ok(DevHttp { servers: servers.collect(), addresses, options, www })
+        Ok(DevHttp {
+            servers: servers.collect(),
+            addresses,
+            options,
+            user_listeners: user_addresses.iter().map(|(name, _)| name.clone()).zip(user_listeners).collect(),
+            user_addresses,
+            user_servers: BTreeMap::new(),
+            user_options: origin.into_iter().fold(UserOptions::default().guests(true), UserOptions::origin),
+            www,
+        })
     }
 
     /// Returns the address of each node. Empty without `--http`.
@@ -81,16 +101,34 @@ impl DevHttp {
         &self.addresses
     }
 
-    /// Routes a node's port to the newly started `node`, binding the port again after a restart.
+    /// Returns each node's address for users. Empty without `--users`.
+    pub(crate) fn user_addresses(&self) -> &[(NodeName, SocketAddr)] {
+        &self.user_addresses
+    }
+
+    pub(crate) fn has_ports(&self) -> bool {
+        !self.addresses.is_empty() || !self.user_addresses.is_empty()
+    }
+
+    /// Routes a node's ports to the newly started `node`, binding them again after a restart.
     pub(crate) async fn serve(&mut self, node: &Arc<dyn JsonNode>) -> Result<(), Refusal> {
-        let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) else { return Ok(()) };
-        if !self.servers.contains_key(name) {
-            let failed = |error| Refusal::new(format!("node {name:?} is up, but cannot listen at {address}: {error}"));
-            let listener = TcpListener::bind(address).await.map_err(failed)?;
-            let server = HttpServer::serve((listener, *address, self.options.clone()), self.www.as_deref(), Vec::new());
-            self.servers.insert(name.clone(), server);
+        let www = self.www.as_deref();
+        if let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) {
+            if !self.servers.contains_key(name) {
+                let listener = bind_again(name, *address).await?;
+                let server = HttpServer::serve((listener, *address, self.options.clone()), www, Vec::new());
+                self.servers.insert(name.clone(), server);
+            }
+            self.servers[name].opening.opened(node.clone());
         }
-        self.servers[name].opening.opened(node.clone());
+        if let Some((name, address)) = self.user_addresses.iter().find(|(name, _)| **name == *node.id()) {
+            let listener = match self.user_listeners.remove(name) {
+                Some(listener) => listener,
+                None => bind_again(name, *address).await?,
+            };
+            let server = UserServer::serve(listener, node.clone(), self.user_options.clone(), www, Vec::new());
+            self.user_servers.insert(name.clone(), server);
+        }
         Ok(())
     }
 
@@ -99,5 +137,48 @@ impl DevHttp {
         if let Some(server) = self.servers.remove(name) {
             server.end().await;
         }
+        if let Some(server) = self.user_servers.remove(name) {
+            server.end(GRACE).await;
+        }
     }
+}
+
+/// Binds `size` consecutive ports, starting at `wanted`. With `is_local`, the host must be a loopback address.
+async fn bind_each(
+    option: &str,
+    wanted: Option<&str>,
+    size: usize,
+    is_local: bool,
+) -> Result<(Addresses, Vec<TcpListener>), Refusal> {
+    let (mut addresses, mut listeners) = (Vec::new(), Vec::new());
+    let Some(wanted) = wanted else { return Ok((addresses, listeners)) };
+    let refused = |why: String| Refusal::new(format!("{option} {wanted:?} cannot be served: {why}"));
+    let found = lookup_host(wanted).await.map_err(|error| refused(format!("{error}; write HOST:PORT")))?;
+    let first = found.min().ok_or_else(|| refused("the host has no address".into()))?;
+    if is_local && !first.ip().to_canonical().is_loopback() {
+        return Err(refused("`dev` has no tokens, so it only listens on 127.0.0.1".into()));
+    }
+    for nth in 0..size {
+        let port = if first.port() == 0 { 0 } else { usize::from(first.port()) + nth };
+        let port = u16::try_from(port).map_err(|_| refused(format!("{size} nodes need ports beyond 65535")))?;
+        let failed = |error| refused(format!("port {port} for node {}: {error}", name_of(nth)));
+        let listener = TcpListener::bind((first.ip(), port)).await.map_err(failed)?;
+        addresses.push((name_of(nth), listener.local_addr().map_err(failed)?));
+        listeners.push(listener);
+    }
+    Ok((addresses, listeners))
+}
+
+async fn bind_again(name: &str, address: SocketAddr) -> Result<TcpListener, Refusal> {
+    let failed = |error| Refusal::new(format!("node {name:?} is up, but cannot listen at {address}: {error}"));
+    TcpListener::bind(address).await.map_err(failed)
+}
+
+/// Returns the origins under which a browser on this machine loads pages from these addresses.
+fn origins_of(addresses: &[(NodeName, SocketAddr)]) -> impl Iterator<Item = String> {
+    addresses.iter().flat_map(|(_, address)| {
+        let port = address.port();
+        let host = if address.ip().is_unspecified() { format!("127.0.0.1:{port}") } else { address.to_string() };
+        [format!("http://{host}"), format!("http://localhost:{port}")]
+    })
 }

@@ -53,16 +53,24 @@ pub(crate) fn access(access: &Access) -> &'static str {
     }
 }
 
-/// Validates `--cors`, and checks that `--cors` and `--www` are only used with `--http`.
-pub(crate) fn check_pages(has_http: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
-    for (name, is_given) in [("--www", has_www), ("--cors", !cors.is_empty())] {
-        if is_given && !has_http {
-            return Err(Refusal::new(format!("{name} requires HTTP, which is not enabled: pass --http HOST:PORT")));
-        }
+/// Validates `--cors`, and checks that `--cors` and `--www` have a port to apply to.
+pub(crate) fn check_pages(has_http: bool, has_users: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
+    if has_www && !has_http && !has_users {
+        let told = "--www requires HTTP, which is not enabled: pass --http HOST:PORT or --users HOST:PORT";
+        return Err(Refusal::new(told));
     }
-    match cors.iter().find(|origin| *origin != "*" && !is_origin(origin)) {
+    if !cors.is_empty() && !has_http {
+        let instead = if has_users { "; for the users' port, use --origin" } else { "" };
+        let told = "--cors requires HTTP, which is not enabled: pass --http HOST:PORT";
+        return Err(Refusal::new(format!("{told}{instead}")));
+    }
+    check_origins("--cors", cors)
+}
+
+pub(crate) fn check_origins(option: &str, origins: &[String]) -> Result<(), Refusal> {
+    match origins.iter().find(|origin| *origin != "*" && !is_origin(origin)) {
         Some(wrong) => Err(Refusal::new(format!(
-            "--cors {wrong:?} is not an origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
+            "{option} {wrong:?} is not an origin: write the scheme, the host and the port, as in http://127.0.0.1:3000"
         ))),
         None => Ok(()),
     }

@@ -7,6 +7,7 @@ pub(crate) mod http_server;
 pub(crate) mod names;
 pub(crate) mod node_channel;
 pub(crate) mod resources;
+pub(crate) mod user_server;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -144,6 +145,11 @@ impl Cluster {
     /// Returns the names of the container's methods. Empty if no node is running.
     pub(crate) fn methods(&self) -> Vec<String> {
         self.living().next().map(|node| node.methods()).unwrap_or_default()
+    }
+
+    /// Returns the names of the container's views.
+    pub(crate) fn views(&self) -> Vec<String> {
+        self.factory.views()
     }
 
     /// Returns the named node, or else the first running one.

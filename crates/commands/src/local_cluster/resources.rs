@@ -126,6 +126,8 @@ pub(crate) trait AnyFactory: Send + Sync {
     /// On error, the disks are unchanged.
     fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal>;
 
+    fn views(&self) -> Vec<String>;
+
     fn findings(&self) -> Vec<String>;
 
     fn advice(&self) -> Vec<String>;
@@ -141,6 +143,10 @@ impl<F: Factory> AnyFactory for F {
 
     fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal> {
         ground.take_up(self)
+    }
+
+    fn views(&self) -> Vec<String> {
+        Factory::views(self)
     }
 
     fn findings(&self) -> Vec<String> {

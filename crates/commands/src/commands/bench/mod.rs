@@ -39,7 +39,7 @@ const WARM_UP: Duration = Duration::from_millis(300);
 
 fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Method, Refusal> {
     match Line::parse(line).map_err(|error| Refusal::new(format!("{flag}: {error}")))? {
-        Some(Line { at: None, body: Body::Request(request) }) => container
+        Some(Line { at: None, body: Body::Request(request), .. }) => container
             .method(&request.method, request.arguments)
             .map_err(|error| Refusal::new(format!("{flag}: {error}"))),
         _ => Err(Refusal::new(format!("{flag}: expected a method and its arguments, as in: append \"foo\""))),

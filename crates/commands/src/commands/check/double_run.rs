@@ -6,8 +6,8 @@ use std::fmt;
 use conflux_core::container::holds;
 use conflux_core::difference::paths_that_differ;
 use conflux_core::{
-    BatchContext, Call, CallError, CallNumber, Container, Decision, Digest, Failure, Incarnation, Index, Origin,
-    Payload, PayloadError, Reduction, SessionId, Stamps, next_wake,
+    BatchContext, Call, CallError, CallNumber, Caller, Container, Decided, Decision, Digest, Failure, Incarnation,
+    Index, Origin, Payload, PayloadError, Reduction, SessionId, Stamps, next_wake,
 };
 use serde_json::Value;
 
@@ -66,6 +66,7 @@ struct Step<F: Factory> {
     line: u64,
     text: String,
     method: Method<F>,
+    caller: Option<Caller>,
     batch: BatchContext,
     action: Option<Action<F>>,
     state: State<F>,
@@ -152,6 +153,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         &mut self,
         line: u64,
         text: String,
+        caller: Option<Caller>,
         name: &str,
         arguments: Vec<Value>,
     ) -> Result<Result<Answered, CallError>, Refusal> {
@@ -159,6 +161,11 @@ impl<'a, F: Factory> Trial<'a, F> {
             Ok(method) => method,
             Err(error) => return Ok(Err(error)),
         };
+        if caller.is_some()
+            && let Err(failure) = self.container.users().allows(&method)
+        {
+            return Ok(Err(CallError::Arguments { name: name.into(), message: failure.message }));
+        }
         self.calls += 1;
         self.origin.number = CallNumber(self.calls);
         // A fake clock keeps the check reproducible.
@@ -167,7 +174,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         let batch = BatchContext { base: self.index, stamps: self.stamps, seed: self.calls };
         let before = self.state.clone();
         let call = Call { method: method.clone(), origin: self.origin.clone() };
-        let mut decided = self.container.decide_batch(&mut self.state, &batch, vec![call]);
+        let mut decided = decide(&self.container, &mut self.state, &batch, call, caller.clone());
         let damaged = decided.damaged;
         let decision = decided.decisions.pop().expect("a batch with a call decides at least one");
         if damaged {
@@ -188,7 +195,7 @@ impl<'a, F: Factory> Trial<'a, F> {
             let paths = paths(&before, &self.state)?;
             self.differ(line, &text, Parted::Changed { paths });
         }
-        self.steps.push(Step { line, text, method, batch, action, state: self.state.clone(), digest });
+        self.steps.push(Step { line, text, method, caller, batch, action, state: self.state.clone(), digest });
         if self.calls <= ALONE || self.steps.len() >= STEPS_MAX {
             self.again()?;
         }
@@ -211,7 +218,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         let steps = std::mem::take(&mut self.steps);
         for step in steps.iter().rev().take(PRIMING) {
             let call = Call { method: step.method.clone(), origin: self.origin.clone() };
-            drop(fresh.decide_batch(&mut state.clone(), &step.batch, vec![call]));
+            drop(decide(&fresh, &mut state.clone(), &step.batch, call, step.caller.clone()));
         }
         for step in steps {
             if let Some(parted) = self.step_again(&fresh, &mut state, &step)? {
@@ -231,10 +238,10 @@ impl<'a, F: Factory> Trial<'a, F> {
         state: &mut State<F>,
         step: &Step<F>,
     ) -> Result<Option<Parted>, Refusal> {
-        let Step { method, batch, action, .. } = step;
+        let Step { method, caller, batch, action, .. } = step;
         let mut decided_on = state.clone();
         let call = Call { method: method.clone(), origin: self.origin.clone() };
-        let decision = fresh.decide_batch(&mut decided_on, batch, vec![call]).decisions.pop();
+        let decision = decide(fresh, &mut decided_on, batch, call, caller.clone()).decisions.pop();
         let again = match decision.expect("a batch with a call decides at least one") {
             Decision::Action(action) => Some(action),
             Decision::Nothing | Decision::Rejected(_) => None,
@@ -297,6 +304,19 @@ impl fmt::Display for Difference {
     }
 }
 
+fn decide<C: Container>(
+    container: &C,
+    state: &mut C::State,
+    batch: &BatchContext,
+    call: Call<C::Method>,
+    caller: Option<Caller>,
+) -> Decided<C> {
+    match caller {
+        Some(caller) => container.decide_for(state, batch, vec![call], &[Some(caller)]),
+        None => container.decide_batch(state, batch, vec![call]),
+    }
+}
+
 fn digest<T: Payload>(state: &T) -> Result<Digest, Refusal> {
     state.digest().map_err(|error| unusable("the state", &error))
 }
@@ -341,7 +361,7 @@ mod tests {
         let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
         for (line, (name, word)) in (1..).zip(calls) {
             let arguments = word.iter().map(|&word| word.into()).collect();
-            let _ = trial.call(line, (*name).into(), name, arguments).expect("its values are written");
+            let _ = trial.call(line, (*name).into(), None, name, arguments).expect("its values are written");
         }
         trial.finish().expect("its values are written");
         trial.take_differences()
@@ -374,7 +394,7 @@ mod tests {
         let factory = SharedFactory::new(Words::default(), "words".into());
         let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
         let mut call = |name: &str, arguments: Vec<Value>| {
-            trial.call(1, name.into(), name, arguments).expect("its values are written")
+            trial.call(1, name.into(), None, name, arguments).expect("its values are written")
         };
         assert_eq!(call("clear", vec![]), Ok(Answered::Nothing));
         assert_eq!(call("hidden", vec![]), Ok(Answered::Action));

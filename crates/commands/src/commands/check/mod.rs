@@ -1,16 +1,18 @@
 //! `conflux check`: finds, on one machine, nondeterminism that would make nodes diverge.
 
 mod double_run;
+mod listing;
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use conflux::regression::Regression;
 use conflux_core::{CallError, Container};
+use serde_json::Value;
 
 use crate::container::factory::Factory;
 use crate::incident::regression;
-use crate::input::parser::{Body, Line, LineError};
+use crate::input::parser::{Body, Line, LineError, invalid_call};
 use crate::input::reader::Lines;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
@@ -20,7 +22,7 @@ use self::double_run::{Answered, Trial};
 /// The maximum number of differences printed. Later ones mostly follow from the first.
 const DIFFERENCES_MAX: usize = 10;
 
-/// Loads a container, lists its methods, and repeats every call from `files` on a restored state.
+/// Loads a container, lists its methods and views, and repeats every call from `files` on a restored state.
 pub(crate) fn run<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     // If the reader closes the output, the check is incomplete and must not report success.
     look(factory, files).map_err(Refusal::unread)
@@ -29,10 +31,11 @@ pub(crate) fn run<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Re
 fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     let container = factory.make()?;
     let methods = container.methods();
-    let listed = if methods.is_empty() { "none".to_owned() } else { methods.join(", ") };
     // Report unreadable files before any other output.
     let sources = files.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()?;
-    say!("{}: methods: {listed}", factory.name())?;
+    for line in listing::of(&container) {
+        say!("{}: {line}", factory.name())?;
+    }
     let mut is_good = true;
     if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
         let mut counts = Counts::default();
@@ -59,9 +62,9 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
     let mut trial = Trial::new(factory, factory.make()?)?;
     counts.tell(&mut trial)?;
     for input in Lines::new(lines) {
-        let line = input.text.and_then(|text| Line::parse(&text));
-        let request = match line {
-            Ok(Some(Line { body: Body::Request(request), .. })) => request,
+        let line = input.text.and_then(|text| Line::parse_with_users(&text));
+        let (caller, request) = match line {
+            Ok(Some(Line { caller, body: Body::Request(request), .. })) => (caller, request),
             Ok(None) => continue,
             // Commands apply only to clusters.
             Ok(Some(Line { body: Body::Command(_), .. })) => {
@@ -84,8 +87,11 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
                 continue;
             }
         };
-        let text = request.to_string();
-        match trial.call(input.number, text, &request.method, request.arguments)? {
+        let text = match &caller {
+            Some(caller) => format!("as {} {request}", Value::from(caller.id())),
+            None => request.to_string(),
+        };
+        match trial.call(input.number, text, caller, &request.method, request.arguments)? {
             Ok(Answered::Action) => counts.actions += 1,
             Ok(Answered::Nothing) => counts.nothing += 1,
             Ok(Answered::Rejected) => counts.rejections += 1,
@@ -93,7 +99,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
                 say!("line {}: {}: failed: {failure}", input.number, request.method)?;
                 counts.failed += 1;
             }
-            Err(error) => counts.bad(input.number, &error)?,
+            Err(error) => counts.bad(input.number, &invalid_call(&error))?,
         }
         counts.tell(&mut trial)?;
     }

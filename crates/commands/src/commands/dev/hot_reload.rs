@@ -11,7 +11,7 @@ use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::{Digest, Index};
 use tokio::sync::mpsc;
 
-use crate::commands::dev::prompt::News;
+use crate::commands::dev::prompt::{News, Vocabulary};
 use crate::commands::dev::repl::Session;
 use crate::container::factory::Factory;
 #[cfg(feature = "scripts")]
@@ -91,7 +91,7 @@ impl Edits {
             Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
         };
         match &self.news {
-            Some(news) => news.tell(&text, session.cluster.methods()),
+            Some(news) => news.tell(&text, Vocabulary::of(&session.cluster)),
             None => tell!("{text}"),
         }
     }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::commands::dev::status_table::Table;
 use crate::input::meta_command::COMMANDS;
+use crate::input::parser::AS_USAGE;
 use crate::ui::json::change_value;
 use crate::ui::text::shortened;
 
@@ -117,6 +118,7 @@ impl fmt::Display for Report {
                 let performs = [
                     ("METHOD [JSON]...", "performs a method, as in: append \"foo\""),
                     ("@b METHOD ...", "performs it at node b; commands take @b as well"),
+                    (AS_USAGE, "performs it as a user; claims may follow USER: as u1 {\"role\":\"admin\"} book 12"),
                 ];
                 let width = performs.iter().chain(&COMMANDS).map(|(usage, _)| usage.len()).max().unwrap_or(0);
                 lines(f, performs.iter().chain(&COMMANDS).map(|(usage, does)| format!("{usage:width$}  {does}")))
@@ -153,6 +155,9 @@ mod tests {
         let state = Report::State { index: Index(2), state: json!(["a"]) };
         assert_eq!(state.to_string(), "[\n  \"a\"\n]\nat index 2");
         let help = Report::Help.to_string();
-        assert!(help.contains("\n:kill b               close a node, or the `leader`; its disk is kept\n"), "{help}");
+        assert!(
+            help.contains("\n:kill b                    close a node, or the `leader`; its disk is kept\n"),
+            "{help}"
+        );
     }
 }

@@ -88,7 +88,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         }
         data_migration::enough(data, size)?;
     }
-    let http = DevHttp::bind(http, size).await?;
+    let http = DevHttp::bind(http, size, &factory).await?;
     let deadline = timing.deadline.unwrap_or(DEADLINE);
     let ground = Ground::new(size, NodeOptions { timing, seed, data });
     let opening = async {
@@ -106,11 +106,14 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     for (name, address) in cluster.http().addresses() {
         tell!("node {name} serves http://{address}");
     }
+    for (name, address) in cluster.http().user_addresses() {
+        tell!("node {name} serves users at http://{address}, who sign in as guests");
+    }
     let prompted = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let printer = Printer::new(tokio::io::stdout(), deadline, prompted);
     let session = Session::new(cluster, printer, prompted.then(|| interrupt.patience()));
     let (lines, progress, news) = if prompted {
-        let vocabulary = Vocabulary { methods: session.cluster.methods(), nodes: session.cluster.names() };
+        let vocabulary = Vocabulary::of(&session.cluster);
         say!("{}", vocabulary.banner(&name))?;
         let (lines, news) = prompt::read(vocabulary, session.default_node());
         (lines, None, Some(news))
@@ -132,7 +135,7 @@ async fn serve(
     let mut written = session.printer.written();
     let mut interrupted = interrupt.clone();
     // Pages still need the nodes when piped input has ended.
-    let outlives_input = progress.is_some() && !session.cluster.http().addresses().is_empty();
+    let outlives_input = progress.is_some() && session.cluster.http().has_ports();
     loop {
         let line = tokio::select! {
             biased;

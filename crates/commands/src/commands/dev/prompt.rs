@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::input::meta_command;
 use crate::input::reader::InputLine;
+use crate::local_cluster::Cluster;
 use crate::ui::output::tell;
 use crate::ui::text::WHITE_SPACE;
 
@@ -26,11 +27,16 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Vocabulary {
-    pub(crate) methods: Vec<String>,
-    pub(crate) nodes: Vec<String>,
+    methods: Vec<String>,
+    views: Vec<String>,
+    nodes: Vec<String>,
 }
 
 impl Vocabulary {
+    pub(crate) fn of(cluster: &Cluster) -> Vocabulary {
+        Vocabulary { methods: cluster.methods(), views: cluster.views(), nodes: cluster.names() }
+    }
+
     /// Returns the offset of the last word in `before`, and its completions.
     fn completions(&self, before: &str) -> (usize, Vec<String>) {
         let start = before.rfind(|c| WHITE_SPACE.contains(&c) || c == '|').map_or(0, |space| space + 1);
@@ -43,14 +49,29 @@ impl Vocabulary {
             [at] if at.starts_with('@') => self.beginnings(),
             [":kill"] | [":partition", ..] => self.nodes.clone(),
             [":restart", ..] => self.nodes.iter().cloned().chain(["--wiped".to_owned()]).collect(),
-            _ => Vec::new(),
+            [at, rest @ ..] if at.starts_with('@') => self.after_user(rest),
+            parts => self.after_user(parts),
         };
         let fitting = candidates.into_iter().filter(|candidate| candidate.starts_with(word));
         (start, fitting.map(|candidate| candidate + " ").collect())
     }
 
     fn beginnings(&self) -> Vec<String> {
-        self.methods.iter().cloned().chain(meta_command::names().map(str::to_owned)).collect()
+        let for_users = (!self.views.is_empty()).then_some("as");
+        let words = for_users.into_iter().chain(meta_command::names());
+        self.methods.iter().cloned().chain(words.map(str::to_owned)).collect()
+    }
+
+    /// Returns the names that may follow `as USER` or `:view USER`, with or without claims.
+    fn after_user(&self, parts: &[&str]) -> Vec<String> {
+        let [first, _, claims @ ..] = parts else { return Vec::new() };
+        let claims = claims.concat();
+        let is_at_name = claims.is_empty() || claims.starts_with('{') && claims.ends_with('}');
+        match *first {
+            "as" if is_at_name => self.methods.clone(),
+            ":view" if is_at_name => self.views.clone(),
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the three-line introduction for new users.
@@ -79,9 +100,9 @@ pub(crate) struct News {
 type Voice = Box<dyn FnMut(String) -> rustyline::Result<()> + Send>;
 
 impl News {
-    /// Prints a message and updates the methods offered for completion.
-    pub(crate) fn tell(&self, text: &str, methods: Vec<String>) {
-        self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner).methods = methods;
+    /// Prints a message and updates the names offered for completion.
+    pub(crate) fn tell(&self, text: &str, vocabulary: Vocabulary) {
+        *self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner) = vocabulary;
         let mut voice = self.voice.lock().unwrap_or_else(PoisonError::into_inner);
         let said = voice.as_mut().is_some_and(|say| say(format!("{text}\n")).is_ok());
         if !said {
@@ -213,6 +234,7 @@ mod tests {
     fn completions(before: &str) -> (usize, String) {
         let vocabulary = Vocabulary {
             methods: vec!["append".into(), "apply".into(), "clear".into()],
+            views: vec!["mine".into()],
             nodes: vec!["a".into(), "b".into()],
         };
         let (start, candidates) = vocabulary.completions(before);
@@ -230,12 +252,16 @@ mod tests {
         assert_eq!(completions(":restart b --"), (11, "--wiped ".into()));
         assert_eq!(completions(":partition a |"), (14, "a b ".into()));
         assert_eq!(completions("append \"ap"), (7, String::new()));
-        assert!(completions("").1.starts_with("append apply clear :state "));
+        assert_eq!(completions("@b as u1 c"), (9, "clear ".into()));
+        assert_eq!(completions(":view u1 {\"a\": 1} "), (18, "mine ".into()));
+        assert_eq!(completions("as u1 append "), (13, String::new()));
+        assert!(completions("").1.starts_with("append apply clear as :state "));
     }
 
     #[test]
     fn the_banner_has_three_lines() {
-        let vocabulary = Vocabulary { methods: vec!["append".into()], nodes: vec!["a".into(), "b".into()] };
+        let vocabulary =
+            Vocabulary { methods: vec!["append".into()], views: Vec::new(), nodes: vec!["a".into(), "b".into()] };
         let banner = vocabulary.banner("words.js");
         assert_eq!(banner.lines().count(), 3);
         assert!(banner.contains("append \"foo\"   @b append \"bar\""), "{banner}");

@@ -4,11 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::json::{JsonNode, JsonOutcome, JsonPerform};
+use conflux::json::{JsonNode, JsonOutcome, JsonPerform, JsonUsers, JsonViews};
 use conflux::status::Role;
 use conflux_core::difference::paths_that_differ;
-use conflux_core::{CallError, Index, NodeName};
+use conflux_core::{CallError, Caller, Index, NodeName, ViewError};
 use futures_core::future::BoxFuture;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::commands::dev::meta_output::Report;
@@ -16,7 +17,7 @@ use crate::commands::dev::printer::Printer;
 use crate::commands::dev::reply::Answer;
 use crate::commands::dev::status_table::{LET_IN, Table};
 use crate::input::meta_command::Command;
-use crate::input::parser::{Body, Line, LineError, Request};
+use crate::input::parser::{Body, Line, LineError, Request, invalid_call};
 use crate::input::reader::InputLine;
 use crate::local_cluster::Cluster;
 use crate::process::interrupt::Patience;
@@ -44,13 +45,15 @@ impl Session {
 
     /// Runs one line. Calls are left in flight, and commands wait for them. Returns `Break` on `:quit`.
     pub(crate) async fn take(&mut self, input: InputLine) -> ControlFlow<()> {
-        let line = input.text.and_then(|text| Line::parse(&text));
+        let line = input.text.and_then(|text| Line::parse_with_users(&text));
         let mut flow = ControlFlow::Continue(());
         let asks = matches!(&line, Ok(Some(Line { body: Body::Request(_), .. })));
         let done = match line {
             Ok(None) => Ok(()),
-            Ok(Some(Line { at, body: Body::Request(request) })) => self.perform(at.as_deref(), request).await,
-            Ok(Some(Line { at, body: Body::Command(command) })) => {
+            Ok(Some(Line { at, caller, body: Body::Request(request) })) => {
+                self.perform(at.as_deref(), caller, request).await
+            }
+            Ok(Some(Line { at, body: Body::Command(command), .. })) => {
                 if command == Command::Quit {
                     flow = ControlFlow::Break(());
                 }
@@ -148,7 +151,7 @@ impl Session {
         self.cluster.choose(None).map_or_else(|_| "-".to_owned(), |node| node.id().to_owned())
     }
 
-    async fn perform(&mut self, at: Option<&str>, request: Request) -> Result<(), Refusal> {
+    async fn perform(&mut self, at: Option<&str>, caller: Option<Caller>, request: Request) -> Result<(), Refusal> {
         let node = self.cluster.choose(at)?.clone();
         if self.last.as_deref().is_some_and(|last| last != node.id()) {
             self.after_earlier().await;
@@ -156,7 +159,11 @@ impl Session {
         self.last = Some(node.id().into());
         let place = self.printer.enter().await;
         let Request { method, arguments } = request;
-        let outcome = node.perform(&method, arguments, JsonPerform::default()).map_err(Refusal::new)?;
+        let queued = match caller {
+            Some(caller) => users_of(&*node)?.perform_as(&caller, &method, arguments, None),
+            None => node.perform(&method, arguments, JsonPerform::default()),
+        };
+        let outcome = queued.map_err(|error| Refusal::new(invalid_call(&error)))?;
         let is_wiped = self.cluster.seats().iter().any(|seat| &*seat.name == node.id() && seat.wiped);
         let outcome = if is_wiped { Box::pin(told_by_us(node, outcome)) } else { outcome };
         self.printer.perform(place, method, outcome).await;
@@ -169,6 +176,13 @@ impl Session {
         if let Command::Outcome { request_id } = command {
             let outcome = self.cluster.choose(at)?.outcome(&request_id).await;
             self.show(Answer::Asked { request_id, outcome }).await;
+            return Ok(());
+        }
+        if let Command::View { caller, name, arguments } = command {
+            let views = users_of(&**self.cluster.choose(at)?)?.views(&[]);
+            // A view blocks until its time limit if it loops.
+            let viewed = tokio::task::spawn_blocking(move || view(&views, name, &caller, &arguments)).await;
+            self.show(viewed.map_err(|error| Refusal::new(format!("the view did not finish: {error}")))?).await;
             return Ok(());
         }
         let report = self.report(at, command).await?;
@@ -211,9 +225,20 @@ impl Session {
             }
             Command::Help => Report::Help,
             Command::Quit => Report::Quit,
-            Command::Outcome { .. } => unreachable!("this command is answered like a perform"),
+            Command::Outcome { .. } | Command::View { .. } => unreachable!("this command is answered like a perform"),
         })
     }
+}
+
+fn users_of(node: &dyn JsonNode) -> Result<&dyn JsonUsers, Refusal> {
+    node.users().ok_or_else(|| Refusal::new(format!("node {} does not support users", node.id())))
+}
+
+fn view(views: &JsonViews, name: String, caller: &Caller, arguments: &[Value]) -> Answer {
+    let value = (views.run)(&name, caller, arguments).value.and_then(|json| {
+        serde_json::from_str(&json).map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
+    });
+    Answer::Viewed { name, index: views.version.0, value }
 }
 
 /// Rewords the timeout of a call at a node whose disk was wiped. The node knows no cluster, so it would report that it
@@ -229,7 +254,7 @@ async fn told_by_us(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOut
     }
 }
 
-fn state_at(node: &dyn JsonNode, index: Index) -> Result<serde_json::Value, Refusal> {
+fn state_at(node: &dyn JsonNode, index: Index) -> Result<Value, Refusal> {
     node.state_at(index).ok_or_else(|| {
         let (id, latest) = (node.id(), node.status().index);
         Refusal::new(if index > latest {

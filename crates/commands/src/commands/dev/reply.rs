@@ -2,6 +2,7 @@
 
 use conflux::json::JsonOutcome;
 use conflux::text::printable;
+use conflux_core::{Index, ViewError};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -14,6 +15,12 @@ pub(crate) enum Answer {
     Asked {
         request_id: String,
         outcome: JsonOutcome,
+    },
+    /// The result of a view on the state at `index`.
+    Viewed {
+        name: String,
+        index: Index,
+        value: Result<Value, ViewError>,
     },
     /// The line was malformed or its request was invalid. `line` is 0 if lines are not numbered.
     Bad {
@@ -30,6 +37,7 @@ impl Answer {
             Answer::Outcome { outcome, .. } | Answer::Asked { outcome, .. } => {
                 !matches!(outcome, JsonOutcome::Committed { .. } | JsonOutcome::Rejected { .. })
             }
+            Answer::Viewed { value, .. } => !matches!(value, Ok(_) | Err(ViewError::Rejected(_))),
             Answer::Bad { .. } => true,
             Answer::Shown(_) => false,
         }
@@ -50,6 +58,7 @@ impl Answer {
         let value = match self {
             Answer::Outcome { method, outcome } => outcome_value("method", &method, outcome),
             Answer::Asked { request_id, outcome } => outcome_value("outcome", &request_id, outcome),
+            Answer::Viewed { name, index, value } => view_value(&name, index, value),
             Answer::Bad { line: 0, error } => json!({"error": error}),
             Answer::Bad { line, error } => json!({"line": line, "error": error}),
             Answer::Shown(text) => {
@@ -60,6 +69,19 @@ impl Answer {
         };
         bytes.extend_from_slice(printable(&value.to_string()).as_bytes());
         bytes.push(b'\n');
+    }
+}
+
+/// Formats a view's result. Rejections and failures have the same fields as those of calls.
+fn view_value(name: &str, index: Index, value: Result<Value, ViewError>) -> Value {
+    match value {
+        Ok(value) => json!({"view": name, "index": index, "value": value}),
+        Err(ViewError::Rejected(reject)) => {
+            let rejection = json!(reject);
+            outcome_value("view", name, JsonOutcome::Rejected { index, message: reject.message, rejection })
+        }
+        Err(ViewError::Failed(failure)) => outcome_value("view", name, JsonOutcome::Failed(failure)),
+        Err(error) => json!({"view": name, "error": error.to_string()}),
     }
 }
 
@@ -95,7 +117,7 @@ fn outcome_value(key: &str, of: &str, outcome: JsonOutcome) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conflux_core::{Failure, Index};
+    use conflux_core::Failure;
 
     fn written(answer: Answer) -> String {
         let mut bytes = Vec::new();

@@ -11,9 +11,10 @@ use conflux::text::trimmed;
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::users::{UserArguments, UserSettings};
 use crate::args::paths::path_from;
 use crate::args::timing::Timing;
-use crate::args::values::{Peers, advertised, duration, peers, socket};
+use crate::args::values::{Peers, advertised, duration, meet, peers, socket};
 use crate::input::parser::{TYPOGRAPHIC_QUOTES, code, invisible};
 use crate::input::reader;
 use crate::local_cluster::http_server::check_pages;
@@ -62,9 +63,11 @@ pub(crate) struct NodeArguments {
     /// Origins whose pages may call this node over HTTP, such as https://app.example; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     pub(crate) cors: Vec<String>,
-    /// A directory of static files to serve next to the HTTP API, with `index.html` at `/`
+    /// A directory of static files to serve at --http and at --users, with `index.html` at `/`
     #[arg(long, value_name = "DIR")]
     pub(crate) www: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) for_users: UserArguments,
     /// This node's TLS certificate, issued for its id
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
@@ -116,6 +119,18 @@ struct File {
     #[serde(default)]
     cors: Vec<String>,
     www: Option<PathBuf>,
+    users: Option<String>,
+    #[serde(default)]
+    guests: bool,
+    issuer: Option<Repeated>,
+    audience: Option<String>,
+    issuer_key: Option<PathBuf>,
+    origin: Option<Repeated>,
+    trusted_proxy: Option<Repeated>,
+    user_rate: Option<u32>,
+    address_rate: Option<u32>,
+    user_sockets: Option<u32>,
+    address_sockets: Option<u32>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_ca: Option<PathBuf>,
@@ -127,6 +142,14 @@ struct File {
     deadline: Option<Span>,
     request_id_time: Option<Span>,
     request_ids_max: Option<NonZeroUsize>,
+}
+
+/// The value of an option that may be repeated on the command line.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a quoted string or a list of quoted strings is expected")]
+enum Repeated {
+    One(String),
+    Many(Vec<String>),
 }
 
 /// A duration, in the same syntax as on the command line.
@@ -154,6 +177,7 @@ pub(crate) struct Settings {
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) cors: Vec<String>,
     pub(crate) www: Option<PathBuf>,
+    pub(crate) users: Option<UserSettings>,
     pub(crate) insecure: bool,
     pub(crate) moved: bool,
     pub(crate) check: bool,
@@ -174,6 +198,7 @@ impl Settings {
             .into_iter()
             .flatten()
             .chain(of_channel.into_iter().flatten())
+            .chain(self.users.as_ref().and_then(UserSettings::key_file))
             .cloned()
             .collect()
     }
@@ -256,6 +281,7 @@ impl File {
             ("data", &mut file.data),
             ("token-file", &mut file.token_file),
             ("www", &mut file.www),
+            ("issuer-key", &mut file.issuer_key),
             ("cluster-key-file", &mut file.cluster_key_file),
             ("room-token-file", &mut file.room_token_file),
             ("tls-cert", &mut file.tls_cert),
@@ -314,6 +340,27 @@ impl File {
         Ok(file)
     }
 
+    fn for_users(&self) -> UserArguments {
+        let list = |given: &Option<Repeated>| match given {
+            None => Vec::new(),
+            Some(Repeated::One(text)) => vec![text.clone()],
+            Some(Repeated::Many(texts)) => texts.clone(),
+        };
+        UserArguments {
+            users: self.users.clone(),
+            guests: self.guests,
+            issuer: list(&self.issuer),
+            audience: self.audience.clone(),
+            issuer_key: self.issuer_key.clone(),
+            origin: list(&self.origin),
+            trusted_proxy: list(&self.trusted_proxy),
+            user_rate: self.user_rate,
+            address_rate: self.address_rate,
+            user_sockets: self.user_sockets,
+            address_sockets: self.address_sockets,
+        }
+    }
+
     fn peers(&self) -> impl Iterator<Item = (&str, &str)> {
         self.peers.iter().filter_map(|(name, address)| Some((name.as_ref().as_str(), address.as_str()?)))
     }
@@ -326,7 +373,8 @@ fn is_option(name: &str) -> bool {
     !alone.is_err_and(|error| error.message().starts_with("unknown field"))
 }
 
-/// Whether the value of this option has the form of a node's address.
+/// Whether the value of this option has the form of a node's address. `users` is left out, because existing clusters
+/// may have a node of that name. If it is misplaced, the options that require it are refused.
 fn takes_address(name: &str) -> bool {
     ["http", "listen", "advertise", "channel"].iter().any(|option| name.eq_ignore_ascii_case(option))
 }
@@ -361,7 +409,7 @@ fn plain(message: &str) -> String {
         return message.to_owned();
     };
     let wanted = match expected {
-        "usize" => "a whole number",
+        "usize" | "u32" => "a whole number",
         "a string" | "path string" => "a quoted string",
         "a boolean" => "true or false",
         // `peers` is the only map.
@@ -394,6 +442,7 @@ fn merge(
             return Err(missing("cluster-size", "say how many nodes found the cluster, as in --cluster-size 3"));
         }
     };
+    let users = arguments.for_users.or(file.for_users()).settings()?;
     let data = arguments.data.or(file.data);
     let http = arguments.http.or(file.http);
     let http = http.map(|address| socket("--http", &address, "http", true)).transpose()?;
@@ -404,7 +453,10 @@ fn merge(
     }
     let www = arguments.www.or(file.www);
     let cors = if arguments.cors.is_empty() { file.cors } else { arguments.cors };
-    check_pages(http.is_some(), &cors, www.is_some())?;
+    check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
+    if let Some(users) = &users {
+        check_users_port(&users.address, http.as_deref(), &medium)?;
+    }
     if arguments.moved && data.is_none() {
         return Err(Refusal::new("--moved requires a data directory: pass --data DIR"));
     }
@@ -424,6 +476,7 @@ fn merge(
         token_file,
         cors,
         www,
+        users,
         insecure: arguments.insecure || file.insecure,
         moved: arguments.moved,
         check: arguments.check,
@@ -437,6 +490,18 @@ fn merge(
             request_ids_max: flags.request_ids_max.or(file.request_ids_max),
         },
     })
+}
+
+/// Refuses an address for users at which the node listens for something else.
+fn check_users_port(address: &str, http: Option<&str>, medium: &Medium) -> Result<(), Refusal> {
+    let other = match medium {
+        Medium::Tcp { listen, .. } if meet(listen, address) => "to listen for other nodes",
+        _ if http.is_some_and(|http| meet(http, address)) => "for --http",
+        _ => return Ok(()),
+    };
+    Err(Refusal::new(format!(
+        "--users is {address:?}, which this node already uses {other}: give users a port of their own"
+    )))
 }
 
 /// Returns the channel settings and, for TCP, the names of all nodes including this one.
@@ -718,6 +783,24 @@ mod tests {
             let error = merged(&option, file).expect_err(told);
             assert!(error.starts_with(told), "{error}");
         }
+    }
+
+    #[test]
+    fn options_for_users_are_equal_as_flags_and_keys() {
+        let alone = "id = 'a'\nlisten = 'h:1'\ncluster-size = 1\n";
+        let line = "--users h:2 --guests --issuer https://h --audience shop --issuer-key k --origin https://a --origin \
+                    https://b --trusted-proxy ::1 --user-rate 1 --address-rate 2 --user-sockets 3 --address-sockets 4";
+        let keys = "users = 'h:2'\nguests = true\nissuer = 'https://h'\naudience = 'shop'\nissuer-key = 'k'\n\
+                    origin = ['https://a', 'https://b']\ntrusted-proxy = ['::1']\nuser-rate = 1\naddress-rate = 2\n\
+                    user-sockets = 3\naddress-sockets = 4\n";
+        let file = format!("{alone}{keys}");
+        let settings = merged(&line.split(' ').collect::<Vec<_>>(), alone).expect("it is complete");
+        assert_eq!(settings.private_files(), [PathBuf::from("k")]);
+        assert_eq!(merged(&[], &file), Ok(settings));
+        let replaced = merged(&["--issuer", "https://other"], &file).expect("flags win").users.expect("it has users");
+        assert_eq!(replaced.to_string(), "as guests, or with tokens for \"shop\" from https://other");
+        let error = merged(&[], "issuer = 1").expect_err("it is wrong");
+        assert!(error.ends_with("a quoted string or a list of quoted strings is expected"), "{error}");
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod channel;
 mod config;
 mod ports;
 mod signals;
+mod users;
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +19,10 @@ use conflux::status::{NOTICES, Role, Status};
 use conflux::{JsonNode, Node, NodeBuilder, OpenError};
 use conflux_core::Container;
 use conflux_http::resources::Memory;
+use conflux_http::users::UserOptions;
 use conflux_http::{Access, Limits, Options, Tokens};
+use futures_util::FutureExt;
+use futures_util::future::{OptionFuture, join};
 use tokio::net::TcpListener;
 use tokio::time::{interval, sleep, timeout};
 
@@ -31,6 +35,7 @@ use crate::args::values::meet;
 use crate::container::factory::Factory;
 use crate::local_cluster::http_server::{HttpServer, access, check_www};
 use crate::local_cluster::node_channel::NodeChannel;
+use crate::local_cluster::user_server::{UserServer, check_views};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{LogMode, say, tell};
 
@@ -55,6 +60,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
     // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
     let http = http(settings, Ports::MayBeTaken).await?;
+    let users = user_port(&factory, settings, Ports::MayBeTaken).await?;
     // Opening a missing directory would create it.
     let data = settings.data.clone().filter(|data| data.exists());
     if let (Some(missing), None) = (&settings.data, &data) {
@@ -87,6 +93,9 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
         Some((_, address, options)) => say!("serves http://{address}, {}", access(&options.access)),
         None => say!("serves no HTTP"),
     }?;
+    if let Some(users) = &users {
+        say!("{}", users.description)?;
+    }
     channel.close().await;
     Ok(Exit::Good)
 }
@@ -113,13 +122,14 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
         Signals::listen(reloads).map_err(|error| Refusal::new(format!("cannot install signal handlers: {error}")))?;
     let (channel, talks) = channel::open(&settings, Ports::Needed).await?;
     let http = http(&settings, Ports::Needed).await?;
+    let users = user_port(&factory, &settings, Ports::Needed).await?;
     // Set this before opening: notices logged during the open also appear in the first status.
     crate::ui::log::status_is_told();
     let _log = LogMode::begin();
     // Serve HTTP before opening too, so that health and readiness probes get an answer.
     let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref(), settings.private_files()));
     let Some(node) = open(&factory, &settings, &channel, http.as_ref(), &mut signals).await? else {
-        end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http), &mut signals).await;
+        end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;
         return Ok(Exit::Good);
     };
 
@@ -135,6 +145,15 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
         http.opening.opened(Arc::new(node.clone()) as Arc<dyn JsonNode>);
         tell!("{id}: serves http://{}, {}", http.address, http.access);
     }
+    let users = users.map(|UserPort { listener, options, description }| {
+        tell!("{id}: {description}");
+        let node: Arc<dyn JsonNode> = Arc::new(node.clone());
+        // The cluster may run another script than the one that this node was started with.
+        if let Some(why) = node.users().and_then(|users| users.obstacle()) {
+            tell!("{id}: users are refused for now: {why}");
+        }
+        UserServer::serve(listener, node, options, settings.www.as_deref(), settings.private_files())
+    });
 
     let is_told = {
         let mut watch = node.watch_status();
@@ -152,7 +171,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
             }
         }
     };
-    end(id, close(id, Some(&node), &channel, http), &mut signals).await;
+    end(id, close(id, Some(&node), &channel, http, users), &mut signals).await;
     // If the node stopped by itself, the exit status must tell its supervisor.
     Ok(if is_told { Exit::Good } else { Exit::BadLines })
 }
@@ -249,21 +268,17 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
         loaded.map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))
     };
     let access = settings.token_file.as_deref().map_or(Ok(Access::Loopback), tokens)?;
-    let in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
     // If the node's own channel uses this port, a conflict is an error even for `--check`.
     let is_own = matches!(&settings.medium, Medium::Tcp { listen, .. } if meet(listen, wanted));
     let ports = if is_own { Ports::Needed } else { ports };
-    let refused = |error: io::Error| match is_own && in_use(&error) {
+    let refused = |error: io::Error| match is_own && error.kind() == io::ErrorKind::AddrInUse {
         true => Refusal::new(format!(
             "--http is {wanted:?}, which this node already uses to listen for other nodes: give HTTP a port of its \
              own"
         )),
         false => Refusal::new(format!("--http {wanted:?} cannot be served: {error}")),
     };
-    let (listener, taken) = ports.bind(wanted, TcpListener::bind, in_use).await.map_err(refused)?;
-    let bound = listener.local_addr().map_err(refused)?;
-    let port = taken.and_then(|taken| taken.rsplit_once(':')?.1.parse().ok()).unwrap_or(bound.port());
-    let address = SocketAddr::new(bound.ip(), port);
+    let (listener, address) = ports.listen(wanted).await.map_err(refused)?;
     if matches!(access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
         return Err(Refusal::new(format!(
             "--http {wanted} can be reached from other machines, but no --token-file restricts access: pass one, or \
@@ -273,6 +288,24 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     let limits = Limits { grace: ANSWER_WAIT, ..Limits::default() };
     check_www(settings.www.as_deref())?;
     Ok(Some((listener, address, Options { access, cors: settings.cors.clone().into(), limits, ..Options::default() })))
+}
+
+/// The users' port before the node is open.
+struct UserPort {
+    listener: TcpListener,
+    options: UserOptions,
+    description: String,
+}
+
+async fn user_port(factory: &impl Factory, settings: &Settings, ports: Ports) -> Result<Option<UserPort>, Refusal> {
+    let Some(users) = &settings.users else { return Ok(None) };
+    check_views(factory)?;
+    check_www(settings.www.as_deref())?;
+    let (options, wanted) = (users.options()?, &users.address);
+    let refused = |error: io::Error| Refusal::new(format!("--users {wanted:?} cannot be served: {error}"));
+    let (listener, address) = ports.listen(wanted).await.map_err(refused)?;
+    let description = format!("serves users at http://{address}, who sign in {users}");
+    Ok(Some(UserPort { listener, options, description }))
 }
 
 /// Waits for a termination signal, reloading the certificates on each reload signal.
@@ -287,15 +320,21 @@ async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
 }
 
 /// Transfers leadership, finishes requests in progress, and closes the node and the channel.
-async fn close<C: Container>(id: &str, node: Option<&Node<C>>, channel: &NodeChannel, http: Option<HttpServer>) {
+async fn close<C: Container>(
+    id: &str,
+    node: Option<&Node<C>>,
+    channel: &NodeChannel,
+    http: Option<HttpServer>,
+    users: Option<UserServer>,
+) {
     if let Some(node) = node.filter(|node| node.status().role == Role::Leader && node.status().voters.len() > 1) {
         // Transfer first, so that other nodes serve while requests drain.
         let handing_over = timeout(HAND_OVER_WAIT, node.transfer_leadership(None));
         waits(id, "another node to become leader", async { drop(handing_over.await) }).await;
     }
-    if let Some(http) = http {
-        waits(id, "requests in progress", http.end()).await;
-    }
+    let http = OptionFuture::from(http.map(HttpServer::end));
+    let users = OptionFuture::from(users.map(|users| users.end(ANSWER_WAIT)));
+    waits(id, "requests in progress", join(http, users).map(drop)).await;
     if let Some(node) = node {
         waits(id, "its disk", node.close()).await;
     }

@@ -1,5 +1,10 @@
 //! Handles ports in use. A start needs its ports, but `--check` may run next to the node that it checks.
 
+use std::io;
+use std::net::SocketAddr;
+
+use tokio::net::TcpListener;
+
 use crate::ui::output::tell;
 
 /// How to handle a port that is in use.
@@ -27,5 +32,14 @@ impl Ports {
             }
             (bound, _) => Ok((bound?, None)),
         }
+    }
+
+    /// Like `bind`, for a plain listener. Also returns the address at which a started node would listen.
+    pub(super) async fn listen(self, address: &str) -> io::Result<(TcpListener, SocketAddr)> {
+        let in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
+        let (listener, taken) = self.bind(address, TcpListener::bind, in_use).await?;
+        let bound = listener.local_addr()?;
+        let port = taken.and_then(|taken| taken.rsplit_once(':')?.1.parse().ok()).unwrap_or(bound.port());
+        Ok((listener, SocketAddr::new(bound.ip(), port)))
     }
 }
