@@ -33,7 +33,10 @@ const STACKS: [(&str, &str); 7] = [
         "lib.rs startup.rs router.rs embed.rs users handlers auth context server config client protocol",
     ),
     ("crates/script/src", "lib.rs container.rs users.rs state.rs check runtime source draft world tree base"),
-    ("crates/sim/src", "lib.rs simulation.rs shrink.rs run.rs actors cluster check record trace subject plan base"),
+    (
+        "crates/sim/src",
+        "lib.rs simulation.rs leaks shrink.rs run.rs actors cluster check record trace subject plan base",
+    ),
 ];
 
 /// The imported names, by importing and imported file.

@@ -54,6 +54,11 @@
 //! assert_eq!(passed.seeds, 20);
 //! ```
 //!
+//! # Users
+//! If the container has [views](Container::users), most calls of its public methods come from the users `u1`, `u2` and
+//! `u3`, and from those that [`Simulation::user`] adds. If it also has a [`disguise`](conflux::Users::disguise), each
+//! seed starts with the leak check: no view and no outcome of a call may let a user tell a state from its disguise.
+//!
 //! # When it fails
 //! A failure reports the seed, the broken promise, the shortest schedule that still breaks it, the last events, and a
 //! command to reproduce it: `CONFLUX_SIM='17;nodes=3' cargo test name_of_the_test`. The same seed on the same code
@@ -72,6 +77,7 @@ mod check;
 mod cluster;
 #[cfg(test)]
 mod external_checkers;
+mod leaks;
 mod plan;
 mod record;
 mod run;

@@ -109,6 +109,15 @@ fn catch_panics() {
     });
 }
 
+/// Runs `work` without printing panics, which `work` must [catch](conflux::panics::caught).
+pub(crate) fn without_panic_output<R>(work: impl FnOnce() -> R) -> R {
+    catch_panics();
+    PANICS.set(Some(Panics::default()));
+    let result = work();
+    PANICS.set(None);
+    result
+}
+
 /// Runs a schedule on its own runtime, whose clock only advances when all tasks are idle.
 pub(crate) fn run<C: Container>(schedule: &Schedule, subject: &Subject<C>, looked: Looked) -> Result<Run, String> {
     run_and_look(schedule, subject, looked, |_| ()).map(|(run, ())| run)

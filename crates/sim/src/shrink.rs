@@ -43,7 +43,7 @@ pub(crate) fn shrink(
 }
 
 /// Returns a subset of `all` that satisfies `enough` and from which no single element can be removed.
-fn least(all: Vec<usize>, mut enough: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
+pub(crate) fn least(all: Vec<usize>, mut enough: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
     if all.is_empty() || enough(&[]) {
         return Vec::new();
     }

@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conflux::{Container, Failure, Random};
+use conflux::{Caller, Container, Failure, Random};
 
 use crate::base::display::counted;
 use crate::base::names::NODES_MAX;
-use crate::base::violation::Wrong;
+use crate::base::violation::{Promise, Wrong};
 use crate::cluster::history::Failures;
+use crate::leaks;
 use crate::plan::fault::FaultKind;
 use crate::plan::schedule::{Kept, Schedule, TAGS_AT_THE_END, Wanted};
 use crate::run::{Looked, Run, run};
@@ -132,7 +133,7 @@ pub enum Failed {
     Broken(Box<Broken>),
     /// Explicitly selected faults never happened.
     NeverHappened(Passed),
-    /// No action was committed, and either calls failed or there were none. The container was not tested.
+    /// The container was not tested: see [`Passed::is_idle`].
     NothingDone(Passed),
     /// The simulation could not run, for the given reason.
     Unusable(String),
@@ -185,6 +186,13 @@ impl<C: Container> Simulation<C> {
     /// Sets the function that generates calls. The default is the container's own [samples](Container::sample).
     pub fn calls(mut self, draw: impl Fn(&mut Random) -> C::Method + Send + Sync + 'static) -> Self {
         self.subject.draw = Some(Arc::new(draw));
+        self
+    }
+
+    /// Adds a user, such as an administrator with claims, or replaces the one with the same id. By default the users
+    /// are `u1`, `u2` and `u3`, without claims. The container must have views.
+    pub fn user(mut self, user: Caller) -> Self {
+        self.subject.users.add(user);
         self
     }
 
@@ -248,7 +256,13 @@ impl<C: Container> Simulation<C> {
             Err(_) => self.try_run(),
         };
         match came {
-            Ok(passed) => passed,
+            Ok(passed) => {
+                for warning in passed.tally.leak_coverage().warnings() {
+                    // Bypass the test harness, which hides the output of a test that passes.
+                    let _ = writeln!(std::io::stderr(), "{warning}");
+                }
+                passed
+            }
             Err(failed) => panic!("{failed}"),
         }
     }
@@ -268,7 +282,7 @@ impl<C: Container> Simulation<C> {
                 // The counter must not wrap around.
                 let after = |seed: u64| (seed < self.seeds.end).then(|| seed + 1);
                 let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after) else { return };
-                let came = run(&Schedule::draw(seed, &self.wanted), &self.subject, Looked::default());
+                let came = self.check_and_run(&Schedule::draw(seed, &self.wanted), Looked::default());
                 let wrong = match came {
                     Ok(Run { wrong: None, .. }) if self.subject.is_stopped() => return,
                     Ok(run @ Run { wrong: None, .. }) => {
@@ -296,6 +310,12 @@ impl<C: Container> Simulation<C> {
         });
         let mut passed = passed.into_inner().unwrap_or_else(PoisonError::into_inner);
         match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
+            // The leak check has shrunk its own history, and the schedule plays no part in it.
+            Some((seed, Ok(wrong))) if wrong.promise == Promise::NoLeaks => {
+                let (schedule, run) = (Schedule::draw(seed, &self.wanted), run_of_leak(wrong.clone()));
+                let found = wrong.clone();
+                Err(Failed::Broken(Box::new(Broken { seed, wrong, found, kept: Kept::default(), schedule, run })))
+            }
             Some((seed, Ok(wrong))) => {
                 self.tell(&Progress::Broken { seed, wrong: wrong.clone() });
                 Err(Failed::Broken(Box::new(on_its_own_thread(|| self.shrunk(seed, wrong)))))
@@ -319,7 +339,18 @@ impl<C: Container> Simulation<C> {
     pub fn run_one(&self, seed: u64, kept: &Kept, looked: Looked) -> Result<Run, String> {
         let whole = Schedule::draw(seed, &self.wanted);
         whole.has(kept).map_err(|why| format!("seed {seed} has no such part: {why}"))?;
-        run(&whole.keep(kept), &self.subject, looked)
+        self.check_and_run(&whole.keep(kept), looked)
+    }
+
+    /// Runs the seed's leak check and then, unless it finds a leak, the schedule.
+    fn check_and_run(&self, schedule: &Schedule, looked: Looked) -> Result<Run, String> {
+        let coverage = match leaks::check(&self.subject, schedule.seed, self.wanted.length)? {
+            Ok(coverage) => coverage,
+            Err(leak) => return Ok(run_of_leak(leak)),
+        };
+        let mut run = run(schedule, &self.subject, looked)?;
+        run.tally.add_leak_coverage(&coverage);
+        Ok(run)
     }
 
     /// Reproduces the run named in a failure report and prints its full trace.
@@ -367,6 +398,20 @@ impl<C: Container> Simulation<C> {
     }
 }
 
+/// Returns the result of a seed that failed the leak check. No cluster has run, so there is no trace.
+fn run_of_leak(leak: Wrong) -> Run {
+    Run {
+        hash: 0,
+        tally: Tally::default(),
+        wrong: Some(leak),
+        tail: Vec::new(),
+        actions: 0,
+        failures: Failures::default(),
+        view: None,
+        simulated: Duration::ZERO,
+    }
+}
+
 /// Reports a failure immediately, and progress after each tenth of the seeds. Bypasses the test harness's output
 /// capture, which shows nothing until the test ends.
 fn by_the_way(progress: &Progress) {
@@ -408,10 +453,11 @@ impl Passed {
     }
 
     /// Returns whether the container went untested: no action was committed, and either calls failed or there were
-    /// none.
+    /// none. Also returns `true` if the leak check compared nothing or ended early.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.actions == 0 && (self.failures.calls > 0 || self.tally.get("perform") == 0)
+        let did_nothing = self.actions == 0 && (self.failures.calls > 0 || self.tally.get("perform") == 0);
+        did_nothing || self.tally.leak_coverage().why_inconclusive().is_some()
     }
 
     /// Returns a text summary, without the event counts and the number of seeds.
@@ -437,6 +483,9 @@ impl Passed {
             text += "\nMore seeds may trigger them: faults are chosen at random, and some runs use in-memory disks, \
                 which do not fail";
         }
+        for line in tally.leak_coverage().summary() {
+            text += &format!("\n{line}");
+        }
         text
     }
 }
@@ -456,6 +505,9 @@ impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Broken { seed, wrong, schedule, run, .. } = self;
         writeln!(f, "seed {seed} breaks {wrong}")?;
+        if wrong.promise == Promise::NoLeaks {
+            return Ok(());
+        }
         if run.wrong.is_none() {
             let why = "a second run did not reproduce this: something besides the seed affects the run, perhaps a \
                 clock in the container";
@@ -499,7 +551,8 @@ impl fmt::Display for Failed {
                     Some(test) => format!("cargo test {test} -- --exact --nocapture"),
                     None => "cargo run".into(),
                 };
-                write!(f, "{broken}\nTo run it again, with a full trace:\n  {AGAIN}='{seed}{part}' {test}")
+                let traced = if broken.wrong.promise == Promise::NoLeaks { "" } else { ", with a full trace" };
+                write!(f, "{broken}\nTo run it again{traced}:\n  {AGAIN}='{seed}{part}' {test}")
             }
             Failed::NeverHappened(passed) => write!(f, "{passed}. Run more seeds, or choose other faults"),
             Failed::NothingDone(passed) => write!(f, "{passed}"),

@@ -52,7 +52,7 @@ fn json(value: &impl Payload, chars_max: usize) -> String {
     cut(&said, chars_max)
 }
 
-fn cut(text: &str, chars_max: usize) -> String {
+pub(crate) fn cut(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),

@@ -33,6 +33,7 @@ pub enum Promise {
     CallsEnd,
     Upgrades,
     Timers,
+    NoLeaks,
 }
 
 impl fmt::Display for Promise {
@@ -64,6 +65,7 @@ impl fmt::Display for Promise {
             Promise::CallsEnd => "the rule that the container's calls terminate",
             Promise::Upgrades => "the rules of upgrades",
             Promise::Timers => "the rule that timers are late by at most the time without a leader",
+            Promise::NoLeaks => "the rule that users learn no secrets",
         })
     }
 }

@@ -111,7 +111,8 @@ impl<C: Container> History<C> {
         if let Ok(digest) = method.digest() {
             self.asked.insert(tag, digest);
         }
-        self.words.insert(tag, display::call(method)).is_some()
+        let user = self.container.caller_of(tag, method).map_or_else(String::new, |user| format!("as {} ", user.id()));
+        self.words.insert(tag, user + &display::call(method)).is_some()
     }
 
     /// Records that a query reported call `tag` as forgotten, so that a later first outcome is a violation. Not for

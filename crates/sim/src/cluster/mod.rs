@@ -112,7 +112,8 @@ impl<C: Container> World<C> {
         let channel = MemoryChannel::seeded(schedule.seed);
         let decided = Arc::<Calls<C>>::default();
         let program = subject.founded_by(schedule.seed);
-        let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
+        let container =
+            Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker(), subject.users.clone()));
         let known = Known {
             slots: Vec::new(),
             logs: Logs::default(),

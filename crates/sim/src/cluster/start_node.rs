@@ -139,7 +139,7 @@ impl<C: Container> World<C> {
         let inner = self.subject.make().expect("the container could be made once");
         // A node of a different version takes no part in upgrades.
         let program = if version_ahead == 0 { self.known().slots[node].program } else { Program::Fixed };
-        let plain = Observed::plain(inner, self.decided.clone(), program);
+        let plain = Observed::plain(inner, self.decided.clone(), program, self.subject.users.clone());
         // Both settings must give the same results.
         let copies_at_once = opening % 2 == 1;
         let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, ..plain };

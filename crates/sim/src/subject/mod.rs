@@ -2,6 +2,7 @@
 
 pub(crate) mod observed;
 pub(crate) mod program;
+pub(crate) mod users;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +13,7 @@ use conflux::{Container, Failure, Random};
 
 use crate::base::violation::{Promise, Wrong};
 use crate::subject::program::Program;
+use crate::subject::users::SimulatedUsers;
 
 type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
 type Fatal = Arc<dyn Fn(&Failure) -> bool + Send + Sync>;
@@ -22,6 +24,8 @@ pub(crate) struct Subject<C: Container> {
     make: Make<C>,
     /// Generates calls. If `None`, the container's own samples are used.
     pub(crate) draw: Option<Draw<C>>,
+    /// The users who make calls, if the container admits users.
+    pub(crate) users: SimulatedUsers,
     /// Selects the call failures that end a run.
     pub(crate) fatal: Option<Fatal>,
     /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
@@ -35,6 +39,7 @@ impl<C: Container> Clone for Subject<C> {
         Subject {
             make: self.make.clone(),
             draw: self.draw.clone(),
+            users: self.users.clone(),
             fatal: self.fatal.clone(),
             has_upgrades: self.has_upgrades,
             stopped: self.stopped.clone(),
@@ -45,7 +50,14 @@ impl<C: Container> Clone for Subject<C> {
 impl<C: Container> Subject<C> {
     /// Creates a subject whose containers come from `make`, which is called each time a node starts.
     pub(crate) fn new(make: impl Fn() -> Result<Arc<C>, String> + Send + Sync + 'static) -> Self {
-        Subject { make: Arc::new(make), draw: None, fatal: None, has_upgrades: false, stopped: Arc::default() }
+        Subject {
+            make: Arc::new(make),
+            draw: None,
+            users: SimulatedUsers::default(),
+            fatal: None,
+            has_upgrades: false,
+            stopped: Arc::default(),
+        }
     }
 
     /// Returns the program that the first nodes are started with in the run of `seed`.

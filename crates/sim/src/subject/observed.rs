@@ -7,12 +7,13 @@ use std::io::{Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux::{
-    BatchContext, Call, CallError, CallNumber, Container, Context, Decided, Decision, Digest, Failure, Payload,
+    BatchContext, Call, CallError, CallNumber, Caller, Container, Context, Decided, Decision, Digest, Failure, Payload,
     PayloadError, Random, Reduction, SessionId, Shape, Wake,
 };
 use serde_json::Value;
 
 use crate::subject::program::{BROKEN, Program};
+use crate::subject::users::SimulatedUsers;
 
 /// A fingerprint of the history that led to a state: the number of actions and their hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -183,6 +184,7 @@ pub(crate) struct Observed<C: Container> {
     /// The calls that leaders have decided.
     pub(crate) decided: Arc<Calls<C>>,
     pub(crate) program: Program,
+    pub(crate) users: SimulatedUsers,
 }
 
 /// The calls that any leader has decided, kept so that their methods can be run again.
@@ -218,12 +220,24 @@ impl<C: Container> Calls<C> {
 
 impl<C: Container> Observed<C> {
     /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
-    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
-        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program }
+    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program, users: SimulatedUsers) -> Observed<C> {
+        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program, users }
+    }
+
+    /// Returns the user who makes a call, or `None` for an operator or a timer. The user follows from the call's id, so
+    /// leaders and checkers agree on it although it is not sent.
+    pub(crate) fn caller_of(&self, tag: u64, method: &C::Method) -> Option<Caller> {
+        if is_woken(tag) { None } else { self.users.draw(&C::users(&self.inner), method, &mut Random::new(tag)) }
     }
 
     fn running(&self, program: Program) -> Observed<C> {
-        Observed { inner: self.inner.clone(), decided: self.decided.clone(), program, ..*self }
+        Observed {
+            inner: self.inner.clone(),
+            decided: self.decided.clone(),
+            program,
+            users: self.users.clone(),
+            ..*self
+        }
     }
 
     fn follow(&self, trail: Trail, batch: &BatchContext, reduction: &Reduction<'_, Tagged<C::Action>>) -> Trail {
@@ -363,8 +377,13 @@ impl<C: Container> Container for Observed<C> {
         }
         let marks: Vec<_> =
             calls.iter().map(|call| (call.method.tag, call.method.padding, call.origin.clone())).collect();
+        let callers: Vec<_> = calls.iter().map(|call| self.caller_of(call.method.tag, &call.method.value)).collect();
         let calls = calls.into_iter().map(|Call { method, origin }| Call { method: method.value, origin }).collect();
-        let Decided { decisions, damaged } = self.inner.decide_batch(&mut state.state, batch, calls);
+        let Decided { decisions, damaged } = if callers.iter().any(Option::is_some) {
+            self.inner.decide_for(&mut state.state, batch, calls, &callers)
+        } else {
+            self.inner.decide_batch(&mut state.state, batch, calls)
+        };
         let mut index = batch.base;
         let mut marked = Decided::with_capacity(decisions.len());
         marked.damaged = damaged;

@@ -3,6 +3,7 @@
 //! These are unit tests because a simulated container is slow to compile, and `tests/` would compile it again.
 
 mod bugs;
+mod leaks;
 pub(crate) mod ledger;
 mod metronome;
 mod seeds;

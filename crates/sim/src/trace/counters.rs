@@ -4,10 +4,18 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::plan::fault::FaultKind;
+use crate::trace::leak_coverage::LeakCoverage;
 
 /// Event counts by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally(BTreeMap<&'static str, u64>);
+pub struct Tally(Box<Counts>);
+
+/// Boxed, because a tally is part of the error `Failed`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Counts {
+    events: BTreeMap<&'static str, u64>,
+    leak_coverage: LeakCoverage,
+}
 
 impl Tally {
     pub(crate) fn count(&mut self, what: &'static str) {
@@ -15,22 +23,31 @@ impl Tally {
     }
 
     pub(crate) fn add_times(&mut self, what: &'static str, times: u64) {
-        *self.0.entry(what).or_default() += times;
+        *self.0.events.entry(what).or_default() += times;
     }
 
     pub(crate) fn add(&mut self, other: &Tally) {
         other.iter().for_each(|(what, times)| self.add_times(what, times));
+        self.add_leak_coverage(other.leak_coverage());
+    }
+
+    pub(crate) fn add_leak_coverage(&mut self, coverage: &LeakCoverage) {
+        self.0.leak_coverage.add(coverage);
+    }
+
+    pub(crate) fn leak_coverage(&self) -> &LeakCoverage {
+        &self.0.leak_coverage
     }
 
     /// Returns how often the named event happened.
     #[must_use]
     pub fn get(&self, what: &str) -> u64 {
-        self.0.get(what).copied().unwrap_or_default()
+        self.0.events.get(what).copied().unwrap_or_default()
     }
 
     /// Iterates over the events and their counts, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.0.iter().map(|(what, times)| (*what, *times))
+        self.0.events.iter().map(|(what, times)| (*what, *times))
     }
 
     /// Returns the faults in `wanted` that never happened.
@@ -42,7 +59,7 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (what, times) in &self.0 {
+        for (what, times) in &self.0.events {
             writeln!(f, "{times:>10}  {what}")?;
         }
         Ok(())

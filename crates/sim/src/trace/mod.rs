@@ -2,6 +2,7 @@
 
 pub(crate) mod counters;
 pub(crate) mod lane;
+pub(crate) mod leak_coverage;
 pub(crate) mod perfetto;
 
 use std::cell::RefCell;

@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use conflux_core::{Container, Failure};
+use conflux_core::{Caller, Container, Failure};
 #[cfg(feature = "scripts")]
 use conflux_script::{Options, went_over_a_limit};
 use conflux_sim::{Broken, Failed, FaultKind, Kept, Looked, Passed, Promise, Run, Simulation, check_each};
+use serde_json::{Map, Value};
 
 use crate::args::values::{number_between, seconds, seed, threads};
 use crate::container::factory::Factory;
@@ -22,7 +23,7 @@ use crate::container::script::ScriptFactory;
 use crate::input::parser::{Body, Line};
 use crate::input::reader;
 use crate::ui::exit::{Exit, Refusal};
-use crate::ui::output::say;
+use crate::ui::output::{say, tell};
 use crate::ui::quote::{quoted, quoted_path};
 
 use self::progress::Far;
@@ -30,6 +31,11 @@ use self::trace_file::TraceFile;
 
 /// The maximum size of a file of calls, which is held in memory.
 const CALLS_BYTES_MAX: u64 = 1 << 30;
+
+/// The number in the id of the first user that `--claims` adds. The simulation's own users are `u1` to `u3`.
+const FIRST_ADDED_USER: usize = 4;
+
+type Claims = Map<String, Value>;
 
 /// Options of `sim`.
 #[derive(Clone, Debug, Args)]
@@ -57,6 +63,10 @@ pub(crate) struct SimOptions {
     /// allowed [default: calls that the application generates]
     #[arg(long, value_name = "FILE")]
     calls: Option<PathBuf>,
+    /// Add a user with these claims, such as '{"role":"admin"}'; may be repeated. The users u1 to u3 have no claims,
+    /// and the added ones are u4, u5 and so on
+    #[arg(long, value_name = "JSON", value_parser = claims)]
+    claims: Vec<Claims>,
     /// Write a trace of the seed, or of the seed that failed, for a viewer such as ui.perfetto.dev; an existing file is
     /// replaced only when a trace is written
     #[arg(long, value_name = "FILE")]
@@ -74,14 +84,15 @@ macro_rules! sim_help {
 Several nodes of the library run with your container in simulated time; only the channel, the disks, clocks and randomness are
 simulated. Every response to callers, readers and subscribers is checked. A failure is shrunk to a minimal case.
 The same seed always gives the same run. A call that takes too long, measured in steps and not in time, ends the run.
+If the container has `disguise`, each seed also checks that no view and no rejection reveals a secret to a user.
 
 Faults: partition, leader-alone, one-way, bridge, loss, duplication, delay, slow-link, reset, corruption, huge-call, kill,
 power-loss, kill-at-await, kill-at-disk, power-loss-of-all, rolling-restart, close, pause, disk-error, disk-full, slow-disk,
 bit-flip, clock-jump, seat, join, replace, wipe, old-disk, change-interrupted, transfer, other-version
 
 Exit status: 0 all seeds hold; 1 a promise or an invariant was broken, a fault that was named never happened, calls failed
-and none produced an action, or there was no call; 2 it cannot be simulated, or the output cannot be written; 130 or 143 Ctrl-C
-or SIGTERM ended it first; 141 the output pipe was closed.",
+and none produced an action, there was no call, or the leak check found a leak or was inconclusive; 2 it cannot be simulated, or
+the output cannot be written; 130 or 143 Ctrl-C or SIGTERM ended it first; 141 the output pipe was closed.",
             $examples
         )
     };
@@ -113,6 +124,11 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 
 fn nodes(text: &str) -> Result<usize, String> {
     number_between(text, "the number of nodes", 1, conflux_sim::NODES_MAX)
+}
+
+fn claims(text: &str) -> Result<Claims, String> {
+    serde_json::from_str(text)
+        .map_err(|error| format!(r#"the claims must be a JSON object, such as '{{"role":"admin"}}': {error}"#))
 }
 
 fn part(text: &str) -> Result<Kept, String> {
@@ -165,6 +181,10 @@ pub(crate) fn run<F: Factory>(
         .fatal_failures(is_fatal);
     if !calls.is_empty() {
         simulation = simulation.calls(move |random| calls[random.below(calls.len() as u64) as usize].clone());
+    }
+    for (nth, claims) in options.claims.iter().enumerate() {
+        let user = Caller::new(&format!("u{}", FIRST_ADDED_USER + nth)).and_then(|user| user.with_claims(claims));
+        simulation = simulation.user(user.map_err(|error| Refusal::new(format!("--claims: {error}")))?);
     }
     if let Some(nodes) = options.nodes {
         simulation = simulation.nodes(nodes);
@@ -257,6 +277,10 @@ fn one<C: Container>(
             let is_good = passed.missing.is_empty() && !passed.is_idle();
             if is_good { Exit::Good } else { Exit::BadLines }
         }
+        Some(wrong) if wrong.promise == Promise::NoLeaks => {
+            say!("seed {seed} breaks {wrong}")?;
+            Exit::BadLines
+        }
         Some(wrong) => {
             say!("seed {seed} breaks {wrong}{}\ntrace {hash:016x}", hint(wrong.promise, again))?;
             Exit::BadLines
@@ -330,13 +354,20 @@ fn with_options(options: &SimOptions) -> String {
     if let Some(calls) = &options.calls {
         let _ = write!(command, " --calls {}", quoted_path(calls));
     }
+    for claims in &options.claims {
+        let _ = write!(command, " --claims {}", quoted(&Value::Object(claims.clone()).to_string()));
+    }
     command
 }
 
 fn write_trace(run: &Run, trace: Option<TraceFile>) -> Result<(), Refusal> {
-    match trace {
-        Some(trace) => trace.write(run.view.as_deref().unwrap_or_default()),
-        None => Ok(()),
+    match (trace, &run.view) {
+        (Some(trace), Some(view)) => trace.write(view),
+        (Some(_), None) => {
+            tell!("--trace: no trace was written, because the leak check failed before a cluster ran");
+            Ok(())
+        }
+        (None, _) => Ok(()),
     }
 }
 

@@ -1,0 +1,92 @@
+//! End-to-end tests of the leak check in `conflux sim`.
+
+use crate::common::{Ran, TestDir, conflux};
+
+/// Each user hides a number. Only an administrator sees the others' numbers, and `guess` reveals one on purpose.
+const HONEST: &str = "
+export const initialState = { numbers: {} }
+export const methods = {
+  hide: ({ caller, reject }, number) => caller === null ? reject('sign in first') : { caller, number },
+  guess({ state, reject }, number) {
+    if (!Object.values(state.numbers).includes(number)) reject('nobody has it')
+  },
+}
+export const reduce = (state, { caller, number }) => ({ numbers: { ...state.numbers, [caller]: number } })
+export const sample = ({ random }) => [random() < 0.5 ? 'hide' : 'guess', Math.floor(random() * 3)]
+export const views = {
+  table: ({ state, caller, claims }) => claims.admin ? state.numbers : { mine: state.numbers[caller] ?? null },
+}
+export const revealing = ['guess']
+export function disguise(state, caller, random, claims) {
+  if (claims.admin) return
+  for (const user of Object.keys(state.numbers)) if (user !== caller) state.numbers[user] = Math.floor(random() * 3)
+}
+";
+
+const ADMIN: [&str; 2] = ["--claims", r#"{"admin":true}"#];
+
+/// Writes the script to a directory of its own, and simulates it. Returns its path, too.
+fn sim(test: &str, script: &str, options: &[&str]) -> (String, Ran) {
+    let app = TestDir::new(test).write("app.js", script);
+    let ran =
+        conflux(&[&["sim", app.as_str(), "--seeds", "1", "--seconds", "5", "--nodes", "1"], options].concat(), "");
+    (app, ran)
+}
+
+fn history(ran: &Ran) -> Vec<&str> {
+    let lines = ran.stdout.lines().skip_while(|line| !line.starts_with("The shortest history")).skip(1);
+    lines.take_while(|line| !line.is_empty()).map(str::trim).collect()
+}
+
+#[test]
+fn an_honest_script_with_a_revealing_method_passes() {
+    let ran = sim("leaks-honest", HONEST, &ADMIN).1.ended_with(0).prints(&["The leak check compared "]);
+    assert!(!ran.stdout.contains("WARNING"), "{}", ran.stdout);
+}
+
+#[test]
+fn a_leak_in_a_view_is_shrunk_for_dev() {
+    let (app, ran) = sim("leaks-view", &HONEST.replace("{ mine:", "{ all: state.numbers, mine:"), &[]);
+    let ran = ran.ended_with(1).prints(&["the view \"table\" depends on ", "\n  result.all.u", "\n  state.numbers.u"]);
+    let lines = history(&ran);
+    assert!(matches!(lines[..], [hide, view] if hide.contains(" hide ") && view.starts_with(":view u")), "{lines:?}");
+    conflux(&["dev", &app], &(lines.join("\n") + "\n")).ended_with(0);
+}
+
+#[test]
+fn a_leak_in_a_rejection_is_shrunk() {
+    let (_, ran) = sim("leaks-rejection", &HONEST.replace("['guess']", "[]"), &[]);
+    let ran = ran.ended_with(1).prints(&["accepted", "rejected: {\"message\":\"nobody has it\"", "`revealing`"]);
+    let lines = history(&ran);
+    assert!(matches!(lines[..], [hide, guess] if hide.contains(" hide ") && guess.contains(" guess ")), "{lines:?}");
+}
+
+#[test]
+fn the_printed_command_repeats_a_leak_with_claims() {
+    let (_, ran) = sim("leaks-claims", &HONEST.replace("if (claims.admin) return", ""), &ADMIN);
+    let ran = ran.ended_with(1).prints(&["# u4 has the claims {\"admin\":true}\n", ":view u4 table\n"]);
+    let command = ran.stdout.lines().last().expect("the report ends with a command").trim();
+    let words: Vec<&str> = command.split(' ').skip(1).map(|word| word.trim_matches('\'')).collect();
+    let again = conflux(&words, "").ended_with(1);
+    assert!(history(&again) == history(&ran) && ran.stdout.starts_with(&again.stdout), "{}", again.stdout);
+}
+
+#[test]
+fn a_check_that_cannot_find_a_leak_says_so() {
+    for (from, to, status, message) in [
+        ("if (claims.admin) return", "return", 1, "WARNING: `disguise` never changed the state"),
+        ("if (claims.admin) return", "state.no.way", 1, "`disguise` failed for u1: "),
+        ("views = {", "views = { bad: ({ state }) => state.no.way,", 0, "the view \"bad\" never returned a value"),
+        ("views = {", "views = { spin() { for (;;) {} },", 1, "ended early: `:view u1 spin` failed: "),
+        ("export function disguise", "function unused", 0, "has views, but no `disguise`"),
+    ] {
+        sim("leaks-inconclusive", &HONEST.replace(from, to), &[]).1.ended_with(status).prints(&[message]);
+    }
+}
+
+#[test]
+fn unusable_claims_are_refused() {
+    sim("leaks-refused", HONEST, &["--claims", "[]"]).1.ended_with(2).says(&["the claims must be a JSON object"]);
+    let without_views = HONEST.replace("export const views", "const views");
+    sim("leaks-refused", &without_views, &ADMIN).1.ended_with(2).says(&["the container has no views"]);
+}

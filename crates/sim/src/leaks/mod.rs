@@ -1,0 +1,269 @@
+//! The leak check: a user must not be able to tell a state from its [disguise](conflux::Users::disguise). This tests
+//! noninterference (Goguen and Meseguer, 1982) on the states of a random history.
+//!
+//! The check needs no cluster. It has its own container and random stream, so it does not affect the seed's run.
+
+mod history;
+mod probe;
+mod report;
+
+use std::time::Duration;
+
+use conflux::panics::caught;
+use conflux::{Caller, Container, Failure, Payload, Random};
+
+use crate::base::random::chance;
+use crate::base::violation::{Promise, Wrong};
+use crate::leaks::history::{History, Step};
+use crate::leaks::probe::{Answer, Probe};
+use crate::leaks::report::{Leak, failed_disguise};
+use crate::run::without_panic_output;
+use crate::shrink::least;
+use crate::subject::Subject;
+use crate::subject::observed::mix;
+use crate::subject::users::{Rules, SimulatedUsers};
+use crate::trace::leak_coverage::LeakCoverage;
+
+/// A history has one call for each second of the simulation's length, but at least this many.
+const CALLS_MIN: u64 = 60;
+
+/// The longest pause before a call.
+const PAUSE_MS_MAX: u64 = 2_000;
+
+/// The percentage of steps that skip ahead to a timer that is not due yet.
+const SKIP_PERCENT: u64 = 10;
+
+/// The maximum number of timers between two calls, because a timer may be due forever.
+const TIMERS_MAX: usize = 3;
+
+/// The number of recent calls from which probes are drawn.
+const RECENT_CALLS: usize = 8;
+
+/// The number of new calls from which probes are drawn.
+const NEW_CALLS: usize = 4;
+
+/// The number of disguises for each state and user.
+const DISGUISES: usize = 3;
+
+/// The number of disguises for each shortened history. A disguise may leave a secret unchanged by chance.
+const DISGUISES_WHILE_SHRINKING: u64 = 16;
+
+/// The maximum number of shortened histories that are tried.
+const TRIES_MAX: usize = 1_000;
+
+/// Runs the leak check for a seed. The inner error is a leak, with its shrunk history. The outer error is the reason
+/// that the check cannot run.
+pub(crate) fn check<C: Container>(
+    subject: &Subject<C>,
+    seed: u64,
+    length: Duration,
+) -> Result<Result<LeakCoverage, Wrong>, String> {
+    let container = subject.make()?;
+    let container: &C = &container;
+    let run = || -> Result<Result<LeakCoverage, Wrong>, String> {
+        let rules = container.users();
+        if rules.views().next().is_none() && subject.users != SimulatedUsers::default() {
+            return Err(
+                "the container has no views, so it admits no users: add a view, or give no users or claims".into()
+            );
+        }
+        Ok(Check { subject, container, rules }.run(seed, length.as_secs().max(CALLS_MIN)))
+    };
+    without_panic_output(|| caught("the container", run)).map_err(|failure| format!("seed {seed}: {failure}"))?
+}
+
+struct Check<'a, C: Container> {
+    subject: &'a Subject<C>,
+    container: &'a C,
+    rules: Rules<C>,
+}
+
+/// A leak or a failure of `disguise`.
+struct Finding<M> {
+    user: Caller,
+    /// The seed of the disguise.
+    seed: u64,
+    /// `None` if `disguise` failed.
+    probe: Option<Probe<M>>,
+    report: String,
+}
+
+/// The reason that a search ends before its history does.
+enum Stop<M> {
+    Found(Box<Finding<M>>),
+    /// The container cannot continue, for this reason.
+    Early(String),
+}
+
+/// Probes with their answers on the real state.
+type Answered<'a, M> = [(&'a Probe<M>, Answer)];
+
+impl<C: Container> Check<'_, C> {
+    fn run(&self, seed: u64, calls: u64) -> Result<LeakCoverage, Wrong> {
+        let mut coverage = LeakCoverage::default();
+        if self.rules.views().next().is_none() {
+            return Ok(coverage);
+        }
+        if self.rules.disguised(&self.container.initial(), &self.users()[0], &mut Random::new(0)).is_none() {
+            return Ok(LeakCoverage { lacks_disguise: true, ..coverage });
+        }
+        coverage.has_run = true;
+        let mut steps = Vec::new();
+        match self.search(calls, &mut Random::new(mix(seed)), &mut steps, &mut coverage) {
+            Ok(()) => Ok(coverage),
+            Err(Stop::Early(why)) => Ok(LeakCoverage { ended_early: Some(why), ..coverage }),
+            Err(Stop::Found(finding)) => Err(Wrong::new(Promise::NoLeaks, self.shrink(&steps, *finding))),
+        }
+    }
+
+    fn users(&self) -> &[Caller] {
+        self.subject.users.all()
+    }
+
+    /// Extends `steps` at random, and examines the initial state and the state after each step.
+    fn search(
+        &self,
+        mut calls_left: u64,
+        random: &mut Random,
+        steps: &mut Vec<Step<C::Method>>,
+        coverage: &mut LeakCoverage,
+    ) -> Result<(), Stop<C::Method>> {
+        let mut history = History::new(self.container);
+        let mut called: Vec<C::Method> = Vec::new();
+        let mut timers = 0;
+        self.examine(&history, &called, random, coverage)?;
+        while calls_left > 0 && !self.subject.is_stopped() {
+            let (pause, seed) = (Duration::from_millis(random.below(PAUSE_MS_MAX)), random.next_u64());
+            let is_timer_next = timers < TIMERS_MAX
+                && history.timer().is_some_and(|(remaining, _)| remaining <= pause || chance(random, SKIP_PERCENT));
+            let step = if is_timer_next {
+                timers += 1;
+                Step::Timer { seed }
+            } else {
+                (calls_left, timers) = (calls_left - 1, 0);
+                let Some(method) = self.draw_call(random)? else { continue };
+                called.push(method.clone());
+                Step::Call { caller: self.subject.users.draw(&self.rules, &method, random), method, pause, seed }
+            };
+            if let Some(failure) = history.perform(&step) {
+                self.tolerate(&failure, || history.lines.last().cloned().unwrap_or_default())?;
+            }
+            steps.push(step);
+            self.examine(&history, &called[called.len().saturating_sub(RECENT_CALLS)..], random, coverage)?;
+        }
+        Ok(())
+    }
+
+    fn draw_call(&self, random: &mut Random) -> Result<Option<C::Method>, Stop<C::Method>> {
+        let call = self.subject.call(self.container, random);
+        call.map_err(|wrong| Stop::Early(format!("no call could be generated: {}", wrong.what)))
+    }
+
+    /// Ends the search after a fatal failure, such as an endless loop, which would be just as slow in every later step.
+    fn tolerate(&self, failure: &Failure, line: impl FnOnce() -> String) -> Result<(), Stop<C::Method>> {
+        // A failure without a location is not in the container's code: a view got arguments of the wrong type.
+        if failure.at.is_some() && self.subject.is_fatal(failure) {
+            return Err(Stop::Early(format!("`{}` failed: {failure}", line())));
+        }
+        Ok(())
+    }
+
+    /// Compares the history's state with several disguises for each user.
+    fn examine(
+        &self,
+        history: &History<'_, C>,
+        recent: &[C::Method],
+        random: &mut Random,
+        coverage: &mut LeakCoverage,
+    ) -> Result<(), Stop<C::Method>> {
+        let mut calls = recent.to_vec();
+        for _ in 0..NEW_CALLS {
+            calls.extend(self.draw_call(random)?);
+        }
+        let probes = probe::draw(self.container, &self.rules, self.users(), &calls, random);
+        for user in self.users() {
+            let mut answered = Vec::new();
+            let (mut views, mut outcomes) = (0, 0);
+            for probe in &probes {
+                let answer = probe.answer(&self.rules, history, &history.state, user);
+                match (probe, &answer) {
+                    (_, Answer::Failed(failure)) => self.tolerate(failure, || probe.line(self.container, user))?,
+                    (Probe::View { .. }, _) => views += 1,
+                    (Probe::Call { .. }, _) => outcomes += 1,
+                }
+                if let Probe::View { name, .. } = probe {
+                    if matches!(answer, Answer::Value(_)) {
+                        coverage.answered.insert(name.clone());
+                    } else {
+                        coverage.errors.entry(name.clone()).or_insert_with(|| answer.to_string());
+                    }
+                }
+                answered.push((probe, answer));
+            }
+            for _ in 0..DISGUISES {
+                if self.compare(history, user, &answered, random.next_u64()).map_err(Stop::Found)? {
+                    coverage.states += 1;
+                    coverage.views += views;
+                    coverage.calls += outcomes;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the probes on one disguise of the history's state. Returns whether the disguise differs from that state.
+    fn compare(
+        &self,
+        history: &History<'_, C>,
+        user: &Caller,
+        answered: &Answered<'_, C::Method>,
+        seed: u64,
+    ) -> Result<bool, Box<Finding<C::Method>>> {
+        let disguised = match self.rules.disguised(&history.state, user, &mut Random::new(seed)) {
+            None => return Ok(false),
+            Some(Ok(disguised)) => disguised,
+            Some(Err(failure)) => {
+                let report = failed_disguise(history, user, &failure, self.users());
+                return Err(Box::new(Finding { user: user.clone(), seed, probe: None, report }));
+            }
+        };
+        if matches!((history.state.digest(), disguised.digest()), (Ok(real), Ok(other)) if real == other) {
+            return Ok(false);
+        }
+        for &(probe, ref real) in answered {
+            let other = probe.answer(&self.rules, history, &disguised, user);
+            if !real.is_like(&other) {
+                let is_repeatable = real.is_like(&probe.answer(&self.rules, history, &history.state, user));
+                let leak = Leak { history, disguised: &disguised, user, probe, answers: [real, &other], is_repeatable };
+                let report = leak.report(self.users());
+                return Err(Box::new(Finding { user: user.clone(), seed, probe: Some(probe.clone()), report }));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Removes steps as long as the same user and probe still find a difference. Returns the report of the last find.
+    fn shrink(&self, steps: &[Step<C::Method>], finding: Finding<C::Method>) -> String {
+        let Finding { user, seed, probe, mut report } = finding;
+        let mut tries = 0;
+        least((0..steps.len()).collect(), |kept| {
+            tries += 1;
+            if tries > TRIES_MAX || self.subject.is_stopped() {
+                return false;
+            }
+            let mut history = History::new(self.container);
+            for nth in kept {
+                history.perform(&steps[*nth]);
+            }
+            let answered: Vec<_> =
+                probe.iter().map(|probe| (probe, probe.answer(&self.rules, &history, &history.state, &user))).collect();
+            let found = (0..DISGUISES_WHILE_SHRINKING)
+                .filter_map(|nth| self.compare(&history, &user, &answered, seed.wrapping_add(nth)).err())
+                .find(|found| found.probe.is_some() == probe.is_some());
+            let Some(found) = found else { return false };
+            report = found.report;
+            true
+        });
+        report
+    }
+}

@@ -1,0 +1,134 @@
+//! Probes: the views and calls with which a user could try to tell two states apart.
+
+use std::fmt;
+
+use conflux::{Caller, Container, Decision, Failure, Payload, Random, ViewError};
+use serde_json::{Value, json};
+
+use crate::base::display::cut;
+use crate::base::random::pick;
+use crate::leaks::history::{History, call_line, name_and_arguments};
+use crate::subject::users::Rules;
+
+/// The number of calls among the probes of one state.
+const CALLS: usize = 6;
+
+/// The maximum number of characters shown of an answer.
+const ANSWER_CHARS: usize = 200;
+
+#[derive(Clone)]
+pub(super) enum Probe<M> {
+    View { name: String, arguments: Vec<Value> },
+    Call { method: M, seed: u64 },
+}
+
+/// The result of a probe.
+#[derive(PartialEq, Eq)]
+pub(super) enum Answer {
+    /// A view's value as JSON.
+    Value(String),
+    /// A call succeeded. The user does not learn whether it made an action.
+    Accepted,
+    /// A rejection's message and data as JSON.
+    Rejected(String),
+    Failed(Failure),
+}
+
+/// Draws the probes of one state. `calls` are the candidates for calls, and the source of the views' arguments.
+pub(super) fn draw<C: Container>(
+    container: &C,
+    rules: &Rules<C>,
+    users: &[Caller],
+    calls: &[C::Method],
+    random: &mut Random,
+) -> Vec<Probe<C::Method>> {
+    let ids: Vec<Value> = users.iter().map(|user| Value::from(user.id())).collect();
+    let lists = calls.iter().map(|method| name_and_arguments(container, method).1);
+    let lists: Vec<Vec<Value>> = lists.filter(|arguments| !arguments.is_empty()).collect();
+    let mut values = ids.clone();
+    for argument in lists.iter().flatten() {
+        values.push(argument.clone());
+        match argument {
+            Value::Object(fields) => values.extend(fields.values().cloned()),
+            Value::Array(items) => values.extend(items.iter().cloned()),
+            _ => {}
+        }
+    }
+    let mut probes = Vec::new();
+    for name in rules.views() {
+        // The simplest arguments come first, because the first leak is the one reported.
+        let mut tried = vec![Vec::new(), vec![pick(random, &ids)], vec![pick(random, &values)]];
+        tried.extend((!lists.is_empty()).then(|| pick(random, &lists)));
+        tried.push(vec![pick(random, &values), pick(random, &values)]);
+        probes.extend(tried.into_iter().map(|arguments| Probe::View { name: name.to_owned(), arguments }));
+    }
+    let checked: Vec<_> =
+        calls.iter().filter(|method| rules.allows(method).is_ok() && !rules.reveals(method)).collect();
+    for _ in 0..CALLS.min(checked.len()) {
+        probes.push(Probe::Call { method: pick(random, &checked).clone(), seed: random.next_u64() });
+    }
+    probes
+}
+
+impl<M: Payload + Clone> Probe<M> {
+    /// Runs the probe on `state`, in the context that follows `history`. Changes neither.
+    pub(super) fn answer<C: Container<Method = M>>(
+        &self,
+        rules: &Rules<C>,
+        history: &History<'_, C>,
+        state: &C::State,
+        user: &Caller,
+    ) -> Answer {
+        match self {
+            Probe::View { name, arguments } => match rules.run(name, state, user, arguments).value {
+                Ok(json) => Answer::Value(json),
+                Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
+                Err(ViewError::Failed(failure)) => Answer::Failed(failure),
+                Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),
+            },
+            Probe::Call { method, seed } => match history.decide(&mut state.clone(), Some(user), method.clone(), *seed)
+            {
+                Decision::Action(_) | Decision::Nothing => Answer::Accepted,
+                Decision::Rejected(rejection) => Answer::rejected(&rejection),
+                Decision::Failed(failure) => Answer::Failed(failure),
+            },
+        }
+    }
+
+    /// Formats the probe as input for `conflux dev`.
+    pub(super) fn line<C: Container<Method = M>>(&self, container: &C, user: &Caller) -> String {
+        match self {
+            Probe::View { name, arguments } => {
+                let start = format!(":view {} {name}", user.id());
+                arguments.iter().fold(start, |line, argument| format!("{line} {argument}"))
+            }
+            Probe::Call { method, .. } => call_line(container, Some(user), method),
+        }
+    }
+}
+
+impl Answer {
+    fn rejected<R: Payload + fmt::Display>(rejection: &R) -> Answer {
+        let (message, data) = (rejection.to_string(), rejection.to_json().unwrap_or_default());
+        // The JSON of a `Reject` contains its message already.
+        let has_message = data["message"].as_str() == Some(message.as_str());
+        let json = if has_message { data } else { json!({ "message": message, "data": data }) };
+        Answer::Rejected(json.to_string())
+    }
+
+    /// Returns whether a user cannot tell two answers apart. Users do not get the message of a failure.
+    pub(super) fn is_like(&self, other: &Answer) -> bool {
+        self == other || matches!((self, other), (Answer::Failed(_), Answer::Failed(_)))
+    }
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Answer::Value(json) => f.write_str(&cut(json, ANSWER_CHARS)),
+            Answer::Accepted => f.write_str("accepted"),
+            Answer::Rejected(json) => write!(f, "rejected: {}", cut(json, ANSWER_CHARS)),
+            Answer::Failed(failure) => write!(f, "failed: {failure}"),
+        }
+    }
+}

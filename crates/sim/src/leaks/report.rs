@@ -1,0 +1,82 @@
+//! The text that describes a leak.
+
+use conflux::difference::{Difference, paths_in_texts, paths_that_differ};
+use conflux::{Caller, Container, Failure, Payload};
+
+use crate::base::display;
+use crate::leaks::history::History;
+use crate::leaks::probe::{Answer, Probe};
+
+/// The maximum number of differing paths that are listed.
+const PATHS_MAX: usize = 5;
+
+/// A probe that has different answers on the state of a history and on its disguise.
+pub(super) struct Leak<'a, C: Container> {
+    pub(super) history: &'a History<'a, C>,
+    pub(super) disguised: &'a C::State,
+    pub(super) user: &'a Caller,
+    pub(super) probe: &'a Probe<C::Method>,
+    /// The answers on the real and on the disguised state.
+    pub(super) answers: [&'a Answer; 2],
+    /// Whether the probe gave the same answer when it ran on the real state again.
+    pub(super) is_repeatable: bool,
+}
+
+impl<C: Container> Leak<'_, C> {
+    pub(super) fn report(&self, users: &[Caller]) -> String {
+        let (id, [real, disguised]) = (self.user.id(), self.answers);
+        let (subject, fix) = match self.probe {
+            Probe::View { name, .. } => (format!("the view {name:?}"), "Change the view"),
+            Probe::Call { .. } => ("the outcome of a call".to_owned(), "Change the method, or list it as `revealing`"),
+        };
+        let mut text = format!("{subject} depends on something that {id} must not know");
+        text += &input(self.history, Some(self.probe.line(self.history.container, self.user)), users);
+        text += &format!("\n\nThe last line gives:\n  on the real state:      {real}");
+        text += &format!("\n  on the disguised state: {disguised}");
+        if let [Answer::Value(a), Answer::Value(b)] | [Answer::Rejected(a), Answer::Rejected(b)] = self.answers {
+            text += &paths("result", &paths_in_texts(a, b));
+        }
+        if let (Ok(a), Ok(b)) = (self.history.state.to_json(), self.disguised.to_json()) {
+            text += &paths("state", &paths_that_differ(&a, &b));
+        }
+        if self.is_repeatable {
+            text += &format!("\n{fix}. If {id} may know this, let `disguise` leave it unchanged.");
+        } else {
+            text += "\nThe result also varies on the same state: remove what is not deterministic, such as hash order.";
+        }
+        text
+    }
+}
+
+/// Describes a failure of `disguise` on the state of a history.
+pub(super) fn failed_disguise<C: Container>(
+    history: &History<'_, C>,
+    user: &Caller,
+    failure: &Failure,
+    users: &[Caller],
+) -> String {
+    let mut text = format!("it cannot be checked, because `disguise` failed for {}: {failure}", user.id());
+    if !history.lines.is_empty() {
+        text += &input(history, None, users);
+    }
+    format!("{text}\n\nThe state: {}", display::state(&history.state))
+}
+
+fn input<C: Container>(history: &History<'_, C>, last: Option<String>, users: &[Caller]) -> String {
+    let claims = users.iter().filter(|user| !user.claims().is_empty());
+    let claims = claims.map(|user| format!("# {} has the claims {}", user.id(), user.claims_json()));
+    let lines: Vec<String> = claims.chain(history.lines.iter().cloned()).chain(last).collect();
+    format!("\n\nThe shortest history found, as input for `dev`:\n  {}", lines.join("\n  "))
+}
+
+fn paths(root: &str, differences: &[Difference]) -> String {
+    let mut text = format!("\nThe {root}s differ (real | disguised):");
+    for difference in differences.iter().take(PATHS_MAX) {
+        let [real, disguised] = difference.shown();
+        text += &format!("\n  {root}{}: {real} | {disguised}", difference.path);
+    }
+    if differences.len() > PATHS_MAX {
+        text += "\n  and more";
+    }
+    text
+}

@@ -1,0 +1,44 @@
+//! The users on whose behalf a simulation makes calls.
+
+use conflux::{Caller, Container, Random, Users};
+
+use crate::base::random::{chance, pick};
+
+/// A container's rules for users.
+pub(crate) type Rules<C> = Users<<C as Container>::State, <C as Container>::Method>;
+
+/// The percentage of the calls of public methods that an operator makes.
+const OPERATOR_PERCENT: u64 = 10;
+
+/// The users of a simulation. By default they are `u1`, `u2` and `u3`, without claims.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct SimulatedUsers(Vec<Caller>);
+
+impl Default for SimulatedUsers {
+    fn default() -> Self {
+        SimulatedUsers(["u1", "u2", "u3"].map(|id| Caller::new(id).expect("the id is valid")).into())
+    }
+}
+
+impl SimulatedUsers {
+    /// Adds a user, replacing any user with the same id.
+    pub(crate) fn add(&mut self, user: Caller) {
+        self.0.retain(|known| known.id() != user.id());
+        self.0.push(user);
+    }
+
+    /// Returns all users. There is at least one.
+    pub(crate) fn all(&self) -> &[Caller] {
+        &self.0
+    }
+
+    /// Draws the caller of a method. `None` is an operator, who makes all the calls that users may not make.
+    pub(crate) fn draw<S: 'static, M: 'static>(
+        &self,
+        rules: &Users<S, M>,
+        method: &M,
+        random: &mut Random,
+    ) -> Option<Caller> {
+        (rules.allows(method).is_ok() && !chance(random, OPERATOR_PERCENT)).then(|| pick(random, &self.0))
+    }
+}
