@@ -14,6 +14,7 @@
 //! ```
 
 mod hub;
+mod jwt;
 mod limits;
 mod messages;
 mod options;
@@ -41,6 +42,9 @@ use crate::users::hub::Hub;
 use crate::users::limits::Quotas;
 use crate::users::socket::Port;
 
+#[doc(hidden)]
+pub use jwt::fuzz_jwt;
+pub use jwt::{Issuer, Jwt, JwtError};
 #[doc(hidden)]
 pub use messages::fuzz_message;
 pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};

@@ -1,5 +1,6 @@
 //! The users' port, through real sockets.
 
+mod jwt;
 mod support;
 
 use std::time::{Duration, Instant};

@@ -1,0 +1,226 @@
+//! Fetches and caches an issuer's keys by OpenID Connect discovery.
+//!
+//! One task for each issuer makes all requests. Sign-ins only wake it and watch the cache, so cancelling one has no
+//! effect on the others.
+
+use std::io::Read;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::sync::{Notify, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use ureq::http::StatusCode;
+use ureq::{Agent, Proxy};
+
+use super::issuer::{DISCOVERY_PATH, Endpoint, JwtError};
+use super::key::{self, Key};
+use super::token::{Token, shown};
+use crate::users::options::SignInError;
+
+const REFRESH_PAUSE: Duration = Duration::from_secs(600);
+/// Replaces [`REFRESH_PAUSE`] after a failure.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// The minimum time between the starts of two fetches. Anyone can cause a fetch by inventing a `kid`.
+const FETCH_PAUSE_MIN: Duration = Duration::from_secs(3);
+/// The time allowed for both requests of a fetch together.
+const FETCH_TIME: Duration = Duration::from_secs(4);
+/// The time that a sign-in waits for keys. The socket allows 5 s.
+const WAIT_TIME: Duration = Duration::from_millis(4500);
+const DOCUMENT_BYTES_MAX: u64 = 256 << 10;
+
+/// The published keys of one issuer. Its task starts with the first sign-in, and ends when this is dropped.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    shared: Arc<Shared>,
+    task: Mutex<Option<JoinHandle<()>>>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    issuer: String,
+    is_loopback: bool,
+    cache: watch::Sender<Cache>,
+    wanted: Notify,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Cache {
+    keys: Arc<[Key]>,
+    /// The number of the last fetch that began, from 1.
+    begun: u64,
+    /// The number of the last fetch that ended.
+    ended: u64,
+    /// Why that fetch yielded no keys.
+    error: Option<String>,
+}
+
+impl Discovery {
+    pub(super) fn new(issuer: &str) -> Result<Discovery, JwtError> {
+        let endpoint = Endpoint::parse(issuer).map_err(|why| JwtError(why.into()))?;
+        let is_loopback = endpoint.is_loopback();
+        if !endpoint.is_https && !is_loopback {
+            return Err(JwtError(format!(
+                "the keys of the issuer {issuer} could be replaced in transit; use https, or give them in a key file"
+            )));
+        }
+        let cache = watch::Sender::new(Cache::default());
+        let shared = Shared { issuer: issuer.to_owned(), is_loopback, cache, wanted: Notify::new() };
+        Ok(Discovery { shared: Arc::new(shared), task: Mutex::new(None) })
+    }
+
+    /// Checks the token's signature.
+    ///
+    /// A token with an unknown key is refused only after a fetch that began after this call. A page does not retry a
+    /// refused token, and an earlier fetch may have missed a new key.
+    pub(super) async fn verify(&self, token: &Token<'_>) -> Result<(), SignInError> {
+        let (issuer, deadline) = (&self.shared.issuer, Instant::now() + WAIT_TIME);
+        if token.algorithm.starts_with("HS") {
+            return Err(SignInError::Refused(format!(
+                "the token's `alg` is {}, but only public keys are fetched from {issuer}; a shared secret for HS256 \
+                 needs a key file",
+                shown(&token.algorithm)
+            )));
+        }
+        self.ensure_task();
+        let mut changes = self.shared.cache.subscribe();
+        let mut cache = changes.borrow_and_update().clone();
+        let (begun, ended) = (cache.begun, cache.ended);
+        loop {
+            let Err(mismatch) = key::verify(&cache.keys, token) else { return Ok(()) };
+            if !mismatch.may_be_new {
+                return Err(SignInError::Refused(mismatch.why));
+            }
+            match cache.error {
+                Some(error) if cache.ended > ended => return Err(SignInError::Unavailable(error)),
+                None if cache.ended > begun => return Err(SignInError::Refused(mismatch.why)),
+                _ => self.shared.wanted.notify_one(),
+            }
+            if timeout_at(deadline, changes.changed()).await.is_err() {
+                return Err(SignInError::Unavailable(format!("the keys of {issuer} did not arrive in {WAIT_TIME:?}")));
+            }
+            cache = changes.borrow_and_update().clone();
+        }
+    }
+
+    /// Starts the task, or starts it again if its runtime has shut down.
+    fn ensure_task(&self) {
+        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        if task.as_ref().is_none_or(JoinHandle::is_finished) {
+            *task = Some(tokio::spawn(refresh(self.shared.clone())));
+        }
+    }
+}
+
+impl Drop for Discovery {
+    fn drop(&mut self) {
+        if let Some(task) = self.task.get_mut().unwrap_or_else(PoisonError::into_inner) {
+            task.abort();
+        }
+    }
+}
+
+async fn refresh(shared: Arc<Shared>) {
+    let mut pause = RETRY_PAUSE;
+    loop {
+        let _ = timeout(pause, shared.wanted.notified()).await;
+        let (began, fetcher) = (Instant::now(), shared.clone());
+        // Waiting sign-ins are not woken, because they would ask for another fetch.
+        shared.cache.send_if_modified(|cache| {
+            cache.begun += 1;
+            false
+        });
+        let fetched = spawn_blocking(move || fetcher.fetch()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let (keys, why) = match fetched {
+            Ok((keys, skipped)) => {
+                let why = keys.is_empty().then(|| format!("its key set was read, but {}", key::none_usable(&skipped)));
+                (Some(keys), why)
+            }
+            Err(why) => (None, Some(why)),
+        };
+        let error = why.map(|why| format!("cannot get the keys of the issuer {}: {why}", shared.issuer));
+        let previous = shared.cache.borrow().error.clone();
+        match &error {
+            Some(message) if error != previous => tracing::warn!("{message}"),
+            None if previous.is_some() => tracing::info!("got the keys of the issuer {}", shared.issuer),
+            _ => {}
+        }
+        pause = if error.is_some() { RETRY_PAUSE } else { REFRESH_PAUSE };
+        shared.cache.send_modify(|cache| {
+            (cache.ended, cache.error) = (cache.begun, error);
+            if let Some(keys) = keys {
+                cache.keys = keys.into();
+            }
+        });
+        sleep_until(began + FETCH_PAUSE_MIN).await;
+    }
+}
+
+impl Shared {
+    /// Returns the usable keys, and the reason for skipping each other key. Blocks for up to [`FETCH_TIME`].
+    fn fetch(&self) -> Result<(Vec<Key>, Vec<String>), String> {
+        let deadline = std::time::Instant::now() + FETCH_TIME;
+        let document = self.get(&format!("{}{DISCOVERY_PATH}", self.issuer.trim_end_matches('/')), deadline)?;
+        if document["issuer"].as_str() != Some(self.issuer.as_str()) {
+            let found = shown(&document["issuer"]);
+            return Err(format!("its discovery document has the `issuer` {found}; the two must be exactly equal"));
+        }
+        let url = document["jwks_uri"].as_str().ok_or("its discovery document has no `jwks_uri`")?;
+        let set = self.get(url, deadline)?;
+        let set = set["keys"].as_array().ok_or_else(|| format!("{} has no list `keys`", shown(url)))?;
+        Ok(key::from_set(set, false))
+    }
+
+    fn get(&self, url: &str, deadline: std::time::Instant) -> Result<Value, String> {
+        let failed = |why: &str| format!("{}: {why}", shown(&conflux::address::shown(url)));
+        let endpoint = self.allowed(url).map_err(failed)?;
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .proxy(if endpoint.is_loopback() { None } else { Proxy::try_from_env() })
+            .timeout_global(Some(deadline.saturating_duration_since(std::time::Instant::now())))
+            .user_agent(concat!("conflux/", env!("CARGO_PKG_VERSION")))
+            .accept("application/json, application/jwk-set+json")
+            .build();
+        let response = config.new_agent().get(url).call().map_err(|error| failed(&error.to_string()))?;
+        let status = response.status();
+        if status != StatusCode::OK {
+            let note = if status.is_redirection() { ", and redirects are not followed" } else { "" };
+            return Err(failed(&format!("the status is {status}{note}")));
+        }
+        let (mut reader, mut body) = (response.into_body().into_reader().take(DOCUMENT_BYTES_MAX + 1), Vec::new());
+        reader.read_to_end(&mut body).map_err(|error| failed(&error.to_string()))?;
+        if reader.limit() == 0 {
+            return Err(failed(&format!("the response is larger than {DOCUMENT_BYTES_MAX} bytes")));
+        }
+        let json = conflux::text::decode(&body).map_err(|error| failed(&error.to_string()))?;
+        serde_json::from_str(&json).map_err(|error| failed(&format!("the response is not JSON: {error}")))
+    }
+
+    /// Checks that a URL may be requested. A remote issuer must not direct plain requests to this machine's ports.
+    fn allowed(&self, url: &str) -> Result<Endpoint, &'static str> {
+        let endpoint = Endpoint::parse(url)?;
+        if endpoint.is_https || (self.is_loopback && endpoint.is_loopback()) {
+            Ok(endpoint)
+        } else {
+            Err("it must use https, unless both it and the issuer are on this machine")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_needs_a_loopback_issuer_and_url() {
+        let is_allowed = |issuer, url| Discovery::new(issuer).unwrap().shared.allowed(url).is_ok();
+        assert!(is_allowed("https://login.example", "https://keys.example/jwks?policy=1"));
+        assert!(is_allowed("http://localhost:1", "http://[::1]:2/jwks"));
+        assert!(!is_allowed("https://login.example", "http://127.0.0.1:2/jwks"));
+        for url in ["http://keys.example", "http://localhost.example", "http://localhost@keys.example", "/jwks"] {
+            assert!(!is_allowed("http://localhost:1", url), "{url}");
+        }
+    }
+}

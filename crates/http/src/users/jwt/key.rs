@@ -1,0 +1,189 @@
+//! Keys that verify signatures, each with exactly one algorithm (RFC 8725, section 3.1), and their JWK form (RFC 7517).
+
+use std::fmt;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use ring::hmac;
+use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use serde_json::Value;
+
+use super::token::{Token, shown};
+
+/// RFC 7518, section 3.2, requires a secret at least as long as the hash.
+const SECRET_BYTES_MIN: usize = 32;
+
+#[derive(Clone)]
+pub(super) struct Key {
+    /// A key without an id is tried for every token.
+    id: Option<String>,
+    algorithm: &'static str,
+    material: Material,
+}
+
+#[derive(Clone)]
+enum Material {
+    Rsa(&'static RsaParameters, RsaPublicKeyComponents<Vec<u8>>),
+    Point(&'static dyn VerificationAlgorithm, Vec<u8>),
+    Secret(Vec<u8>),
+}
+
+/// The reason that no key verified a token.
+pub(super) struct Mismatch {
+    pub(super) why: String,
+    /// Whether the token may be signed with a key that the issuer has published since.
+    pub(super) may_be_new: bool,
+}
+
+/// Checks the token's signature. Its header only selects among the keys.
+pub(super) fn verify(keys: &[Key], token: &Token<'_>) -> Result<(), Mismatch> {
+    let may_match = |key: &&Key| key.id.is_none() || token.key_id.is_none() || key.id == token.key_id;
+    let candidates: Vec<&Key> = keys.iter().filter(may_match).collect();
+    let algorithm = canonical(&token.algorithm);
+    if candidates.iter().any(|key| key.algorithm == algorithm && key.verifies(token)) {
+        return Ok(());
+    }
+    let why = match candidates.first() {
+        None => {
+            let ids: Vec<&str> = keys.iter().filter_map(|key| key.id.as_deref()).collect();
+            format!("the token's `kid` is {}, but the issuer's usable keys are {}", shown(&token.key_id), shown(&ids))
+        }
+        Some(first) if candidates.iter().all(|key| key.algorithm != algorithm) => format!(
+            "the token's `alg` is {}, but the issuer's key is for {}; a key has one algorithm, which `alg` in its JWK sets",
+            shown(algorithm),
+            first.algorithm
+        ),
+        Some(_) => "the token's signature does not match the issuer's key".to_owned(),
+    };
+    let is_named = token.key_id.is_some() && candidates.iter().any(|key| key.id == token.key_id);
+    Err(Mismatch { why, may_be_new: !is_named })
+}
+
+/// RFC 9864 gives EdDSA with this curve a second name.
+fn canonical(algorithm: &str) -> &str {
+    if algorithm == "Ed25519" { "EdDSA" } else { algorithm }
+}
+
+/// Returns the usable keys of a JWK set, and the reason for skipping each other key. Keys for encryption are omitted.
+pub(super) fn from_set(set: &[Value], are_secrets_allowed: bool) -> (Vec<Key>, Vec<String>) {
+    let (mut keys, mut skipped) = (Vec::new(), Vec::new());
+    for (number, jwk) in (1_usize..).zip(set) {
+        let lacks_verify = |operations: &Vec<Value>| operations.iter().all(|it| it.as_str() != Some("verify"));
+        if jwk["use"].as_str().is_some_and(|it| it != "sig") || jwk["key_ops"].as_array().is_some_and(lacks_verify) {
+            continue;
+        }
+        match Key::from_jwk(jwk) {
+            Ok(key) if key.is_secret() && !are_secrets_allowed => {
+                skipped.push(format!("key {number}: it is a shared secret, so anyone who reads it can sign"));
+            }
+            Ok(key) => keys.push(key),
+            Err(why) => skipped.push(format!("key {number}: {why}")),
+        }
+    }
+    (keys, skipped)
+}
+
+/// Describes a JWK set for which [`from_set`] returned no key.
+pub(super) fn none_usable(skipped: &[String]) -> String {
+    match skipped.first() {
+        Some(first) => format!("it has no usable key ({first})"),
+        None => "it has no key for signatures".to_owned(),
+    }
+}
+
+/// Decodes base64 in either alphabet, with or without padding and line breaks.
+pub(super) fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    let text = text.split_whitespace().collect::<String>().replace('+', "-").replace('/', "_");
+    BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+impl Key {
+    /// Creates an RSA key from its big-endian modulus and exponent.
+    pub(super) fn rsa(n: &[u8], e: &[u8], algorithm: &str) -> Result<Key, String> {
+        let (algorithm, parameters) = match algorithm {
+            "RS256" => ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
+            "RS384" => ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
+            "RS512" => ("RS512", &signature::RSA_PKCS1_2048_8192_SHA512),
+            "PS256" => ("PS256", &signature::RSA_PSS_2048_8192_SHA256),
+            "PS384" => ("PS384", &signature::RSA_PSS_2048_8192_SHA384),
+            "PS512" => ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
+            other => return Err(format!("its `alg` is {}, which is not an RSA signature algorithm", shown(other))),
+        };
+        let [n, e] = [n, e].map(|number| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
+        let bits = n.len() * 8;
+        if !(2048..=8192).contains(&bits) {
+            return Err(format!("it has {bits} bits, and an RSA key must have 2048 to 8192"));
+        }
+        Ok(Key { id: None, algorithm, material: Material::Rsa(parameters, RsaPublicKeyComponents { n, e }) })
+    }
+
+    /// Creates a key from a point on a curve. Points on the NIST curves are in the uncompressed form of SEC 1.
+    pub(super) fn point(curve: &str, point: Vec<u8>) -> Result<Key, String> {
+        let (algorithm, verifier, bytes): (&'static str, &'static dyn VerificationAlgorithm, usize) = match curve {
+            "P-256" => ("ES256", &signature::ECDSA_P256_SHA256_FIXED, 65),
+            "P-384" => ("ES384", &signature::ECDSA_P384_SHA384_FIXED, 97),
+            "Ed25519" => ("EdDSA", &signature::ED25519, 32),
+            other => return Err(format!("its curve is {}; use P-256, P-384 or Ed25519", shown(other))),
+        };
+        if point.len() != bytes {
+            return Err(format!("it has {} bytes, and an uncompressed {curve} key has {bytes}", point.len()));
+        }
+        Ok(Key { id: None, algorithm, material: Material::Point(verifier, point) })
+    }
+
+    pub(super) fn secret(secret: Vec<u8>) -> Result<Key, String> {
+        if secret.len() < SECRET_BYTES_MIN {
+            return Err(format!(
+                "a shared secret needs at least {SECRET_BYTES_MIN} bytes, got {}; create one with `openssl rand -hex 32`",
+                secret.len()
+            ));
+        }
+        Ok(Key { id: None, algorithm: "HS256", material: Material::Secret(secret) })
+    }
+
+    pub(super) fn is_secret(&self) -> bool {
+        matches!(self.material, Material::Secret(_))
+    }
+
+    fn from_jwk(jwk: &Value) -> Result<Key, String> {
+        if jwk.get("d").is_some() {
+            return Err("it is a private key, so anyone who reads it can sign".into());
+        }
+        let bytes = |name: &str| {
+            jwk[name].as_str().and_then(decode_base64).ok_or_else(|| format!("its `{name}` is missing or not base64"))
+        };
+        let (algorithm, curve) = (jwk["alg"].as_str().map(canonical), jwk["crv"].as_str().unwrap_or_default());
+        let key = match jwk["kty"].as_str() {
+            // RS256 is the default of OpenID Connect.
+            Some("RSA") => Key::rsa(&bytes("n")?, &bytes("e")?, algorithm.unwrap_or("RS256")),
+            Some("EC") => Key::point(curve, [vec![4], bytes("x")?, bytes("y")?].concat()),
+            Some("OKP") => Key::point(curve, bytes("x")?),
+            Some("oct") => Key::secret(bytes("k")?),
+            _ => Err("its `kty` is not RSA, EC, OKP or oct".to_owned()),
+        }?;
+        if let Some(other) = algorithm.filter(|it| *it != key.algorithm) {
+            return Err(format!(
+                "its `alg` is {}, but such a key is supported only for {}",
+                shown(other),
+                key.algorithm
+            ));
+        }
+        Ok(Key { id: jwk["kid"].as_str().map(str::to_owned), ..key })
+    }
+
+    fn verifies(&self, token: &Token<'_>) -> bool {
+        let (message, signature) = (token.signed.as_bytes(), token.signature.as_slice());
+        let verified = match &self.material {
+            Material::Rsa(parameters, key) => key.verify(parameters, message, signature),
+            Material::Point(verifier, point) => UnparsedPublicKey::new(*verifier, point).verify(message, signature),
+            Material::Secret(secret) => hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, secret), message, signature),
+        };
+        verified.is_ok()
+    }
+}
+
+/// Omits the material, which may be a secret.
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Key").field("id", &self.id).field("algorithm", &self.algorithm).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,132 @@
+//! Parses a token in the compact form of RFC 7515, and checks its claims (RFC 7519).
+
+use std::time::{Duration, SystemTime};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use conflux::text;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// How far the issuer's clock may be ahead of the node's. `exp` has no leeway, because the socket ends at that time.
+const LEEWAY_SECONDS: f64 = 30.0;
+
+/// The end of the year 9999. A later `exp` is cut to this, which every system can represent.
+const EXPIRY_SECONDS_MAX: f64 = 253_402_300_799.0;
+
+const SHOWN_CHARS_MAX: usize = 200;
+
+/// The prefix of the keys whose values `serde_json` parses as JSON again, with a new limit on nesting each time.
+const RESERVED_KEY: &str = "$serde_json::private::";
+
+/// A token whose signature has not been checked.
+pub(super) struct Token<'a> {
+    pub(super) algorithm: String,
+    pub(super) key_id: Option<String>,
+    pub(super) issuer: String,
+    /// The text that the signature covers.
+    pub(super) signed: &'a str,
+    pub(super) signature: Vec<u8>,
+    payload: String,
+}
+
+/// The claims of a token that is for this application and valid now.
+pub(super) struct Claims {
+    pub(super) subject: String,
+    pub(super) expires: SystemTime,
+    pub(super) all: Map<String, Value>,
+}
+
+/// `jwk`, `jku`, `x5c` and `x5u` are deliberately not read: a token must not choose its own key.
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    crit: Option<IgnoredAny>,
+}
+
+/// The only claim that is read before the signature is checked.
+#[derive(Deserialize)]
+struct Origin {
+    iss: String,
+}
+
+impl<'a> Token<'a> {
+    pub(super) fn parse(text: &'a str) -> Result<Token<'a>, String> {
+        if text.starts_with("Bearer ") {
+            return Err("the token starts with \"Bearer \"; the page must pass the token alone".into());
+        }
+        let parts: Vec<&str> = text.splitn(4, '.').collect();
+        let [header, payload, signature] = parts[..] else {
+            return Err(
+                "the token is not a signed JWT, which has three parts separated by dots; configure the issuer \
+                        to issue JWTs instead of opaque or encrypted tokens"
+                    .into(),
+            );
+        };
+        let signed = &text[..header.len() + 1 + payload.len()];
+        let (Header { alg, kid, crit }, _) =
+            object::<Header>(header).ok_or("the token's header is malformed, or has no `alg`")?;
+        if alg.eq_ignore_ascii_case("none") || signature.is_empty() {
+            return Err("the token is not signed".into());
+        }
+        if crit.is_some() {
+            return Err("the token's header requires extensions (`crit`), and none is supported".into());
+        }
+        let (Origin { iss }, payload) =
+            object::<Origin>(payload).ok_or("the token's payload is malformed, or has no `iss`")?;
+        let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).map_err(|_| "the token's signature is malformed")?;
+        Ok(Token { algorithm: alg, key_id: kid, issuer: iss, signed, signature, payload })
+    }
+
+    /// Checks the claims. The caller must have checked the signature.
+    pub(super) fn claims(&self, audience: &str, now: SystemTime) -> Result<Claims, String> {
+        // Users can often store data that the issuer copies into claims, and it could overflow the stack.
+        if self.payload.contains(RESERVED_KEY) {
+            return Err(format!("the token's payload contains {RESERVED_KEY:?}, which is reserved"));
+        }
+        let all: Map<String, Value> =
+            serde_json::from_str(&self.payload).map_err(|error| format!("the token's payload is invalid: {error}"))?;
+        let wrong = |name: &str, expected: &str| {
+            let found = all.get(name).map_or_else(|| "missing".to_owned(), shown);
+            format!("the token's `{name}` is {found}; expected {expected}")
+        };
+        let is_ours = |value: &Value| value.as_str() == Some(audience);
+        if !all.get("aud").is_some_and(|aud| is_ours(aud) || aud.as_array().is_some_and(|it| it.iter().any(is_ours))) {
+            return Err(wrong("aud", &shown(audience)));
+        }
+        let seconds =
+            |name: &str| all.get(name).and_then(Value::as_f64).ok_or_else(|| wrong(name, "seconds since 1970"));
+        let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        let expires = seconds("exp")?;
+        if expires <= now {
+            return Err(format!("the token expired {:.0} s ago, by this node's clock", now - expires));
+        }
+        let early = if all.contains_key("nbf") { seconds("nbf")? - now } else { 0.0 };
+        if early > LEEWAY_SECONDS {
+            return Err(format!("the token is not valid for another {early:.0} s (`nbf`); check this node's clock"));
+        }
+        let subject = all.get("sub").and_then(Value::as_str).filter(|subject| !subject.is_empty());
+        let subject = subject.ok_or_else(|| wrong("sub", "a string that is not empty"))?.to_owned();
+        let expires = SystemTime::UNIX_EPOCH + Duration::from_secs_f64(expires.min(EXPIRY_SECONDS_MAX));
+        Ok(Claims { subject, expires, all })
+    }
+}
+
+/// Decodes a part of a token that holds a JSON object. Also returns the JSON text.
+fn object<T: DeserializeOwned>(part: &str) -> Option<(T, String)> {
+    let json = String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok()?;
+    let fields = serde_json::from_str(&json).ok()?;
+    // serde also reads a struct from an array.
+    json.trim_start().starts_with('{').then_some((fields, json))
+}
+
+/// Formats an untrusted value for the log: as JSON, on one line, and shortened.
+pub(super) fn shown<T: Serialize + ?Sized>(value: &T) -> String {
+    let mut json = serde_json::to_string(value).unwrap_or_default();
+    if let Some((end, _)) = json.char_indices().nth(SHOWN_CHARS_MAX) {
+        json.truncate(end);
+        json.push('…');
+    }
+    text::one_line(&json).into_owned()
+}
