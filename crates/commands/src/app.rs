@@ -43,9 +43,9 @@ pub(crate) enum ProgramCommand {
         /// The application's code: a JavaScript file, or with the npm package a TypeScript file
         #[arg(value_name = "APP.js")]
         app: PathBuf,
-        /// Skip the check for nondeterminism, which runs the first calls twice, and later ones as far as a quarter of
-        /// the time allows. A reducer that copies the whole state, as [...words, word] does, still gets slower with
-        /// each line
+        /// Skip the check for nondeterminism, which runs the first calls twice, and then spends at most a quarter of
+        /// the time on running later calls twice. Even without the check, a reducer that copies the whole state, as
+        /// [...words, word] does, gets slower as the state grows
         #[arg(long)]
         no_check: bool,
         /// Reload the file and its imports when they are edited, keeping the state

@@ -77,7 +77,7 @@ pub(crate) enum Welcome {
 pub(crate) enum Standing {
     Waiting,
     Founded,
-    /// The proposer abandoned the proposal, or is a new incarnation that does not know it.
+    /// The proposer abandoned the proposal, or has since lost its data and has no record of it.
     Gone,
 }
 

@@ -21,8 +21,8 @@ pub enum Stop {
     Save(#[from] PayloadError),
     /// This node was removed from its cluster.
     #[error(
-        "this node was removed from its cluster; to rejoin as a new node, give it an empty disk and add a seat for \
-         its name"
+        "this node was removed from its cluster; to rejoin as a new node, give it an empty disk and add its name as a \
+         member again"
     )]
     Removed,
     /// The disk is unusable or has failed.

@@ -61,9 +61,10 @@
 //!
 //! # Access control
 //! Without tokens ([`Access::Loopback`], the default), the router serves only requests that come from this machine and
-//! name it in `Host`, and [`serve`] refuses to listen on other addresses. Pages from other sites in a local browser can
-//! neither read nor perform. If axum serves the router, use `into_make_service_with_connect_info::<SocketAddr>()`;
-//! otherwise the peer is unknown and every request is refused.
+//! name it in `Host`, and [`serve`] refuses to listen on other addresses. A page from another site, opened in a browser
+//! on this machine, can neither read the state nor call methods. If axum serves the router, use
+//! `into_make_service_with_connect_info::<SocketAddr>()`; otherwise the peer is unknown and every request is
+//! refused.
 //!
 //! With [`Access::Tokens`], every request carries a bearer token that has a [`Role`]. An application with its own users
 //! chooses [`Access::Application`] and protects the router itself. The application's own routes are not protected

@@ -84,7 +84,8 @@ impl ScriptContainer {
         let script = Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())?;
         if let Some(place) = script.sources.power_of_a_fraction() {
             tracing::warn!(
-                "{}: the last digit of `**` with fractions differs between machines; in a reducer, write Math.pow(a, b)",
+                "{}: with fractional operands, the result of `**` can differ between machines in the last digit; in a \
+                 reducer, write Math.pow(a, b)",
                 script.shown.join(place).display()
             );
         }

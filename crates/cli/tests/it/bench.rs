@@ -87,7 +87,7 @@ export function reduce(state, { type }) { type === 'PUSH' ? state.items.push(1) 
     let call = [&*app, "--call", "remove", "--callers", "1", "--performs", "20", "--nodes", "1", "--fill"];
     let (bench, ran) = measured(&[&call[..], &["fill 12"]].concat());
     assert_eq!(bench["rows"][0]["without_action"], 12, "12 items are there, and 8 can be removed");
-    ran.says(&["12 of 20 performs produced no action; the first refusal", "it is empty"]);
+    ran.says(&["12 of 20 calls produced no action; the first refusal", "it is empty"]);
     run(&[&call[..], &["remove", "--json"]].concat()).refused_with(&[
         "--fill",
         "it is empty",

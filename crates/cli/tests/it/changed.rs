@@ -137,7 +137,8 @@ fn an_edited_script_is_refused_with_the_way_and_goes_on_when_it_is_meant() {
 fn a_reducer_that_will_not_have_an_old_action_changes_nothing() {
     let app = App::new("picky", &[], WORDS, "append \"foo\"\nappend \"bar\"\n");
     app.edit(&words_after("if (action.word === 'bar') throw new Error('no bar')"));
-    let parts = ["cannot continue from data that other code produced", "index", "no bar", "Nothing was changed"];
+    let parts =
+        ["cannot use the data that a different version of the code wrote", "index", "no bar", "Nothing was changed"];
     app.dev(&["--changed"], "").refused_with(&parts);
     app.recover(&["--changed", "--yes"]).refused_with(&parts);
     assert_eq!(app.directories(), ["a", "b", "c"]);
@@ -195,7 +196,7 @@ fn a_saved_state_is_migrated_once_into_the_form_of_a_new_version() {
     app.edit(&format!("{MIGRATING}// edited"));
     app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&[migrated]);
     app.edit(&MIGRATING.replace("words: state", "words: undefined.state").replace("version < 2", "true"));
-    app.recover(&["--changed", "--yes"]).refused_with(&["cannot continue", "migrate", "TypeError"]);
+    app.recover(&["--changed", "--yes"]).refused_with(&["cannot use the data", "migrate", "TypeError"]);
     app.edit(WORDS);
     let older = ["has version 1, but the state has the shape of version 2"];
     app.recover(&["--changed", "--yes"]).refused_with(&older);

@@ -147,7 +147,7 @@ fn what_became_of_an_unknown_one_can_be_asked_for() {
     }
     // Whoever leads: this node, which nobody hears, or one of the others, which hears no call.
     terminal.line(":partition a | b c", "partitioned: a | b c");
-    terminal.line("append \"lost\"", "queries its outcome again");
+    terminal.line("append \"lost\"", "to look up the outcome of this call");
     let shown = terminal.shown();
     let id =
         shown.rsplit_once("`:outcome ").and_then(|(_, rest)| rest.split_once('`')).expect("it was told").0.to_owned();

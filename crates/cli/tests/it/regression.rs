@@ -103,13 +103,14 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
 fn what_broke_is_a_test_that_fails_until_it_is_corrected() {
     let case = Case::new("regression-broken", &["one", "bad", "two"]);
     let told = r#"at index 2 {"type":"APPEND","word":"bad"} breaks the invariant: there is a bad word"#;
-    case.write("app", &[]).ended_with(1).says(&[told, "No state is expected from there on"]);
+    case.write("app", &[]).ended_with(1).says(&[told, "records no expected states from that action on"]);
     case.check("app").ended_with(1).prints(&["jsonl:3: at index 2 ", "the invariant does not hold"]);
     let mended = "...state.words, word === 'bad' ? '***' : word";
     case.check_with("mended", "...state.words, word", mended).ended_with(0);
     // Now that it is right, it is to stay so.
     fs::remove_file(case.0.path(TEST)).expect("it was written");
-    let ran = case.write("mended", &[]).ended_with(0).says(&["warning: ", "mended.js is not what the node ran"]);
+    let ran =
+        case.write("mended", &[]).ended_with(0).says(&["warning: ", "mended.js is not the code that the node ran"]);
     assert!(!ran.stdout.contains("monday.incident\n"), "it was there: {}", ran.stdout);
     case.check("mended").ended_with(0);
     let told = r####"state.words[1] is "###", expected "***""####;

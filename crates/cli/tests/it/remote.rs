@@ -316,7 +316,7 @@ fn a_backup_is_whole_and_overwrites_nothing() {
     let words = std::fs::read_to_string(container("words.js")).expect("it is read");
     let edited = place.write("edited.js", words + "// edited\n");
     let restore = ["restore", &file, &edited, "--id", "a", "--data", &place.path("a")];
-    conflux(&restore, "").refused_with(&["made by code", "add --changed"]);
+    conflux(&restore, "").refused_with(&["was made with a different script", "add --changed"]);
     let told = "the state at index 1 is used as saved; no action is reduced";
     conflux(&[&restore[..], &["--changed"]].concat(), "").ended_with(0).prints(&[told]);
     let dev = ["dev", &edited, "--nodes", "1", "--data", &place.path("")];

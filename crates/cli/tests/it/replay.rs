@@ -125,7 +125,8 @@ fn other_code_is_told_and_shown_at_work() {
     let words = ["one", "two", "three", "four"];
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
     let loud = place.write("loud.js", WORDS.replace("action.word]", "action.word.toUpperCase()]"));
-    let told = ["loud.js is not what the node ran: its code is ", "a recorded ", "the replay used different code"];
+    let told =
+        ["loud.js is not the code that the node ran: its code is ", "a recorded ", "the replay used different code"];
     let ran = replay(&file, &loud, &["--state"]).ended_with(6).says(&told);
     assert_eq!(ran.answers(), [json!({"index": 4, "state": ["ONE", "TWO", "THREE", "FOUR"]})]);
 
@@ -139,7 +140,7 @@ fn other_code_is_told_and_shown_at_work() {
 
     // Of the same shape and not the same text: it is told, and comes to the same.
     let ran = replay(&file, &place.write("again.js", format!("{WORDS}\n// again")), &[]).ended_with(0);
-    assert_eq!(printed(&ran.says(&["again.js is not what the node ran", SAME])), numbered(&words));
+    assert_eq!(printed(&ran.says(&["again.js is not the code that the node ran", SAME])), numbered(&words));
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn data_bring_their_script_along() {
     let named = place.path("named");
     let restore = ["restore", &file, "--id", "a", "--data", &named];
     conflux(&[&restore[..], &["--changed"]].concat(), "").refused_with(&["--changed needs the new script"]);
-    conflux(&[&restore[..], &[&app]].concat(), "").refused_with(&["own script, leave", "add --changed"]);
+    conflux(&[&restore[..], &[&app]].concat(), "").refused_with(&["stored in the backup, omit", "add --changed"]);
     conflux(&[&restore[..], &[&place.write("before.js", BEFORE)]].concat(), "").ended_with(0);
     Node::start(&app, &["--data", &named]).ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
 
@@ -127,7 +127,7 @@ fn the_second_of_two_operators_is_refused() {
     let tried = node.ask(&["upgrade", &third, "--dry-run"]).ended_with(0).stdout;
     let code = tried.split_once("--tested-on ").expect("it names the code").1.trim();
     node.ask(&["upgrade", &second, "--tested-on", code]).ended_with(0).says(&["--back` reverts the upgrade"]);
-    node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(1).says(&["it was tested on"]);
+    node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(1).says(&["--tested-on expects code"]);
     node.ask(&["upgrade", "--back"]).ended_with(0);
     node.ask(&["upgrade", "--list"]).ended_with(0).prints(&["taken back"]);
     node.ask(&["upgrade", &third, "--tested-on", code]).ended_with(0);

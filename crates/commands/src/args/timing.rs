@@ -27,8 +27,8 @@ pub(crate) struct Timing {
     /// How long the cluster remembers a request id, or a client's last call, to detect retries [default: 300s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) request_id_time: Option<Duration>,
-    /// The maximum number of request ids that the cluster remembers; calls with further ones are refused
-    /// [default: 1048576]
+    /// The maximum number of request ids that the cluster remembers. At the limit, calls with a new request id are
+    /// refused until older ids expire [default: 1048576]
     #[arg(long, value_name = "COUNT")]
     pub(crate) request_ids_max: Option<NonZeroUsize>,
 }

@@ -87,7 +87,10 @@ impl ScriptFactory {
         match self.first.another().map_err(Refusal::new)?.with_editions() {
             Ok(first) => Ok(ScriptFactory { first, ..self }),
             Err(error) => {
-                tracing::warn!("{}: {error}. To change it, stop all nodes", self.name);
+                tracing::warn!(
+                    "{}: {error}. Live upgrades are disabled: to change the script, stop all nodes",
+                    self.name
+                );
                 Ok(self)
             }
         }
@@ -128,8 +131,9 @@ impl Factory for ScriptFactory {
             return Ok(());
         }
         Err(Refusal::new(format!(
-            "{name} has version {version}, but the state has the shape of version {saved_by}: keep `version` and \
-             `migrate` in it. To convert the state back, give it a higher `version` and a `migrate` for that"
+            "{name} has version {version}, but the state has the shape of version {saved_by}: keep the newer \
+             `version` and its `migrate` in the script. To return to the old shape, give the script a `version` above \
+             {saved_by} and a `migrate` that converts the state back"
         )))
     }
 

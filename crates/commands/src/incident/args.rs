@@ -15,7 +15,7 @@ pub(crate) struct ReplayOptions {
     /// Stop after the action at this index [default: replay all committed actions]
     #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = index)]
     pub(crate) to: Option<u64>,
-    /// Print the actions after this index only
+    /// Print only the actions after this index
     #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = index, conflicts_with = "state")]
     pub(crate) from: Option<u64>,
     /// Print the state at the end, in place of the actions

@@ -72,9 +72,9 @@ pub(crate) fn write<F: Factory>(
     let Some(broken) = regression.broken() else { return Ok(Exit::Good) };
     let name = factory.name();
     tell!(
-        "{broken}. No state is expected from there on: the test fails until {name} is corrected; then write it again. \
-         (This applies to bugs in reducers. Methods are not run again: an action that a method should have rejected \
-         stays in the file)"
+        "{broken}. The test records no expected states from that action on, and fails until {name} is fixed. After \
+         the fix, generate the test again. (Only a fix to the reducer helps. Methods are not run again, so an action \
+         that a method should have rejected stays in the file)"
     );
     Ok(Exit::BadLines)
 }

@@ -193,8 +193,8 @@ pub(crate) fn code_of<C: Container>(name: &str, container: &C, incident: &Incide
         true => format!("its code is {code}, and the node's was {}", incident.code),
     };
     tell!(
-        "warning: {name} is not what the node ran: {differs}. The output shows the result of the same actions with \
-        {name}"
+        "warning: {name} is not the code that the node ran: {differs}. The output shows the result of the same \
+         actions with {name}"
     );
     Code::Changed
 }
@@ -485,10 +485,12 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
         match self.skipped {
             0 => {}
-            1 => tell!("1 batch was skipped, as on every node: it was judged on a state that was never committed"),
+            1 => tell!(
+                "1 batch was skipped, as on every node: the leader computed it from a state that was never committed"
+            ),
             skipped => tell!(
-                "{skipped} batches were skipped, as on every node: they were judged on states that were never \
-                 committed"
+                "{skipped} batches were skipped, as on every node: the leader computed them from states that were \
+                 never committed"
             ),
         }
         if let Why::Stopped(why) = &end.why {

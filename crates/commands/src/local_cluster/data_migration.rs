@@ -87,7 +87,7 @@ pub(crate) fn settle<F: Factory>(
         let data = data.display();
         return Err(Refusal::new(format!(
             "{app} is not the code that wrote the data in {data}: {other}. If it was changed on purpose, add \
-             --changed to continue with the data; the current data are set aside"
+             --changed to continue with the data; the old directories are renamed and kept"
         )));
     }
     let disks = names.iter().map(|name| (name.clone(), directory.disk(name)));

@@ -114,7 +114,7 @@ impl Cluster {
         if timeout(FOUNDING_QUIET, &mut founding).await.is_ok() {
             return;
         }
-        tell!("waiting for the nodes to found a cluster and elect a leader");
+        tell!("waiting for the nodes to form a cluster and elect a leader");
         if timeout(FOUNDING_WAIT, founding).await.is_err() {
             tell!("no leader yet after {} s; accepting input anyway", FOUNDING_WAIT.as_secs());
         }
@@ -157,12 +157,12 @@ impl Cluster {
         match named {
             None => self.living().next().ok_or_else(|| {
                 let first = self.seats.first().map_or("a", |seat| &*seat.name);
-                Refusal::new(format!("no node is up; `:restart {first}` opens one again"))
+                Refusal::new(format!("no node is up; `:restart {first}` restarts one"))
             }),
             Some(name) => self.seats[self.position(name)?]
                 .node
                 .as_ref()
-                .ok_or_else(|| Refusal::new(format!("node {name:?} is down; `:restart {name}` opens it again"))),
+                .ok_or_else(|| Refusal::new(format!("node {name:?} is down; `:restart {name}` restarts it"))),
         }
     }
 

@@ -113,7 +113,7 @@ pub(crate) async fn open<C: Container>(name: &str, node: NodeBuilder<C>) -> Resu
         Ok(opened) => opened.map_err(Refusal::in_flags),
         Err(_) => {
             let seconds = OPEN_WAIT.as_secs();
-            Err(Refusal::new(format!("node {name:?} did not open within {seconds} s; is a partition blocking it?")))
+            Err(Refusal::new(format!("node {name:?} did not start within {seconds} s; is a partition blocking it?")))
         }
     }
 }

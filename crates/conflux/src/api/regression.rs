@@ -158,7 +158,7 @@ pub enum RegressionError {
     /// Replaying with the node's own code gives a different state than the node had.
     #[error(
         "at index {index} the state has digest {is}, but the incident recorded {recorded}: the container is not \
-         deterministic, or the node's memory was corrupted; a test made from it would be unreliable"
+         deterministic, or the node's memory was corrupted; a test made from this incident would be unreliable"
     )]
     Diverged {
         /// The index of the state.

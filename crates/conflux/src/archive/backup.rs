@@ -44,7 +44,7 @@ pub enum BackupError {
     #[error("this is an incident file, not a backup; use `conflux replay`")]
     Incident,
     /// The backup was written by a newer program.
-    #[error("the backup has format {came}, and this program reads up to {VERSION}: use a newer one")]
+    #[error("the backup has format {came}, but this program only reads formats up to {VERSION}: use a newer release")]
     Version {
         /// The backup's format version.
         came: u8,

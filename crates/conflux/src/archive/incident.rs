@@ -120,7 +120,7 @@ pub enum IncidentError {
     #[error("this is a backup, not an incident file; use `conflux restore` to start a cluster from it")]
     Backup,
     /// The incident was written by a newer program.
-    #[error("the incident has format {came}, and this program reads up to {VERSION}: use a newer one")]
+    #[error("the incident has format {came}, but this program only reads formats up to {VERSION}: use a newer release")]
     Version {
         /// The incident's format version.
         came: u8,
@@ -190,8 +190,8 @@ pub enum RecordError {
     Broken(String),
     /// The incident exceeds the size limit for the file that a stopping node writes.
     #[error(
-        "the incident would have {bytes} bytes, and a node that stops writes at most {bytes_max}; its data directory \
-         holds the same data"
+        "the incident file would have {bytes} bytes, but the limit for a file written by a stopping node is \
+         {bytes_max}; the node's data directory holds the same data"
     )]
     TooLarge {
         /// The combined size of the snapshot and the log.

@@ -123,8 +123,8 @@ pub enum RecoverError {
     Changed(Halt),
     /// Another version or other code produced the data, and the current code cannot read or reduce it.
     #[error(
-        "this code cannot continue from data that other code produced: after index {index}, {what}. Nothing was \
-         changed; the code that produced the data still works with them"
+        "the current code cannot use the data that a different version of the code wrote: after index {index}, \
+         {what}. Nothing was changed; that version can still use the data"
     )]
     Unfit {
         /// The index after which the failure occurred.

@@ -69,7 +69,7 @@ pub enum AddressError {
     )]
     AllAddresses(String),
     /// The port is followed by a path or other text.
-    #[error("something follows the port: write {0}")]
+    #[error("it has unexpected text after the port: write {0}")]
     Path(String),
 }
 
@@ -275,7 +275,7 @@ mod tests {
             ("http://node-b:7001", "http:// is not supported here: write tcp://node-b:7001, or"),
             ("node-b:7001 node-c:7001", "more than one address"),
             ("node-b:7001;node-c:7001", "more than one address"),
-            ("tcp://node-b:7001/words", "something follows the port: write tcp://node-b:7001"),
+            ("tcp://node-b:7001/words", "it has unexpected text after the port: write tcp://node-b:7001"),
             ("tcp://me:hunter2@node-b:7001", "a user name or a password"),
             ("ws://node-b:7001/words?token=hunter2", "write tcp://node-b:7001/words, or"),
         ] {

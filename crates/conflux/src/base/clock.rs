@@ -48,14 +48,14 @@ fn about(time: Duration) -> String {
 pub(crate) fn look(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
     let news = notice.say_while(leads && ahead >= AHEAD_MIN, || {
         format!(
-            "the time of the history is {} ahead of this leader's clock, and stands still until the clock reaches it. \
+            "the cluster's time is {} ahead of this leader's clock, and stands still until the clock reaches it. \
              Check the clocks of all nodes; `restore` and `recover` start from the current time",
             about(ahead)
         )
     });
     match news {
         Some(Some(notice)) => tracing::warn!(node, "{notice}"),
-        Some(None) => tracing::info!(node, "the time of the history is advancing again"),
+        Some(None) => tracing::info!(node, "the cluster's time is advancing again"),
         None => {}
     }
 }

@@ -85,8 +85,8 @@ pub(crate) enum Comments {
 pub(crate) fn warn_of_marks(path: &Path, text: &str, comments: Comments) {
     for (line, what) in marks(text, comments) {
         tracing::warn!(
-            "{}: line {line}: {what} part of the secret: if that is not intended, write only the secret, and change \
-             the files of all that share it at the same time",
+            "{}: line {line}: {what} part of the secret: if that is not intended, write only the secret, and make the \
+             same change at the same time on every node and client that shares it",
             path.display()
         );
     }

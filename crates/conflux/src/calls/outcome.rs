@@ -51,16 +51,19 @@ pub enum PerformError<R: fmt::Debug + fmt::Display> {
     /// The deadline passed while the call was in flight, so it may or may not take effect. Query it with
     /// [`Node::outcome`](crate::Node::outcome).
     ///
-    /// For a [retry](crate::Perform::first_tried), this can also mean that the request id may have been forgotten. This
-    /// try then had no effect, and the cluster no longer knows whether an earlier one did.
-    #[error("unknown: no answer before the deadline; ask again by request id {request_id}")]
+    /// A [retry](crate::Perform::first_tried) also gets this error if it comes so late that the cluster may have
+    /// forgotten its request id. In that case the retry has no effect, and the cluster cannot tell whether an earlier
+    /// attempt took effect.
+    #[error("unknown: no answer before the deadline; look up the outcome by request id {request_id}")]
     Unknown {
         /// The id for querying the outcome.
         request_id: RequestId,
     },
     /// The call is committed, but this node is behind and did not apply it before the deadline.
     /// [`Node::outcome`](crate::Node::outcome) returns the outcome, later on this node or now on another.
-    #[error("committed, decided at {index}, but not yet visible on this node; ask again by request id {request_id}")]
+    #[error(
+        "committed at index {index}, but not yet visible on this node; look up the outcome by request id {request_id}"
+    )]
     NotVisible {
         /// The id for querying the outcome.
         request_id: RequestId,

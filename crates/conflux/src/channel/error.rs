@@ -82,15 +82,18 @@ mod of_tcp {
             error: Box<ChannelError>,
         },
         /// A limit of the per-peer queue is zero.
-        #[error("a peer's queue is {came:?}: it must have room for at least one frame and one byte")]
+        #[error(
+            "the limits of a peer's send queue are {came:?}: the queue must have room for at least one frame and one \
+             byte"
+        )]
         BadQueue {
             /// The rejected limits.
             came: QueueLimits,
         },
         /// The keep-alive interval is below 1 ms, or the silence timeout is less than twice the interval.
         #[error(
-            "the keep-alive interval is {interval:?} and the longest silence {silence_max:?}: the interval must be at least \
-             1 ms, the silence at least twice the interval"
+            "the keep-alive interval is {interval:?} and the silence timeout is {silence_max:?}: the interval must be \
+             at least 1 ms, and the timeout at least twice the interval"
         )]
         BadKeepAlive {
             /// The interval between keep-alive records.

@@ -229,7 +229,8 @@ impl FrameLimit {
             tracing::warn!(
                 len,
                 limit,
-                "a frame over the limit was not sent, and later frames over the limit will not be sent either"
+                "a frame was dropped because it exceeds the size limit; further oversized frames are dropped without \
+                 a warning"
             );
         }
         len <= limit

@@ -361,8 +361,8 @@ pub enum DiskError {
     },
     /// A completion callback or the writer thread panicked, so the outcome of a change is unknown.
     #[error(
-        "the result of a change on the disk {} could not be delivered: {reason}. Nothing more is written there, and \
-         no acknowledged write is lost: open the node again, and report this",
+        "the result of a write to the disk {} could not be delivered: {reason}. The node has stopped writing to this \
+         disk, and no acknowledged write is lost: restart the node, and report this as a bug",
         disk.display()
     )]
     Unheard {

@@ -202,7 +202,7 @@ impl Finished for Written {
         if let Some(older) = older.filter(|older| older.head.last != last)
             && let Err(error) = writer.directory.remove(&name_of(older.head.last))
         {
-            tracing::warn!("an older snapshot stays until the node opens again: {error}");
+            tracing::warn!("cannot delete an older snapshot, so it stays on the disk until the node restarts: {error}");
         }
         Ok(true)
     }

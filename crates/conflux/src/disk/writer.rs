@@ -256,7 +256,7 @@ impl Writer {
 
     /// Logs and records a failure, so that all later changes are rejected with it.
     pub(super) fn fail(&self, failure: &DiskError) {
-        tracing::error!("nothing more is written to {}: {failure}", self.directory.path.display());
+        tracing::error!("stopped writing to {} after a failure: {failure}", self.directory.path.display());
         self.queue().failure.get_or_insert_with(|| failure.clone());
     }
 }

@@ -94,7 +94,7 @@ impl Postponed {
             failures.last.take()
         };
         if last.is_some() {
-            tracing::info!("a snapshot was written again");
+            tracing::info!("a snapshot was written successfully after earlier failures");
             self.notice.say(None);
         }
     }

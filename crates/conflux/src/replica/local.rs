@@ -407,8 +407,9 @@ impl<C: Container> Local<C> {
         if took >= COPY_TOLD {
             tracing::warn!(
                 node = &**self.calls.node(),
-                "no caller was answered for {took:?}: the state was copied, because something held it (a snapshot, a \
-                 comparison, a retained change). Persistent collections make a copy cheap"
+                "calls were blocked for {took:?} while the state was copied, because a snapshot, a state comparison \
+                 or a retained change still referenced it. Use persistent (structurally shared) collections to make \
+                 copies cheap"
             );
         }
     }

@@ -305,7 +305,12 @@ impl Shared {
         let limit = self.limits.message_bytes_max;
         if body.len() > limit {
             lock(&self.counted).unsent_too_large += 1;
-            tracing::warn!(len = body.len(), limit, kind = head.kind.0, "a message over the limit was not sent");
+            tracing::warn!(
+                len = body.len(),
+                limit,
+                kind = head.kind.0,
+                "a message was dropped because it exceeds message_bytes_max"
+            );
             return;
         }
         let group = if head.group == 0 { self.group.load(Ordering::Relaxed) } else { head.group };

@@ -206,7 +206,7 @@ async fn a_state_that_cannot_be_written_is_not_compared_and_goes_on() {
         assert_eq!(node.linearizable_state().await.expect("the cluster serves").0, 50);
         assert_eq!((node.status().stopped, node.status().agreed), (None, None));
     }
-    assert!(log.text().contains("is not compared: writing it panicked"), "{}", log.text());
+    assert!(log.text().contains("other nodes' states: writing it panicked"), "{}", log.text());
 }
 
 #[tokio::test(start_paused = true)]

@@ -248,7 +248,7 @@ async fn a_clock_that_ran_ahead_is_told_and_left_behind_by_recovery() {
 
     let node = builder().wall_clock(|| IN_2099 - 86_400_000 * 3).open().await.expect("the options are good");
     let told = node.watch_status().find(|status| status.notice.clone()).await.expect("it is open");
-    assert!(told.contains("the time of the history is 3 days ahead of this leader's clock"), "{told}");
+    assert!(told.contains("the cluster's time is 3 days ahead of this leader's clock"), "{told}");
     node.close().await;
 
     Recovery::new(padded(0), "a").recover(&disk).expect("it holds everything");

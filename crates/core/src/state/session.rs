@@ -34,10 +34,10 @@ pub enum Corrupt {
     #[error("a batch opens session {0}, which is already open")]
     OpenTwice(SessionId),
     /// The batch marks a request id as already used, but the table has no matching entry.
-    #[error("a batch repeats request id {0:?}, which is not remembered for this call")]
+    #[error("a batch marks a call as a retry of request id {0:?}, but no matching call is remembered")]
     NotRemembered(Arc<str>),
     /// The batch uses a remembered request id as if it were new.
-    #[error("a batch uses request id {0:?} as a new one, but it is remembered")]
+    #[error("a batch uses request id {0:?} for a new call, but an earlier call already used it")]
     Remembered(Arc<str>),
     /// The batch names itself as its predecessor, so it could be applied any number of times.
     #[error("batch {0} names itself as its predecessor")]

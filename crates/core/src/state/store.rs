@@ -198,7 +198,7 @@ pub enum Halt {
     #[error(
         "at index {index} the state here has digest {is}, the other voters' digests differ, and no digest has a \
          majority: a reducer is not deterministic, or there is a HashSet in the state. Start a new cluster from the \
-         correct state (recover)"
+         correct state with `conflux recover`"
     )]
     Divided {
         /// The index of the state.
@@ -208,7 +208,8 @@ pub enum Halt {
     },
     /// The reducer failed on an action that succeeded on the leader.
     #[error(
-        "the reducer failed after index {index} on actions that passed on the leader, so it is not deterministic: {failure}"
+        "the reducer failed after index {index} on actions that it applied successfully on the leader, so it is not \
+         deterministic: {failure}"
     )]
     Reducer {
         /// The index before the batch.
@@ -220,7 +221,7 @@ pub enum Halt {
     #[error(transparent)]
     Corrupt(#[from] Corrupt),
     /// The state's digest could not be computed.
-    #[error("the state at index {index} cannot be written, so it has no digest: {error}")]
+    #[error("the state at index {index} cannot be serialized, so it has no digest: {error}")]
     Digest {
         /// The index of the state.
         index: Index,

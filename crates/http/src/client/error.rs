@@ -31,7 +31,10 @@ pub enum ClientError {
         refusal: Box<Refusal>,
     },
     /// A call was sent, but no node reported its outcome. It may have taken effect, or may still do so.
-    #[error("unknown: {why}; it may have taken effect, or may still: ask again by request id {request_id}")]
+    #[error(
+        "unknown: {why}; the call may have taken effect, or may do so later: look up the outcome by request id \
+         {request_id}"
+    )]
     Unknown {
         /// The request id with which to look up the outcome.
         request_id: String,
@@ -39,7 +42,7 @@ pub enum ClientError {
         why: String,
     },
     /// A request to change the cluster, such as its members or leader, got no response. It may have taken effect.
-    #[error("{address}: {why}; it may have been done, or may still: check the status before retrying")]
+    #[error("{address}: {why}; the change may have taken effect, or may do so later: check the status before retrying")]
     Lost {
         /// The address that the request was sent to.
         address: String,
@@ -47,7 +50,10 @@ pub enum ClientError {
         why: String,
     },
     /// The call is committed, but the queried node has not applied it yet.
-    #[error("committed, decided at {index}, but the node has not applied it yet; ask again by request id {request_id}")]
+    #[error(
+        "committed at index {index}, but the node has not applied it yet; look up the outcome by request id \
+         {request_id}"
+    )]
     NotVisible {
         /// The request id with which to look up the outcome.
         request_id: String,

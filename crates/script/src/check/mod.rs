@@ -314,7 +314,10 @@ impl Check {
         match Engine::load(&Arc::new(self.sources.copy()), &self.options, &show, Purpose::Comparison) {
             Ok((engine, _)) => Some(engine),
             Err(error) => {
-                tracing::warn!("{} could not be run again in a fresh heap: {error}", self.sources.entry());
+                tracing::warn!(
+                    "{} could not be loaded a second time to check it for nondeterminism: {error}",
+                    self.sources.entry()
+                );
                 None
             }
         }

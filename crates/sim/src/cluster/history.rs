@@ -145,8 +145,8 @@ impl<C: Container> History<C> {
         })
     }
 
-    /// Applies and checks a newly committed entry. `order` maps a call's id to the numbers of its node start and its
-    /// attempt.
+    /// Applies and checks a newly committed entry. Given a call's id, `order` returns which run of a node the call was
+    /// made on and the number of the attempt, or `None` unless the call was attempted exactly once.
     pub(crate) fn follow(&mut self, line: &Line, order: impl Fn(u64) -> Option<(u64, usize)>) -> Checked {
         if let Some(voters) = &line.voters {
             self.voters.clone_from(voters);

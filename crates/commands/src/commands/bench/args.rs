@@ -24,8 +24,9 @@ pub(crate) struct BenchOptions {
     /// The number of nodes in the cluster
     #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
     pub(crate) nodes: usize,
-    /// How the nodes communicate: `memory` (all in this process); `tcp` (over loopback, each with its own process and
-    /// disk, with the callers in the first); redis://HOST/?channel=NAME (the same through a Redis server)
+    /// How the nodes communicate: `memory` (all in this process); `tcp` (over loopback; each node has its own process
+    /// and disk, and the callers run in the first node's process); redis://HOST/?channel=NAME (the same through a Redis
+    /// server)
     #[arg(long, value_name = "CHANNEL", default_value = "memory", value_parser = bench_channel)]
     pub(crate) channel: BenchChannel,
     /// A call that builds up the state before each measurement: it is repeated until its method returns null
@@ -34,10 +35,10 @@ pub(crate) struct BenchOptions {
     /// The numbers of concurrent callers to measure, one result row for each; a caller makes one call at a time
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 64, 256, 1024], allow_negative_numbers = true, value_parser = callers)]
     pub(crate) callers: Vec<usize>,
-    /// How long to measure each number of callers
+    /// How long to measure for each value of --callers
     #[arg(long, value_name = "SECONDS", default_value = "5", allow_negative_numbers = true, value_parser = seconds)]
     pub(crate) seconds: Duration,
-    /// Measure this many calls for each row instead of a fixed time, and show memory use along the way
+    /// Measure this many calls for each row instead of a fixed time, and report memory use at intervals
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = performs, conflicts_with = "seconds")]
     pub(crate) performs: Option<u64>,
     /// The node that receives the calls

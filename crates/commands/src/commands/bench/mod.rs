@@ -144,5 +144,5 @@ async fn measure<C: Container>(
     let (directory, method) = (directory.map_or_else(std::env::temp_dir, Path::to_owned), method.clone());
     let measured = tokio::task::spawn_blocking(move || limits.measure(&directory, &method).map(|()| limits)).await;
     let measured = measured.expect("the task does not panic");
-    measured.map(Some).map_err(|error| Refusal::new(format!("the limits cannot be measured: {error}")))
+    measured.map(Some).map_err(|error| Refusal::new(format!("cannot measure the hardware's limits: {error}")))
 }

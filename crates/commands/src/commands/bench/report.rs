@@ -46,17 +46,12 @@ impl Figures {
             }
         }
         if let Some(failure) = &row.failure {
-            tell!("{} callers: {} performs got no answer; the first: {failure}", row.callers, row.failed);
+            tell!("{} callers: {} calls got no answer; the first failure: {failure}", row.callers, row.failed);
         }
         if row.idle > 0 {
             let refusal =
                 row.refusal.as_ref().map_or_else(String::new, |refusal| format!("; the first refusal: {refusal}"));
-            tell!(
-                "{} callers: {} of {} performs produced no action{refusal}",
-                row.callers,
-                row.idle,
-                row.latency.len()
-            );
+            tell!("{} callers: {} of {} calls produced no action{refusal}", row.callers, row.idle, row.latency.len());
         }
         self.rows.push(row);
         Ok(())

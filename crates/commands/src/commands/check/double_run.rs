@@ -90,7 +90,7 @@ enum Parted {
     Decision { first: String, again: String },
     /// The reducer produced a different state.
     State { action: String, paths: Vec<String> },
-    /// A call without an action changed the state.
+    /// The method produced no action, but changed the state.
     Changed { paths: Vec<String> },
     /// The second run failed.
     Failed(Failure),

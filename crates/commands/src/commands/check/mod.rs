@@ -50,8 +50,8 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     }
     if files.is_empty() {
         tell!(
-            "nothing was called: pass a file with one METHOD [JSON ARGUMENT]... per line, or a test written by \
-             `replay --test`"
+            "no methods were called, so determinism was not checked: pass a file with one METHOD [JSON ARGUMENT]... \
+             per line, or a test written by `replay --test`"
         );
     }
     Ok(if is_good { Exit::Good } else { Exit::BadLines })

@@ -72,7 +72,7 @@ impl fmt::Display for Report {
             Report::State { index, state } => write!(f, "{state:#}\nat index {index}"),
             Report::Provisional { state } => write!(f, "{state:#}\nprovisional"),
             Report::Status(table) => table.fmt(f),
-            Report::Killed { node } => write!(f, "{node} is down; its disk is kept. `:restart {node}` opens it again"),
+            Report::Killed { node } => write!(f, "{node} is down; its disk is kept. `:restart {node}` restarts it"),
             Report::Restarted { node, wiped, was_up } => {
                 let again = if *was_up { "was up: it was closed, and opened again" } else { "is up again" };
                 match wiped {

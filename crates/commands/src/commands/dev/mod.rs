@@ -54,7 +54,7 @@ pub(crate) struct DevOptions {
     /// kept
     #[arg(long, requires = "data")]
     pub(crate) changed: bool,
-    /// With --changed: continue even if old actions no longer have an effect in the new code
+    /// With --changed: continue even if the new reducer ignores some actions that are already in the log
     #[arg(long, requires = "changed")]
     pub(crate) ignore_actions: bool,
     #[command(flatten)]

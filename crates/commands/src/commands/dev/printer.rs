@@ -174,7 +174,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
                 && (self.prompted || !self.has_hinted)
             {
                 self.flush().await;
-                tell!("`:outcome {id}` queries its outcome again");
+                tell!("type `:outcome {id}` to look up the outcome of this call");
                 self.has_hinted = true;
             }
             if self.buffer.len() >= BUFFER_BYTES {

@@ -260,7 +260,10 @@ fn state_at(node: &dyn JsonNode, index: Index) -> Result<Value, Refusal> {
         Refusal::new(if index > latest {
             format!("index {index} has not been reached; node {id} is at {latest}")
         } else {
-            format!("node {id} does not hold the state at index {index} any more; `:log` shows what it holds")
+            format!(
+                "node {id} does not hold the state at index {index} any more; `:log` lists the indexes that are still \
+                 available"
+            )
         })
     })
 }

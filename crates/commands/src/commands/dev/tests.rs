@@ -114,7 +114,7 @@ async fn nodes_come_and_go() {
     assert_eq!(exit, Exit::BadLines);
     assert_eq!(answers[0], json!({"killed": "a"}));
     assert_eq!(answers[2]["log"][0]["origin"], "b");
-    assert_eq!(answers[3], json!({"line": 4, "error": "node \"a\" is down; `:restart a` opens it again"}));
+    assert_eq!(answers[3], json!({"line": 4, "error": "node \"a\" is down; `:restart a` restarts it"}));
     assert_eq!(answers[4], json!({"line": 5, "error": "node \"a\" is already down"}));
     assert_eq!(answers[5]["status"][0], json!({"id": "a", "role": "down"}));
     assert_eq!(answers[5]["status"][1]["id"], "b");
@@ -182,7 +182,7 @@ async fn what_is_said_to_be_the_last_line_is() {
 async fn without_nodes_lines_are_told_so() {
     let options = NodeOptions::default();
     let (answers, exit) = served(1, options, ":kill a\nappend \"x\"\n:state\n").await.expect("it opens");
-    assert_eq!(answers[1], json!({"line": 2, "error": "no node is up; `:restart a` opens one again"}));
+    assert_eq!(answers[1], json!({"line": 2, "error": "no node is up; `:restart a` restarts one"}));
     assert_eq!((answers.len(), exit), (3, Exit::BadLines));
 }
 

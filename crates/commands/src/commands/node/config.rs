@@ -30,7 +30,8 @@ pub(crate) struct NodeArguments {
     /// The node's id: any name that no other node of the cluster has
     #[arg(long, value_name = "ID")]
     pub(crate) id: Option<String>,
-    /// The directory for the log, the snapshots and the identity; without one, a restart begins as a new node
+    /// The directory for the log, the snapshots and the node's identity. Without it, the node keeps no data and joins
+    /// as a new node after each restart
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
     /// The address to listen on for other nodes: HOST:PORT, or tcp://HOST:PORT
@@ -51,7 +52,7 @@ pub(crate) struct NodeArguments {
     /// A file with the token that the relay requires for the ROOM in --channel
     #[arg(long, value_name = "FILE")]
     pub(crate) room_token_file: Option<PathBuf>,
-    /// How many nodes form the initial cluster [default: those named by --peers, and this one]
+    /// How many nodes form the initial cluster [default: this node plus the nodes in --peers]
     #[arg(long, value_name = "N")]
     pub(crate) cluster_size: Option<usize>,
     /// The address at which to serve HTTP, for commands and browsers [default: no HTTP]
@@ -74,8 +75,8 @@ pub(crate) struct NodeArguments {
     /// The private key for --tls-cert
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// The certificate of the authority that signs all nodes' certificates, or with wss:// or rediss:// the server's
-    /// [default for a server: public web roots]
+    /// The certificate of the authority that signs all nodes' certificates. With wss:// or rediss://, the authority
+    /// that signed the server's certificate [default for a server: public web roots]
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
     /// Allow non-loopback addresses without certificates or a cluster key: anyone who can connect then controls the
@@ -436,7 +437,7 @@ fn merge(
         (None, Some(named)) if named.len() > 1 => Founders::Named(named),
         (None, Some(_)) => {
             let how = "list the other nodes with --peers, or pass --cluster-size 1 for a single node";
-            return Err(Refusal::new(format!("no other nodes are given to found a cluster with: {how}")));
+            return Err(Refusal::new(format!("cannot create a cluster because no other nodes were specified: {how}")));
         }
         (None, None) => {
             return Err(missing("cluster-size", "say how many nodes found the cluster, as in --cluster-size 3"));
@@ -516,7 +517,9 @@ fn medium(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, O
         ];
         if let Some((name, _)) = both.iter().find(|(_, given)| *given) {
             let told = "either all nodes dial the channel, or they dial each other";
-            return Err(Refusal::new(format!("the file has both channel and {name}: {told}")));
+            return Err(Refusal::new(format!(
+                "the configuration file sets both channel and {name}, which cannot be combined: {told}"
+            )));
         }
     }
     match arguments.channel.as_ref().or(of_file) {
@@ -550,7 +553,9 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
         Some("redis" | "rediss") => Ok(Medium::Redis { url, key_file, ca, identity }),
         Some("ws") if ca.is_some() => Err(Refusal::new("--tls-ca is for wss://; ws:// does not use TLS")),
         Some("ws" | "wss") => Ok(Medium::Relay { url, key_file, token_file, ca }),
-        Some("tcp") => Err(Refusal::new("nodes that dial each other take --listen tcp://HOST:PORT and --peers")),
+        Some("tcp") => Err(Refusal::new(
+            "--channel does not accept tcp://; to connect nodes directly, use --listen tcp://HOST:PORT and --peers",
+        )),
         // Do not echo the URL, which may contain a password.
         _ => Err(Refusal::new("--channel must be redis://HOST/?channel=NAME, ws://HOST:PORT/ROOM or wss://HOST/ROOM")),
     }
@@ -701,7 +706,7 @@ mod tests {
             |list: &[&str], file: &str| merged(&[&["--id", "a"], list].concat(), file).expect_err("it is wrong");
         assert!(error(&["--channel", "ws://h:1/r"], "").starts_with("--cluster-size is missing"));
         let both = error(&["--cluster-size", "3"], "channel = \"ws://h:1/r\"\n[peers]\nb = \"h:1\"\n");
-        assert!(both.starts_with("the file has both channel and peers"), "{both}");
+        assert!(both.starts_with("the configuration file sets both channel and peers"), "{both}");
         assert!(error(&["--channel", "tcp://h:1"], "").contains("--listen"));
         let bare = error(&["--channel", "redis:secret"], "");
         assert!(bare.contains("redis://HOST/?channel=NAME") && !bare.contains("secret"), "{bare}");

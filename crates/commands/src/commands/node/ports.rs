@@ -27,7 +27,7 @@ impl Ports {
     ) -> Result<(T, Option<String>), E> {
         match (bind(address.to_owned()).await, address.rsplit_once(':')) {
             (Err(error), Some((host, _))) if self == Ports::MayBeTaken && in_use(&error) => {
-                tell!("warning: {address} is in use: by this node, if it runs, or by another program");
+                tell!("warning: {address} is in use, either by a running instance of this node or by another program");
                 Ok((bind(format!("{host}:0")).await?, Some(address.to_owned())))
             }
             (bound, _) => Ok((bound?, None)),

@@ -35,7 +35,7 @@ pub(crate) struct UserArguments {
     /// Other origins whose pages may connect to --users, such as https://app.example; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     pub(super) origin: Vec<String>,
-    /// The addresses of proxies that may state users' addresses in X-Forwarded-For
+    /// The addresses of proxies that are trusted to report a user's IP address in X-Forwarded-For
     #[arg(long, value_name = "IP,...", value_delimiter = ',')]
     pub(super) trusted_proxy: Vec<String>,
     /// The messages per second that one user may send to this node; a failed call counts as 100 [default: 100]
@@ -44,7 +44,7 @@ pub(crate) struct UserArguments {
     /// Like --user-rate, for all users at one IP address [default: 500]
     #[arg(long, value_name = "N")]
     pub(super) address_rate: Option<u32>,
-    /// The maximum number of sockets of one user at this node [default: 16]
+    /// The maximum number of WebSocket connections that one user may have open to this node [default: 16]
     #[arg(long, value_name = "N")]
     pub(super) user_sockets: Option<u32>,
     /// Like --user-sockets, for all users at one IP address [default: 256]

@@ -64,7 +64,7 @@ pub(crate) struct RecoverArguments {
     /// Recover without asking for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
-    /// With --yes: continue even if old actions no longer have an effect in the new code
+    /// With --yes: continue even if the new reducer ignores some actions that are already in the log
     #[arg(long, requires = "yes")]
     pub(crate) ignore_actions: bool,
 }
@@ -179,8 +179,8 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     {
         let (name, file, code) = (factory.name(), file.display(), made.code);
         return Err(Refusal::new(format!(
-            "{file} was made by code {code}, not by {name}. To restore it with its own script, leave {name} out of the command. \
-             To continue with {name} instead, add --changed"
+            "the backup {file} was made with a different script (code id {code}) than {name}. To restore it with the \
+             script stored in the backup, omit {name}. To use {name} instead, add --changed"
         )));
     }
     if *changed && let Ok(made) = backup.origins() {

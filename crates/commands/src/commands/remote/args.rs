@@ -13,7 +13,7 @@ Node addresses come from --at, else from CONFLUX_AT (comma-separated), else http
 Several are tried in turn.";
 
 const STATUS_HELP: &str = "\
-Exit status: 0 done, 1 failed, 2 usage or file, 3 rejected, 4 unknown, 5 unreachable, 6 digests differ.";
+Exit status: 0 done, 1 failed, 2 usage or file error, 3 rejected, 4 outcome unknown, 5 unreachable, 6 states differ.";
 
 /// Commands that ask running nodes over HTTP.
 #[derive(Debug, Subcommand)]
@@ -40,7 +40,7 @@ Examples:
 {AT_HELP}
 {STATUS_HELP}"))]
     State {
-        /// Read a state that includes every result returned to any client before this command
+        /// Read a state that reflects every call that completed, for any client, before this command started
         #[arg(long)]
         linearizable: bool,
         #[command(flatten)]

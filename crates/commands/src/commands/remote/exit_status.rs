@@ -93,7 +93,7 @@ pub(super) fn said(error: &ClientError) -> String {
         }
         ClientError::NotVisible { request_id, index } => {
             format!(
-                "committed, judged at {index}, but the node has not reached that index yet: check with `outcome \
+                "committed at index {index}, but the node has not reached that index yet: check with `outcome \
                 {request_id}`"
             )
         }

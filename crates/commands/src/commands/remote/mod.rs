@@ -81,8 +81,8 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
         && from > status.index
     {
         tell!(
-            "the node is at {}, and has not reached {from} yet: waiting for that index; if no node has reached it, \
-             the state is sent instead",
+            "the node is at index {}, and has not reached {from} yet: waiting for that index. If no node has reached \
+             it, the current state is printed instead of the actions",
             status.index
         );
     }

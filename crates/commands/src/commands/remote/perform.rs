@@ -75,7 +75,7 @@ impl Call {
                 (Some(_), None, Some(_)) => "at any time if this was its first try, else within five minutes of that",
                 _ => "at any time",
             };
-            tell!("{name}: this command retries the call without applying it twice; run it {until}: {again}");
+            tell!("{name}: to retry the call without applying it twice, run the following command {until}: {again}");
         }
         Ok(exit)
     }

@@ -35,7 +35,7 @@ data, and run it whatever file they are started with: put the new file on each m
 
 pub(crate) const OWN_UPGRADE_HELP: &str = "\
 Restart the nodes with the new program, one after the other: the cluster upgrades by itself once all voters have it. Use this
-command if it does not because a voter is gone.
+command if that upgrade is blocked because a voter is gone.
 
 Examples, for a program named `counter`:
   counter upgrade --without c
@@ -72,7 +72,7 @@ pub(crate) struct UpgradeFlags {
     /// The reason for the upgrade, shown by --list
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     note: String,
-    /// Do not wait for these members: they are down, or have an earlier release of conflux
+    /// Do not wait for these members. Use it for members that are down or run an earlier release of conflux
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     without: Vec<String>,
     #[command(flatten)]
@@ -113,13 +113,15 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     if flags.list {
         return print_answer(&listed(&editions));
     }
-    let present = editions.last().ok_or_else(|| Refusal::new("the node reports no edition"))?;
+    let present = editions
+        .last()
+        .ok_or_else(|| Refusal::new("the node did not report which version of the code the cluster runs"))?;
     let is_repeated = script.is_some_and(|script| script.code.to_string() == present.code);
     if let Some(code) = tested_on.filter(|code| !is_repeated && !present.code.starts_with(code)) {
         let (runs, since) = (short(&present.code), present.index);
         tell!(
-            "not upgraded: it was tested on {code}, but the cluster has run {runs} since index {since}. Try --dry-run \
-             again"
+            "not upgraded: --tested-on expects code {code}, but the cluster has run {runs} since index {since}. Try \
+             --dry-run again"
         );
         return Ok(Exit::BadLines);
     }
@@ -162,7 +164,7 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     }
     let has_way_back = !now.converted && (can_upgrade || script.is_some());
     let back = if has_way_back { "; `conflux upgrade --back` reverts the upgrade" } else { "" };
-    tell!("{what}: the cluster runs it since index {}{back}", now.index);
+    tell!("{what}: the cluster has run it since index {}{back}", now.index);
     Ok(Exit::Good)
 }
 

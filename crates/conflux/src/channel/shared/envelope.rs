@@ -92,7 +92,7 @@ pub enum EnvelopeError {
     /// The envelope was signed with another key, or modified in transit.
     #[error(
         "a message that claims to be from {from:?} is not signed with this cluster's key: give all nodes the same key \
-         and place"
+         and the same channel name or room"
     )]
     Signature {
         /// The claimed sender, which is not verified.

@@ -531,9 +531,9 @@ pub enum SharedError {
     },
     /// The relay or Redis server is on another machine, and there is no cluster key to authenticate the nodes.
     #[error(
-        "{host} is not this machine, and without a cluster key anyone there can pose as a node: give all nodes one \
-         (--cluster-key-file; `openssl rand -hex 32` makes one), or declare that you trust everyone there \
-         (--insecure)"
+        "{host} is not this machine, and without a cluster key anyone with access to that server can pose as a node: \
+         give all nodes a key (--cluster-key-file; `openssl rand -hex 32` makes one), or declare that you trust \
+         everyone with access (--insecure)"
     )]
     NoKey {
         /// The host of the relay or Redis server.

@@ -97,7 +97,11 @@ impl Divergence {
             Ok(digest) => digest,
             Err(error) => {
                 // Comparison is optional: a node that can serve without snapshots continues without digests too.
-                tracing::warn!(node = &*self.node.me().name, "the state at {} is not compared: {error}", place.index);
+                tracing::warn!(
+                    node = &*self.node.me().name,
+                    "cannot compare the state at index {} with the other nodes' states: {error}",
+                    place.index
+                );
                 return;
             }
         };
@@ -195,7 +199,7 @@ impl Divergence {
                     for member in odd {
                         tracing::error!(
                             node = &*self.node.me().name,
-                            "{member} has a state at {} that differs from the majority's",
+                            "{member} has a state at index {} that differs from the majority's",
                             place.index
                         );
                     }
@@ -276,7 +280,7 @@ impl Divergence {
             return Err(Halt::Diverged { index, came: ought, is }.into());
         }
         self.await_state().await?;
-        tracing::warn!("{me} continues with the majority's state, at {}", self.node.published.index());
+        tracing::warn!("{me} continues with the majority's state, at index {}", self.node.published.index());
         self.health.divergence_notice.say(None);
         Ok(())
     }
@@ -376,7 +380,7 @@ impl Divergence {
         let engine = self.node.engine.clone();
         process::spawn(async move {
             if let Err(why) = engine.send_state(&member).await {
-                tracing::warn!("{member} diverged, and sending it a state failed: {}", why.0);
+                tracing::warn!("{member} diverged, and sending it a replacement state failed: {}", why.0);
             }
         });
     }

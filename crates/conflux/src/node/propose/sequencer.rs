@@ -404,7 +404,7 @@ impl<C: Container> Leadership<'_, C> {
         match made {
             Ok(batch) => {
                 tracing::info!(
-                    "{} upgrades to another edition; it loaded the state in {:?}",
+                    "{} is upgrading the cluster to another version of the code; loading the state took {:?}",
                     proposer.node.me().name,
                     begun.elapsed()
                 );
