@@ -11,6 +11,7 @@ mod edits;
 #[cfg(target_os = "linux")]
 mod ending;
 mod input;
+mod leaks;
 mod node;
 #[cfg(target_os = "linux")]
 mod output;
@@ -26,3 +27,4 @@ mod sim;
 mod time;
 mod tls;
 mod upgrade;
+mod users;
