@@ -3,6 +3,9 @@ type Functions = Record<string, (...args: any[]) => unknown>
 /** The action that a method returns. */
 type ActionOf<Method> = 0 extends 1 & Method ? any : Method extends (...args: any[]) => infer Said ? Exclude<Said, null | undefined | void | Error> : never
 
+/** The value of a view that returns `Result`. */
+type ValueOf<Result> = Result extends undefined | void ? null : Result
+
 /** Prevents inference of `Type` from this position. */
 type Same<Type> = [Type][Type extends any ? 0 : never]
 
@@ -37,8 +40,84 @@ declare namespace conflux {
   interface Context<State> extends World {
     /** The provisional state, against which the call is validated. */
     readonly state: Readonly<State>
+    /** The id of the user who calls, or `null` for an operator or the application itself. */
+    readonly caller: string | null
+    /** The user's claims, or `null` if there is no user. */
+    readonly claims: Claims | null
     /** Rejects the call. */
     reject(message?: string, data?: Json): never
+  }
+
+  /** Facts about a user that the login vouches for, such as a role. For a JSON Web Token, they are its payload. */
+  type Claims = { readonly [name: string]: Json | undefined }
+
+  /** The first argument of views. A run that reads neither `caller` nor `claims` is shared by all users. */
+  interface ViewContext<State> {
+    /** The committed state. */
+    readonly state: Readonly<State>
+    readonly caller: string
+    readonly claims: Claims
+    /** Refuses to show the view. */
+    reject(message?: string, data?: Json): never
+  }
+
+  /** A user whom the application has authenticated. */
+  interface User {
+    /** The user's id: 1 to 512 bytes. */
+    caller: string
+    /** A JSON object of at most 16 KiB. */
+    claims?: object
+  }
+
+  interface SignedIn extends User {
+    /** When the socket ends unless the page renews its token, in milliseconds since 1970. */
+    expires?: number
+  }
+
+  /** The options of the users' port. At least one of `guests`, `issuer` and `authenticate` is required. */
+  interface UsersOptions {
+    /** Default: 127.0.0.1. */
+    host?: string
+    /** Default: any free port. */
+    port?: number
+    /** A directory of files to serve, too. */
+    www?: string
+    /** Admits pages without a token. */
+    guests?: boolean
+    /** The login services whose JSON Web Tokens are accepted, each as `URL` or `NAME=URL`. Callers' ids are `NAME:sub`. */
+    issuer?: string | readonly string[]
+    /** The value of `aud` that tokens must have. Required with `issuer`. */
+    audience?: string
+    /** The path of a file with the only issuer's key, in place of discovery: a JWK, a JWKS, a PEM public key or a shared secret. */
+    issuerKey?: string
+    /**
+     * Verifies a token, in place of `issuer`. Returns `null` to refuse it. If it throws or takes more than 5 seconds, the page tries
+     * again later.
+     */
+    authenticate?: (token: string) => SignedIn | null | undefined | PromiseLike<SignedIn | null | undefined>
+    /** The origins of other sites whose pages may connect, such as `https://app.example`. `*` admits all. */
+    origins?: string | readonly string[]
+    /** The IP addresses of the proxies that may state users' addresses in `X-Forwarded-For`. */
+    trustedProxies?: string | readonly string[]
+    limits?: UserLimits
+  }
+
+  /** The limits that one users' port applies. */
+  interface UserLimits {
+    /** Sockets in all. Default: 16,384. */
+    socketsMax?: number
+    /** Sockets of one user. Default: 16. */
+    userSocketsMax?: number
+    /** Sockets from one address. Default: 256. */
+    addressSocketsMax?: number
+    /** Open views on one socket. Default: 64. */
+    viewsMax?: number
+    /** The size of a page's message, in bytes. Default: 65,536. */
+    messageBytesMax?: number
+    /** Messages per second from one user. A failed call counts as 100. Default: 100. */
+    userRate?: number
+    /** Messages per second from one address. Default: 500. */
+    addressRate?: number
   }
 
   /** `this` in methods, if there is no `initialState`. */
@@ -101,7 +180,7 @@ declare namespace conflux {
     requestIdsMax?: number
     /** The version of the container. It must be higher than that of `previous`. Default: 1. */
     version?: number
-    /** Identifies the code when nodes compare their containers. Default: the source text of the functions. */
+    /** Identifies the code when nodes compare their containers. Default: the source text of `methods`, `internal` and `reduce`. */
     code?: string
     /** The container that the cluster has run so far, unedited. The cluster upgrades once all voters run this program. */
     previous?: Container
@@ -131,12 +210,18 @@ declare namespace conflux {
     migrate?: (state: any, version: number) => unknown
     /** Generates a call for `conflux sim`. A node does not use it. */
     sample?: (context: { random(): number }) => readonly unknown[] | null
+    /** Changes all that a user must not know, for the leak check of `conflux sim`. A node does not use it. */
+    disguise?: (state: State, caller: string, random: () => number, claims: Claims) => State | void
+    /** The methods that the leak check skips. A node does not use it. */
+    revealing?: readonly string[]
   }
 
   /** A container, such as the exports of a module. */
   interface Container extends Hooks<any>, Pick<NodeOptions, 'version' | 'code' | 'previous'> {
     initialState?: unknown
     methods: Functions
+    internal?: Functions
+    views?: Functions
     reduce: (state: any, action: any, world: any) => unknown
   }
 
@@ -222,12 +307,17 @@ declare namespace conflux {
     silent_ms: number | null
   }
 
-  /** A timeout in milliseconds, or an object of options. */
-  type PerformOptions = number | { timeout?: number, requestId?: string }
+  /**
+   * A timeout in milliseconds, or an object of options.
+   *
+   * With `caller`, the call is a user's, and fails if the method is internal. A `caller` that is `undefined` or `null` is a `TypeError`. All
+   * callers share the request ids, so prefix one that a user chose with the user's id.
+   */
+  type PerformOptions = number | ({ timeout?: number, requestId?: string } & Partial<User>)
 
   type Callback<Value> = (error: ConfluxError | null, value?: Value) => void
 
-  interface Node<State, Methods extends Functions> {
+  interface Node<State, Methods extends Functions, Views extends Functions = {}> {
     readonly id: string
     /** Resolves once the node has opened: its disk is read, and it has joined its channel. */
     ready(): Promise<void>
@@ -246,6 +336,8 @@ declare namespace conflux {
         ? [args?: Parameters<Methods[Name]>, options?: PerformOptions, callback?: Callback<ActionOf<Methods[Name]> | null>]
         : [args: Parameters<Methods[Name]>, options?: PerformOptions, callback?: Callback<ActionOf<Methods[Name]> | null>]
     ): Promise<ActionOf<Methods[Name]> | null>
+    /** Runs a view for a user, on this node's committed state. Rejects with the code `rejected` or `failed`. */
+    view<Name extends keyof Views & string>(name: Name, args: Parameters<Views[Name]>, user: User): Promise<ValueOf<ReturnType<Views[Name]>>>
     /** Resolves with the outcome of the perform with this request id. */
     outcome(requestId: string): Promise<ActionOf<Methods[keyof Methods]> | null>
     /** Calls back with every action that is committed from now on. Returns a function that unsubscribes. */
@@ -268,6 +360,8 @@ declare namespace conflux {
     transferLeadership(id?: string): Promise<string>
     /** Serves the node over HTTP until it is closed. */
     listen(options?: { host?: string, port?: number, tokens?: string, cors?: string | string[], www?: string }): Promise<{ host: string, port: number }>
+    /** Opens the users' port until the node is closed. The container needs views. Refusals are logged to standard error. */
+    listenForUsers(options: UsersOptions): Promise<{ host: string, port: number }>
     /** Resolves with the reason when the node stops by itself. The process should then exit and be restarted. */
     stopped(): Promise<string>
     /** Closes the node, so that the process can exit. */
@@ -289,11 +383,18 @@ declare namespace conflux {
 /** Opens a node. With `initialState`, methods get a context before their arguments. */
 declare function conflux<
   State, Methods extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>,
+  Internal extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown> = {},
+  Views extends Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown> = {},
 >(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
   initialState: State
+  /** If there are views, users may call all of these. */
   methods: Methods
+  /** The methods that users may not call. They need `views`. */
+  internal?: Internal & Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>
+  /** Pure functions that return what a user may see. They run on this thread, so a slow view delays calls. */
+  views?: Views & Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown>
   reduce: (state: State, action: any, world: conflux.World) => Same<State> | void
-}): conflux.Node<State, Performed<Methods, true>>
+}): conflux.Node<State, Performed<Methods, true> & Performed<Internal, true>, Performed<Views, true>>
 
 /**
  * Opens a node. Without `initialState`, `reduce(undefined, null)` returns the initial state, and methods use `this.getProvisionalState()`.

@@ -6,6 +6,7 @@ const { produce } = require('immer')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
 const { Unfit, copied, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
+const { usersOf } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 
 /** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
@@ -26,6 +27,8 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
  */
 
 /** @typedef {(state: any, action: any, context: any) => any} Reducer */
+
+/** @typedef {{ caller: string, claims: Record<string, any> }} User */
 
 /** There is nothing to do. */
 const NOTHING = { line: 'N' }
@@ -92,10 +95,10 @@ function failed(message, error) {
   return { line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null })}` }
 }
 
-/** An action must stay as it is, as the reducer may run again. @param {any} value */
+/** An action must stay as it is, as the reducer may run again. @param {any} value @returns {any} */
 function freezeAll(value) {
   for (const key in value) if (isObject(value[key])) freezeAll(value[key])
-  Object.freeze(value)
+  return Object.freeze(value)
 }
 
 /** @param {string} origin @param {number} index @param {Batch} batch @param {number} nth */
@@ -133,6 +136,8 @@ function broken(name, error) {
  * @property {any} [wake]
  * @property {any} [invariant]
  * @property {any} [migrate]
+ * @property {any} [views]
+ * @property {any} [internal]
  */
 
 class Container {
@@ -142,29 +147,42 @@ class Container {
   legacyCode
   version
   initial
+  /** The names of the methods that users may not call. */
+  internalNames
+  /** Why the container admits no users; `undefined` if it does. */
+  obstacleToUsers
 
   /** Methods get a context before their arguments. */
   #withContext
   /** @type {Map<string, Function>} */
   #methods
+  /** @type {Map<string, Function>} */
+  #views
   /** @type {Reducer} */
   #reduce
   /** @type {Record<'wake' | 'invariant' | 'migrate', Function | undefined>} */
   #hooks
 
   /** @param {Definition} definition */
-  constructor({ methods, reduce, initialState, code, version = 1, wake, invariant, migrate }) {
-    this.#methods = new Map(Object.entries(methods))
+  constructor(definition) {
+    const { methods, reduce, initialState, code, version = 1, wake, invariant, migrate } = definition
+    const { views, internal, obstacle } = usersOf(definition)
+    this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
+    this.#views = new Map(Object.entries(views))
+    this.internalNames = Object.keys(internal)
+    this.obstacleToUsers = obstacle
     this.#reduce = reduce
     this.#withContext = initialState !== undefined
     this.#hooks = { wake: ifFunction(wake), invariant: ifFunction(invariant), migrate: ifFunction(migrate) }
     this.version = version
-    for (const [name, written] of [...this.#methods, /** @type {const} */ (['reduce', reduce])]) {
+    for (const [name, written] of [...this.#methods, ...this.#views, /** @type {const} */ (['reduce', reduce])]) {
       if (hasLabel(written)) process.emitWarning(`conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`)
     }
     this.initial = settled(initialState === undefined ? this.#askForInitial() : initialState, undefined, 'initialState')
-    this.legacyCode = String(code ?? [...this.#methods].map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n'))
-    this.code = `drafts, version ${version}\n${this.legacyCode.replace(/\s*\n\s*/g, '\n')}`
+    this.legacyCode = String(code ?? Object.entries(methods).map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n'))
+    // Internal methods count like public ones. Views do not count: they never affect the log.
+    const more = Object.entries(code === undefined || code === null ? internal : {}).map(([name, method]) => `internal ${name}: ${method}`)
+    this.code = `drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
   }
 
   get hasWake() {
@@ -173,6 +191,10 @@ class Container {
 
   get names() {
     return [...this.#methods.keys()]
+  }
+
+  get viewNames() {
+    return [...this.#views.keys()]
   }
 
   /** @param {string} name */
@@ -206,25 +228,29 @@ class Container {
    * @param {number} index
    * @param {Batch} batch
    * @param {number} nth
+   * @param {User | null} user `null` for an operator
    * @returns {{ line: string, action?: any, isSilent?: boolean }}
    */
-  judge(state, origin, call, index, batch, nth) {
+  judge(state, origin, call, index, batch, nth, user) {
     try {
-      return this.#judged(state, origin, call, index, batch, nth)
+      return this.#judged(state, origin, call, index, batch, nth, user)
     } catch (error) {
       // Reading the result failed: a getter that throws, for example.
       return failed(`${call[0]}: ${thrownText(error)}`, error)
     }
   }
 
-  /** @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth */
-  #judged(state, origin, call, index, batch, nth) {
+  /**
+   * @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth
+   * @param {User | null} user
+   */
+  #judged(state, origin, call, index, batch, nth, user) {
     const name = call[0]
     const method = this.#methods.get(name)
     if (method === undefined) return failed(`${name} is not a registered method`)
     let said
     try {
-      said = this.#call(method, state, origin, call.slice(1), index, batch, nth)
+      said = this.#call(method, state, origin, call.slice(1), index, batch, nth, user)
     } catch (error) {
       return this.#refused(name, error)
     }
@@ -251,11 +277,15 @@ class Container {
    * Calls a method. The contexts are written out, because spreading an object costs more than a typical method.
    *
    * @param {Function} method @param {any} state @param {string} origin @param {any[]} args @param {number} index @param {Batch} batch
-   * @param {number} nth
+   * @param {number} nth @param {User | null} user
    */
-  #call(method, state, origin, args, index, { time, elapsed, seed }, nth) {
+  #call(method, state, origin, args, index, { time, elapsed, seed }, nth, user) {
     const { random, uuid } = randomOf(seed, nth, DECIDE)
-    if (this.#withContext) return method({ state, time, elapsed, index, origin, random, uuid, reject }, ...args)
+    if (this.#withContext) {
+      const caller = user === null ? null : user.caller
+      const claims = user === null ? null : freezeAll(user.claims)
+      return method({ state, time, elapsed, index, origin, caller, claims, random, uuid, reject }, ...args)
+    }
     const getState = () => state
     return method.apply({ getProvisionalState: getState, getState, time, elapsed, index, origin, random, uuid, reject }, args)
   }
@@ -264,17 +294,45 @@ class Container {
    * For the development check: calls a method on a draft, and returns the state that it leaves there.
    *
    * @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth
+   * @param {User | null} user
    */
-  stateAfterMethod(state, origin, [name, ...args], index, batch, nth) {
+  stateAfterMethod(state, origin, [name, ...args], index, batch, nth, user) {
     const method = /** @type {Function} */ (this.#methods.get(name))
     try {
       return reduced(state, (draft) => {
-        this.#call(method, draft, origin, args, index, batch, nth)
+        this.#call(method, draft, origin, args, index, batch, nth, user)
         return draft
       })
     } catch {
       return state
     }
+  }
+
+  /**
+   * Runs a view. Returns 1 or 0 for whether it read the user, then V and the value's JSON, or a rejection or a failure.
+   *
+   * @param {any} state @param {string} name @param {any[]} args @param {User} user
+   */
+  view(state, name, args, user) {
+    let wasRead = false
+    const read = () => {
+      wasRead = true
+      return user
+    }
+    const context = Object.freeze({ state, get caller() { return read().caller }, get claims() { return freezeAll(read().claims) }, reject })
+    const view = /** @type {Function} */ (this.#views.get(name))
+    let line
+    try {
+      const value = view(context, ...freezeAll(args)) ?? null
+      if (types.isPromise(value)) {
+        value.catch(() => {})
+        throw new Unfit('a Promise; a view is synchronous')
+      }
+      line = `V${JSON.stringify(copied(value, 'view'))}`
+    } catch (error) {
+      line = (error instanceof Unfit ? failed(`the view ${name} returned ${error.message}`) : this.#refused(`the view ${name}`, error)).line
+    }
+    return `${wasRead ? 1 : 0}${line}`
   }
 
   /** @param {string} name @param {unknown} error */
@@ -378,4 +436,4 @@ class Container {
   }
 }
 
-module.exports = { Broken, Container, failed, isRecord }
+module.exports = { Broken, Container, failed, isRecord, thrownText }

@@ -146,8 +146,8 @@ class Editions {
     const editions = this.all.map(({ container, initial, isLegacy }) => {
       const text = isLegacy ? container.legacyCode : container.code
       if (!functions.includes(text)) functions.push(text)
-      const { version, hasWake } = container
-      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake }
+      const { version, hasWake, viewNames: views, internalNames: internal } = container
+      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake, ...(views.length > 0 && { views, internal }) }
     })
     return { methods: this.own.names, functions, editions }
   }

@@ -12,6 +12,7 @@ const { failure } = require('./error')
 const { checkNames, checked, described, named } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
+const { checkedUser, describedPort, userOfCall, verdict } = require('./users')
 
 /** @typedef {import('./replica').Moment} Moment */
 /** @typedef {{ resolve: (value: any) => void, reject: (error: Error) => void }} Waiting */
@@ -53,7 +54,7 @@ class ConfluxNode {
 
   #checks
 
-  /** The disk, and the files that the channel's options name. @type {string[]} */
+  /** The disk, and the files with keys and tokens. No port serves them. @type {string[]} */
   #privateFiles
 
   /** @param {any} given */
@@ -97,14 +98,14 @@ class ConfluxNode {
    *
    * @param {string} name
    * @param {any[]} [args]
-   * @param {number | { timeout?: number, requestId?: string }} [options] the time that it has in milliseconds, or more
+   * @param {number | { timeout?: number, requestId?: string, caller?: string, claims?: object }} [options] the timeout in milliseconds, or more
    * @param {(error: Error | null, action?: any) => void} [callback]
    */
   perform(name, args, options, callback) {
     const last = isFunction(callback) ? callback : isFunction(options) ? options : isFunction(args) ? args : undefined
     const promise = new Promise((resolve, reject) => {
       const given = typeof options === 'object' ? options ?? {} : { timeout: options }
-      if (given === options) checkNames('perform', given, ['timeout', 'requestId'])
+      if (given === options) checkNames('perform', given, ['timeout', 'requestId', 'caller', 'claims'])
       const call = this.#describedCall(name, typeof args === 'function' ? [] : args ?? [], given)
       if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', 'the node is closed')
       this.#lastCall = (this.#lastCall % TIMEOUT_MS_MAX) + 1
@@ -141,13 +142,13 @@ class ConfluxNode {
   }
 
   /** @param {any} name @param {any} args @param {any} options */
-  #describedCall(name, args, { timeout, requestId }) {
+  #describedCall(name, args, options) {
+    const { timeout, requestId } = options
+    const user = userOfCall(options)
     if (typeof name !== 'string') throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
     const { own } = this.#replica.editions
     if (!own.has(name)) throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
-    if (!Array.isArray(args) && !types.isArgumentsObject(args)) {
-      throw failure('invalid', `the arguments of ${name} must be an array: perform('${name}', [...])`)
-    }
+    const call = JSON.stringify([name, ...checkedArguments('perform', name, args)])
     const isDefault = timeout === undefined || timeout === null || typeof timeout === 'function'
     if (!isDefault && !(typeof timeout === 'number' && timeout > 0 && timeout <= TIMEOUT_MS_MAX)) {
       throw failure('invalid', `the timeout is ${String(timeout)}; it must be a number of milliseconds above 0`)
@@ -155,14 +156,8 @@ class ConfluxNode {
     if (requestId !== undefined && !(typeof requestId === 'string' && requestId.isWellFormed())) {
       throw failure('invalid', `the requestId is ${String(requestId)}; it must be a string without lone surrogates`)
     }
-    let call
-    try {
-      call = JSON.stringify([name, ...copied([...args], 'args')])
-    } catch (error) {
-      if (!(error instanceof Unfit)) throw error
-      throw failure('invalid', `${name} cannot be called with ${error.message}`)
-    }
-    return `${isDefault ? 0 : Math.ceil(timeout)}${requestId === undefined ? '' : ` ${JSON.stringify(requestId)}`}\n${call}`
+    const more = requestId === undefined && user === undefined ? '' : ` ${JSON.stringify({ requestId, user })}`
+    return `${isDefault ? 0 : Math.ceil(timeout)}${more}\n${call}`
   }
 
   #send() {
@@ -241,6 +236,22 @@ class ConfluxNode {
   }
 
   /**
+   * Runs a view for a user, on this node's committed state.
+   *
+   * @param {string} name @param {any[]} [args] @param {{ caller?: string, claims?: object }} [options]
+   */
+  async view(name, args, options) {
+    const user = checkedUser(options ?? {})
+    checkNames('view', options ?? {}, ['caller', 'claims'])
+    const view = { name: text('view', 'the name of a view', name), args: checkedArguments('view', name, args ?? []), user }
+    if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', `the node is closed${this.#becauseStopped()}`)
+    const { value, code, error } = await this.#ask({ view })
+    if (code === undefined) return value
+    const { message, ...more } = error
+    throw failure(code, message, more)
+  }
+
+  /**
    * The outcome of a perform, by its request id: its action, `null`, or its error. The codes `undecided` and `forgotten` mean that the cluster
    * does not know the outcome.
    *
@@ -310,9 +321,33 @@ class ConfluxNode {
   async listen(options = {}) {
     checkNames('listen', options, ['host', 'port', 'tokens', 'cors', 'www'])
     const { host = '127.0.0.1', port = 0, tokens, cors = [], www } = options
-    if (!Number.isInteger(port) || port < 0 || port > 65_535) throw failure('invalid', `the port is ${String(port)}; it must be 0 to 65535`)
-    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles.concat(tokens ?? []) } },
-      (address) => ({ host: address.host, port: Number(address.port) }))
+    checkPort(port)
+    if (typeof tokens === 'string') this.#privateFiles.push(tokens)
+    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles } }, readAddress)
+  }
+
+  /**
+   * Opens the users' port, as `conflux node --users` does, until the node is closed. Resolves with the address.
+   *
+   * @param {any} [options] see `UsersOptions` in index.d.ts
+   */
+  async listenForUsers(options = {}) {
+    const rules = describedPort(options)
+    const { host = '127.0.0.1', port = 0, www, issuerKey, authenticate } = options
+    checkPort(port)
+    const { obstacleToUsers } = this.#replica.editions.own
+    if (obstacleToUsers !== undefined) throw failure('invalid', `the container admits no users: ${obstacleToUsers}`)
+    if (issuerKey !== undefined) this.#privateFiles.push(issuerKey)
+    const nth = authenticate === undefined ? undefined : this.#authenticators.push(authenticate) - 1
+    return this.#ask({ listenForUsers: { host, port, www, private: this.#privateFiles, options: { ...rules, authenticate: nth } } }, readAddress)
+  }
+
+  /** The functions that were passed as `authenticate`. @type {((token: string) => unknown)[]} */
+  #authenticators = []
+
+  /** Verifies a page's token. @param {number} nth the position in `#authenticators` @param {string} token */
+  signIn(nth, token) {
+    return verdict(this.#authenticators[nth], token)
   }
 
   /**
@@ -491,6 +526,27 @@ function text(name, what, given) {
   if (typeof given === 'string' && given !== '') return given
   throw failure('invalid', `${name} takes ${what}, which is a string, not ${JSON.stringify(given) ?? String(given)}`)
 }
+
+/** Returns a copy of a call's arguments. @param {'perform' | 'view'} verb @param {string} name @param {any} args @returns {any[]} */
+function checkedArguments(verb, name, args) {
+  if (!Array.isArray(args) && !types.isArgumentsObject(args)) {
+    throw failure('invalid', `the arguments of ${name} must be an array: ${verb}('${name}', [...])`)
+  }
+  try {
+    return copied([...args], 'args')
+  } catch (error) {
+    if (!(error instanceof Unfit)) throw error
+    throw failure('invalid', `${name} cannot be called with ${error.message}`)
+  }
+}
+
+/** @param {number} port */
+function checkPort(port) {
+  if (!Number.isInteger(port) || port < 0 || port > 65_535) throw failure('invalid', `the port is ${String(port)}; it must be 0 to 65535`)
+}
+
+/** @param {{ host: string, port: string }} address */
+const readAddress = ({ host, port }) => ({ host, port: Number(port) })
 
 /** Prints one line. The text may contain that of a caller. @param {string} line */
 function report(line) {

@@ -3,8 +3,11 @@
 
 const { URL } = require('node:url')
 
-/** `sample` is for `conflux sim`, which runs the same module. */
-const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample']
+/** A program for an earlier release may export similar names, such as `_internal`. */
+const OF_USERS = ['views', 'internal', 'disguise', 'revealing']
+
+/** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
+const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_USERS]
 
 const OF_NODE = [
   'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
@@ -65,8 +68,8 @@ function checkUnknown(options, known, prefix) {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === '__esModule') continue
     const meant = known.find((other) => spoken(other) === spoken(name))
-    if (meant !== undefined) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
-    const near = known.find((other) => isNear(other, name))
+    if (meant !== undefined && !OF_USERS.includes(meant)) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
+    const near = meant ?? known.find((other) => isNear(other, name))
     warnOnce(`"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
   }
 }
@@ -98,6 +101,35 @@ function checkContainer(options, others, prefix = '') {
   if (previous === undefined) return
   if (typeof previous !== 'object' || previous === null) wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
   checkContainer(previous, others, `${prefix}previous.`)
+}
+
+/** @param {any} table */
+const isTableOfFunctions = (table) =>
+  typeof table === 'object' && table !== null && !Array.isArray(table) && Object.values(table).every((value) => typeof value === 'function')
+
+/** Returns why a container's `views` and `internal` cannot be used, or `undefined` if they can. @param {any} options */
+function obstacleToUsers({ views, internal = {}, methods, initialState }) {
+  if (!isTableOfFunctions(views) || Object.keys(views).length === 0) return '"views" is not an object with at least one function'
+  if (!isTableOfFunctions(internal)) return '"internal" is not an object of functions'
+  if (initialState === undefined) return 'without "initialState", methods get no context, so they cannot know the caller'
+  const twice = Object.keys(internal).find((name) => Object.hasOwn(methods, name))
+  return twice === undefined ? undefined : `"${twice}" is both in "methods" and in "internal"`
+}
+
+/**
+ * Returns a container's views and internal methods. A program for an earlier release may export these names for something else, so a
+ * wrong form is only a warning, as in scripts.
+ *
+ * @param {any} options
+ * @returns {{ views: Record<string, Function>, internal: Record<string, Function>, obstacle?: string }}
+ */
+function usersOf(options) {
+  const obstacle = obstacleToUsers(options)
+  if (obstacle === undefined) return { views: options.views, internal: options.internal ?? {} }
+  if (options.views !== undefined || options.internal !== undefined) {
+    warnOnce(`the container admits no users, and its "views" and "internal" are ignored: ${obstacle}`)
+  }
+  return { views: {}, internal: {}, obstacle }
 }
 
 /** @param {any} options */
@@ -196,4 +228,4 @@ const named = (text) => text.replace('default_deadline', 'timeout')
   .replace('see `Recovery::changed`', 'pass changed: true')
   .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()))
 
-module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checked, described, named, warnOnce, wrong }
+module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checked, described, named, usersOf, warnOnce, wrong }

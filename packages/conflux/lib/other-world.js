@@ -65,6 +65,21 @@ for (const name of ['toString', 'toDateString', 'toTimeString']) {
 /** @type {Replacement[]} */
 const CLOCK = [[globalThis, 'Date', LaterDate], [Math, 'random', () => DRAW]]
 
+/** @param {string} what @returns {never} */
+function refuseInView(what) {
+  throw new TypeError(`${what} in a view: it runs only when the state changes; let a method store the value`)
+}
+
+/** @type {Replacement[]} */
+const NO_CLOCK = [
+  [globalThis, 'Date', new Proxy(NativeDate, {
+    apply: () => refuseInView('Date()'),
+    construct: (target, parts, derived) => (parts.length === 0 ? refuseInView('new Date()') : Reflect.construct(target, parts, derived)),
+    get: (target, name) => (name === 'now' ? () => refuseInView('Date.now()') : Reflect.get(target, name)),
+  })],
+  [Math, 'random', () => refuseInView('Math.random()')],
+]
+
 const { localeCompare } = String.prototype
 const { toLocaleString } = Number.prototype
 
@@ -93,8 +108,11 @@ function replacing(replacements, work) {
 /** Runs with another clock and other random numbers. @template R @param {() => R} work */
 const atAnotherTime = (work) => replacing(CLOCK, work)
 
+/** Runs a view, for which the clock and random numbers throw. @template R @param {() => R} work */
+const withoutClock = (work) => replacing(NO_CLOCK, work)
+
 /**
- * Also runs in another locale, and in other time zones until one gives a result other than `null`.
+ * Like `atAnotherTime`, but also runs in another locale, and in other time zones until one gives a result other than `null`.
  *
  * @template R @param {() => R | null} work
  */
@@ -107,4 +125,4 @@ function inOtherPlaces(work) {
   return null
 }
 
-module.exports = { atAnotherTime, inOtherPlaces }
+module.exports = { atAnotherTime, inOtherPlaces, withoutClock }

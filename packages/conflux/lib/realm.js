@@ -13,6 +13,7 @@ const { named } = require('./options')
 /** @typedef {InstanceType<typeof import('./node').ConfluxNode>} ConfluxNode */
 /** @typedef {InstanceType<typeof import('./replica').Replica>} Replica */
 /** @typedef {import('./replica').Moment} Moment */
+/** @typedef {import('./container').User} User */
 
 /** How long the event loop waits for jobs, in milliseconds. */
 const BUSY_MS = 8
@@ -224,15 +225,16 @@ class Realm {
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} base
      * @param {number} time @param {number} elapsed @param {string} seed @param {any[]} calls origin and call, one after the other
+     * @param {(User | null)[]} users
      */
-    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls) => {
+    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls, users = []) => {
       // It is answered whatever happens: the leader waits.
       let answer = 'damaged'
       const moment = this.#moment(from)
       this.#moments.set(to, moment)
       try {
         if (moment.isBroken) return
-        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls)
+        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, users)
         this.#moments.set(to, judged.moment)
         answer = `whole\n${judged.lines.join('\n')}`
       } finally {
@@ -285,6 +287,16 @@ class Realm {
       const edition = this.#replica(node).editions.all[index]
       return edition.container.violation(edition.completed(state))
     }),
+
+    /**
+     * @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {string} name @param {any[]} args
+     * @param {User} user
+     */
+    view: (node, edition, ticket, number, name, args, user) =>
+      this.#write(ticket, [number], (moment) => this.#replica(node).view(edition, moment, name, args, user)),
+
+    /** A closed node does not answer: its sockets have ended. @param {number} node @param {number} ticket @param {number} nth @param {string} token */
+    authenticate: (node, ticket, nth, token) => this.#nodes.get(node)?.signIn(nth, token).then((verdict) => this.native.answer(ticket, verdict)),
 
     /** @param {number} ticket @param {number} number @param {boolean} isShown */
     write: (ticket, number, isShown) => this.#write(ticket, [number], (moment) => JSON.stringify(isShown ? moment.replica.shown(moment) : moment.state)),

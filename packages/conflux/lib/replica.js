@@ -7,8 +7,10 @@ const { effectOf, effectText } = require('./changes')
 const { Check } = require('./check')
 const { Broken, failed } = require('./container')
 const { WAY_FORWARD, warnOnce } = require('./options')
+const { withoutClock } = require('./other-world')
 
 /** @typedef {import('./container').Batch} Batch */
+/** @typedef {import('./container').User} User */
 /** @typedef {InstanceType<typeof import('./editions').Edition>} Edition */
 
 /**
@@ -154,8 +156,9 @@ class Replica {
    *
    * @param {number} which the edition @param {Moment} moment @param {number} base @param {Batch} batch
    * @param {any[]} calls origin and call, one after the other
+   * @param {(User | null)[]} users one for each call, or none if all calls are operators'
    */
-  judge(which, moment, base, batch, calls) {
+  judge(which, moment, base, batch, calls, users) {
     const edition = this.editions.all[which]
     const { container } = edition
     const lines = []
@@ -163,10 +166,13 @@ class Replica {
     const until = performance.now() + BATCH_MS
     for (let nth = 0, index = base + 1; 2 * nth < calls.length; nth++) {
       const [origin, call] = [calls[2 * nth], calls[2 * nth + 1]]
+      const user = users[nth] ?? null
       const state = this.judged = edition.completed(moment.state)
-      let { line, action, isSilent } = this.#exists(container, call[0]) ? container.judge(state, origin, call, index, batch, nth) : this.#tooNew(container, call[0])
+      let { line, action, isSilent } = this.#exists(container, call[0])
+        ? container.judge(state, origin, call, index, batch, nth, user)
+        : this.#tooNew(container, call[0])
       try {
-        if (isSilent) this.#check?.method(call[0], state, () => container.stateAfterMethod(state, origin, call, index, batch, nth))
+        if (isSilent) this.#check?.method(call[0], state, () => container.stateAfterMethod(state, origin, call, index, batch, nth, user))
         if (action !== undefined) {
           const before = moment.state
           copies.slots = 0
@@ -188,6 +194,17 @@ class Replica {
     }
     this.judged = undefined
     return { moment, lines }
+  }
+
+  /**
+   * Runs a view, and returns its result as `container.rs` reads it.
+   *
+   * @param {number} which the edition @param {Moment} moment @param {string} name @param {any[]} args @param {User} user
+   */
+  view(which, { state }, name, args, user) {
+    const edition = this.editions.all[which]
+    const run = () => edition.container.view(edition.completed(state), name, args, user)
+    return this.#check === null ? run() : withoutClock(run)
   }
 
   /** @param {Edition['container']} container @param {string} name */

@@ -4,12 +4,13 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
-import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS } from './conformance/cases.mjs'
+import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS, USER_METHODS, VIEWS } from './conformance/cases.mjs'
 import { conform } from './conformance/conform.mjs'
 import { documents } from './conformance/documents.mjs'
 import { generate } from './conformance/generated.mjs'
 import { packed } from './conformance/reducers.mjs'
 import { PACKAGE, productAt } from './conformance/subjects.mjs'
+import { conformUsers } from './conformance/users.mjs'
 
 const codesOf = (steps) => steps.map(({ outcome }) => outcome.code ?? 'action')
 
@@ -38,11 +39,39 @@ export function reduce(state, action) { state.n += 1; state.list = [action] }`
   assert.deepEqual(codesOf(steps), METHODS.map(([, code]) => code))
 })
 
+/** Returns the source of an object with these functions, named `f0`, `f1` and so on. */
+const numbered = (cases) => `{ ${cases.map(([written], n) => `f${n}: ${written}`).join(',\n')} }`
+
+const FOR_USERS = `export const initialState = { list: [2, 3, 1], last: null }
+export const methods = ${numbered(USER_METHODS)}
+export const internal = { clear: ({ caller, claims }) => [caller, claims] }
+export const views = ${numbered(VIEWS)}
+export function reduce(state, action, context) { state.last = [action, 'caller' in context] }`
+
+/** Returns steps, each with the code of its outcome. */
+const casesOf = (user) => [
+  ...USER_METHODS.map(([, code], n) => [{ user, method: `f${n}` }, code]),
+  ...VIEWS.map(([, code], n) => [{ user, view: `f${n}`, args: [{ list: [1] }] }, code]),
+  [{ user, view: 'f3', args: [2 ** 60] }, 'failed'],
+  [{ user, view: 'toString' }, 'failed'],
+  [{ user, method: 'clear' }, 'failed'],
+  [{ method: 'clear' }, 'action'],
+]
+
+test("users' methods and views", async () => {
+  const cases = ['anna', 'ben'].flatMap(casesOf)
+  const steps = await conformUsers({ source: FOR_USERS, stepsOf: () => cases.map(([step]) => step) })
+  assert.deepEqual(cases.filter(([, code], n) => codesOf(steps)[n] !== code), [])
+  assert.equal(steps[0].state.last[0].caller, 'login:anna')
+  assert.deepEqual(steps.at(-1).state.last, [[null, null], false])
+})
+
 test('the documents have containers', () => assert.ok(documents.length > 12))
 
 for (const container of documents) {
   test(container.title, async () => {
     const steps = await conform(container)
+    if (/^export const views\b/m.test(container.source)) steps.push(...await conformUsers(container))
     assert.ok(new Set(steps.map(({ state }) => JSON.stringify(state))).size > 1, 'no call changed the state: add arguments that do')
   })
 }

@@ -53,4 +53,24 @@ const of2016 = conflux({
 const sum: number = of2016.getState()
 const by: Promise<number | null> = of2016.perform('add', [1])
 
-void [name, all, action, sum, by]
+const seats = conflux({
+  id: 'a', clusterSize: 1, channel, initialState: { owners: {} as Record<number, string> },
+  methods: { book: ({ caller }, seat: number) => ({ seat, caller }) },
+  internal: { free: ({ state }, seat: number) => (seat in state.owners ? { seat } : null) },
+  views: { isMine: ({ state, caller }, seat: number) => state.owners[seat] === caller },
+  reduce: (state) => state,
+})
+const isMine: Promise<boolean> = seats.view('isMine', [1], { caller: 'anna', claims: { role: 'host' } })
+const freed: Promise<{ seat: number } | null> = seats.perform('free', [1])
+seats.perform('book', [1], { caller: 'anna' })
+seats.listenForUsers({ authenticate: async (token) => (token === '' ? null : { caller: token }), limits: { userRate: 5 } })
+// @ts-expect-error: there is no such view
+seats.view('all', [], { caller: 'anna' })
+// @ts-expect-error: a seat is a number
+seats.view('isMine', ['1'], { caller: 'anna' })
+// @ts-expect-error: a view needs a user
+seats.view('isMine', [1], {})
+// @ts-expect-error: null is not a user
+seats.perform('book', [1], { caller: null })
+
+void [name, all, action, sum, by, isMine, freed]

@@ -134,3 +134,43 @@ export const METHODS = [
   ['() => () => 1', 'failed'],
   [`() => 'x'.repeat(2 ** 21) ${UNPREDICTABLE}`, 'failed'],
 ]
+
+/** Methods that a user calls, and the codes of their outcomes. */
+export const USER_METHODS = [
+  ['({ caller, claims }) => ({ caller, claims })', 'action'],
+  ['(context) => Object.keys(context).sort()', 'action'],
+  ['({ caller, claims, reject }) => reject(`not ${caller}`, claims.roles)', 'rejected'],
+  ['({ claims }) => { claims.roles.push("admin"); return 1 }', 'failed'],
+  ['({ claims }) => { claims.isAdmin = true; return 1 }', 'failed'],
+]
+
+/** Views, which get the argument `{ list: [1] }`, and the codes of their outcomes. */
+export const VIEWS = [
+  ['({ state }) => state', 'action'],
+  ['({ caller, claims }) => [caller, claims]', 'action'],
+  ['(context) => ({ ...context, reject: null })', 'action'],
+  ['(_, ...args) => args', 'action'],
+  ['() => {}', 'action'],
+  ['() => false', 'action'],
+  ['() => ({ b: -0, a: undefined, 1: "名\\u2028" })', 'action'],
+  ['({ state }) => state.list.toSorted((a, b) => b - a)', 'action'],
+  ['() => new Date(86_400_000).toISOString()', 'action'],
+  ['({ reject }) => reject()', 'rejected'],
+  ['({ caller, reject }) => reject("not yours", { caller })', 'rejected'],
+  ['() => { throw Object.assign(new Error("no"), { data: [1] }) }', 'rejected'],
+  ['({ reject }) => reject("no", new Map())', 'failed'],
+  ['() => new Error("no")', 'failed'],
+  ['() => { throw "no" }', 'failed'],
+  ['({ state }) => state.missing.name', 'failed'],
+  ['({ state }) => { state.list.push(1) }', 'failed'],
+  ['({ state }) => state.list.sort()', 'failed'],
+  ['({ claims }) => claims.roles.push("admin")', 'failed'],
+  ['(_, { list }) => list.push(2)', 'failed'],
+  ['(context) => { context.caller = "root" }', 'failed'],
+  ['({ random }) => random()', 'failed'],
+  ['async () => 1', 'failed'],
+  ['() => [undefined]', 'failed'],
+  ['() => NaN', 'failed'],
+  ['() => new Set()', 'failed'],
+  ['() => "x".repeat(2 ** 20)', 'failed'],
+]

@@ -20,7 +20,7 @@ const comparable = (whole) => JSON.stringify(whole, (key, value) => {
 })
 
 /** Fails with the text around the first difference. */
-function assertSame(found, wanted, message) {
+export function assertSame(found, wanted, message) {
   const texts = [found, wanted].map(comparable)
   if (texts[0] === texts[1]) return
   let same = 0
@@ -29,7 +29,7 @@ function assertSame(found, wanted, message) {
 }
 
 /** The engines word their own errors differently, so only a rejection has its message compared. */
-const outcomeOf = (performed) => performed.then(
+export const outcomeOf = (performed) => performed.then(
   (action) => ({ action }),
   (error) => {
     if (error.code === 'rejected') return { code: error.code, message: error.rejection?.message ?? error.message, data: error.data }

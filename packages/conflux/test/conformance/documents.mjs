@@ -21,7 +21,7 @@ const modules = { conflux: open, ${program.includes('@reduxjs/toolkit') ? "'@red
 void async function (load, console, process, __filename) {
 ${program.replace(/^import (.+) from (.+)$/gm, 'const $1 = require($2)').replaceAll('require(', 'load(')}
 }((name) => modules[name] ?? inert, inert, inert, '')
-for (const key of ['initialState', 'methods', 'reduce', 'wake', 'invariant']) if (key in options) module.exports[key] = options[key]
+for (const key of ['initialState', 'methods', 'reduce', 'wake', 'invariant', 'views', 'internal']) if (key in options) module.exports[key] = options[key]
 `
 
 function* containersOf(page) {
@@ -36,14 +36,20 @@ function* containersOf(page) {
 /** Each method gets each of these, whether it expects them or not. No lease among them ends during a test. */
 const ARGUMENTS = [['foo'], [2], [1], ['anna', 'ben', 5], ['anna', 3_600_000], ['ben', 3_600_000], ['anna'], ['Zoë 名'.repeat(20)], [{ a: [null] }], []]
 
-function calls({ methods, sample }) {
-  const round = ARGUMENTS.flatMap((args) => Object.keys(methods).map((name) => [name].concat(args)))
+function calls({ methods, internal, sample }) {
+  const round = ARGUMENTS.flatMap((args) => Object.keys({ ...methods, ...internal }).map((name) => [name].concat(args)))
   let drawn = 0
   const random = () => (drawn += 0.618_033) % 1
   return [...round, ...Array.from({ length: sample ? 30 : 0 }, () => sample({ random })), ...round]
 }
 
+/** Two users take turns to call, and the caller then opens every view. */
+const stepsOf = (container) => calls(container).flatMap(([method, ...args], nth) => {
+  const user = nth % 3 === 0 ? 'ben' : 'anna'
+  return [{ user, method, args }].concat(Object.keys(container.views).map((view) => ({ user, view, args })))
+})
+
 export const documents = [
   ...TEMPLATES.map((file) => ({ title: file, name: path.basename(file), source: read(file) })),
   ...PAGES.flatMap((page) => Array.from(containersOf(page))),
-].map((container) => Object.assign(container, { calls }))
+].map((container) => Object.assign(container, { calls, stepsOf }))

@@ -15,7 +15,7 @@ export const PACKAGE = fileURLToPath(new URL('../..', import.meta.url))
 const PROGRAM = path.join(PACKAGE, 'bin/conflux.js')
 
 /** Long enough for a machine under load. No call is meant to time out. */
-const timeout = 60_000
+export const timeout = 60_000
 
 let clusters = 0
 
@@ -31,31 +31,33 @@ export function containerOf(file) {
   const module = { exports: {} }
   const code = file.endsWith('.cjs') ? text : `'use strict';${transformSync(text, { loader: 'ts', format: 'cjs' }).code}`
   new Function('module', 'require', code)(module, createRequire(file))
-  const { initialState, methods, reduce, wake, invariant, sample } = module.exports
-  return { initialState, methods, reduce, wake, invariant, sample }
+  const { initialState, methods, reduce, wake, invariant, sample, views, internal } = module.exports
+  return { initialState, methods, reduce, wake, invariant, sample, views, internal }
 }
 
-async function scriptCluster(file) {
+async function scriptCluster(file, more = []) {
   const data = `${file}.data-${clusters += 1}`
   const flags = ['--id', 'a', '--cluster-size', '1', '--data', data, '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0']
-  const child = spawn(process.execPath, [PROGRAM, 'node', file, ...flags], { stdio: ['ignore', 'ignore', 'pipe'] })
+  const child = spawn(process.execPath, [PROGRAM, 'node', file, ...flags, ...more], { stdio: ['ignore', 'ignore', 'pipe'] })
   const ended = once(child, 'exit')
-  const url = await new Promise((resolve, reject) => {
+  const urls = {}
+  await new Promise((resolve, reject) => {
     const lines = []
     createInterface(child.stderr).on('close', () => reject(new Error(lines.join('\n')))).on('line', (line) => {
       lines.push(line)
       const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
-      if (found) resolve(found)
+      if (found) urls[/\busers\b/.test(line) ? 'usersUrl' : 'url'] ??= found
+      if (urls.url && (urls.usersUrl || !more.includes('--users'))) resolve()
     })
   })
-  return { url, close: () => child.kill() && ended }
+  return { ...urls, close: () => child.kill() && ended }
 }
 
 function openNode({ conflux }, options) {
   return conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: `conformance ${clusters += 1}` }, timeout, ...options })
 }
 
-async function nodeCluster(product, file, options) {
+export async function nodeCluster(product, file, options) {
   const node = openNode(product, { ...containerOf(file), ...options })
   return { node, url: `http://127.0.0.1:${(await node.listen()).port}`, close: () => node.close() }
 }
@@ -63,15 +65,15 @@ async function nodeCluster(product, file, options) {
 const stateAt = async (url) => (await (await fetch(`${url}/state`)).json()).state
 
 /** The reference: a script, through nothing but its HTTP routes. */
-async function script(file) {
-  const { url, close } = await scriptCluster(file)
+export async function script(file, flags) {
+  const { url, usersUrl, close } = await scriptCluster(file, flags)
   async function perform(method, args) {
     const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args }) }
     const { action, error } = await (await fetch(`${url}/perform`, request)).json()
     if (error) throw { ...error, ...error.rejection }
     return action
   }
-  return { perform, state: () => stateAt(url), close }
+  return { perform, state: () => stateAt(url), usersUrl, close }
 }
 
 /** A node inside Node. At the end, its log must lead to the same state in a script, and after a restart. */
