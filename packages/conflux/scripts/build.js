@@ -5,7 +5,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { transformSync } = require('esbuild')
 
-const SHARED = ['client.js', 'draft.js', 'store.js', 'values.js']
+const SHARED = ['client.js', 'draft.js', 'store.js', 'users.js', 'values.js']
 
 /** esbuild exports by getters, which are slow in the path of each action. */
 const PLAIN_EXPORTS = 'module.exports = Object.defineProperty({ ...module.exports }, "__esModule", { value: true });\n'
@@ -13,7 +13,7 @@ const PLAIN_EXPORTS = 'module.exports = Object.defineProperty({ ...module.export
 process.chdir(path.join(__dirname, '..'))
 fs.mkdirSync('cjs', { recursive: true })
 for (const name of SHARED) fs.copyFileSync(`../../crates/http/${name}`, `browser/${name}`)
-for (const name of [...SHARED, 'react.js']) {
+for (const name of [...SHARED, 'react.js', 'users-react.js']) {
   const { code } = transformSync(fs.readFileSync(`browser/${name}`, 'utf8'), { format: 'cjs', define: { 'import.meta.url': '""' } })
   // Modules are strict. Directives such as 'use client' stay in front.
   fs.writeFileSync(`cjs/${name}`, `"use strict";\n${code}${PLAIN_EXPORTS}`)

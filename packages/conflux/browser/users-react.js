@@ -1,0 +1,108 @@
+'use client'
+/**
+ * A user's views and calls in React.
+ *
+ *     <UsersProvider client={connect(url, { token })}> ... </UsersProvider>
+ *     const { value, status } = useView('mine', [])
+ *     const book = usePerform('book', { predict: (seat) => ({ mine: (seats) => [...seats, seat] }) })
+ */
+import { createContext, createElement, useCallback, useContext, useInsertionEffect, useMemo, useRef, useSyncExternalStore } from 'react'
+import { ConfluxError } from './users.js'
+import { copied } from './values.js'
+
+/** @typedef {ReturnType<typeof import('./users.js').connect>} Client */
+/** @typedef {import('./users.js').Snapshot} Snapshot */
+
+const Context = createContext(/** @type {Client | null} */ (null))
+
+/** @type {Snapshot} */
+const LOADING = Object.freeze({ value: undefined, status: 'loading', error: null })
+
+/**
+ * Gives a client to all components inside.
+ *
+ * @param {{ client: Client, children?: import('react').ReactNode }} props
+ */
+export const UsersProvider = ({ client, children }) => createElement(Context.Provider, { value: client }, children)
+
+/** Returns the client of the nearest `UsersProvider`. */
+export function useClient() {
+  const client = useContext(Context)
+  if (!client) throw new Error('conflux: there is no <UsersProvider client={...}> around this component')
+  return client
+}
+
+/**
+ * Keeps a view open while the component is mounted. A view that cannot be opened is `refused`.
+ *
+ * @param {string} name
+ * @param {any[]} [args]
+ * @returns {Snapshot}
+ */
+export function useView(name, args = []) {
+  const client = useClient()
+  let [json, problem] = ['', '']
+  try {
+    json = JSON.stringify(copied(args, 'args'))
+  } catch (error) {
+    problem = `${name} cannot be called with ${/** @type {Error} */ (error).message}`
+  }
+  const { subscribe, get } = useMemo(() => sourceOf(client, name, json, problem), [client, name, json, problem])
+  // Hydration must see what the server rendered, even if the value has arrived since.
+  return useSyncExternalStore(subscribe, get, () => LOADING)
+}
+
+/**
+ * Returns a function that performs a method with its arguments.
+ *
+ * @param {string} name
+ * @param {{ predict?: (...args: any[]) => import('./users.js').Predict, timeout?: number }} [options]
+ * @returns {(...args: any[]) => Promise<void>}
+ */
+export function usePerform(name, options = {}) {
+  const client = useClient()
+  const latest = useRef(options)
+  // This runs before all other effects, which may perform.
+  useInsertionEffect(() => { latest.current = options })
+  return useCallback(async (...args) => {
+    const { predict, ...rest } = latest.current
+    if (predict !== undefined && typeof predict !== 'function') {
+      const example = '(seat) => ({ mine: (seats) => [...seats, seat] })'
+      throw new ConfluxError(`the option predict of usePerform must be a function of the call's arguments, as in ${example}`, 'invalid')
+    }
+    return client.perform(name, args, { ...rest, predict: predict?.(...args) })
+  }, [client, name])
+}
+
+/** Returns the user's id, or `null` until a node has signed the user in. */
+export function useCaller() {
+  const client = useClient()
+  return useSyncExternalStore(client.subscribe, () => client.caller, () => null)
+}
+
+/**
+ * Only `subscribe` opens the view, because React may discard a render, and a server never unmounts.
+ *
+ * @param {Client} client @param {string} name @param {string} json the arguments @param {string} problem why they are not JSON, or empty
+ */
+function sourceOf(client, name, json, problem) {
+  const args = problem ? [] : JSON.parse(json)
+  let refusal = problem ? refused(new ConfluxError(problem, 'invalid')) : null
+  const subscribe = (/** @type {() => void} */ listener) => {
+    if (problem) return () => {}
+    try {
+      const view = client.view(name, args)
+      refusal = null
+      view.subscribe(listener)
+      return view.close
+    } catch (error) {
+      refusal = refused(/** @type {ConfluxError} */ (error))
+      listener()
+      return () => {}
+    }
+  }
+  return { subscribe, get: () => refusal ?? client.peek(name, args) ?? LOADING }
+}
+
+/** @param {ConfluxError} error @returns {Snapshot} */
+const refused = (error) => Object.freeze({ value: undefined, status: 'refused', error })

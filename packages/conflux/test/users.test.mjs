@@ -1,0 +1,442 @@
+// The users' client against scripted sockets and a mock clock. `users-cluster.test.mjs` runs it against real nodes.
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { createRequire } from 'node:module'
+import { test } from 'node:test'
+import { setImmediate as settle } from 'node:timers/promises'
+import { connect } from 'conflux/users'
+
+/** Returns a client whose sockets the test plays. @param {import('node:test').TestContext} t @param {any} [options] @param {string[]} [addresses] */
+function scripted(t, options, addresses = ['http://a']) {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  /** @type {any[]} */
+  const [sockets, errors] = [[], []]
+  class Socket extends EventTarget {
+    readyState = 0
+    /** @type {any[]} */
+    sent = []
+
+    /** @param {string} url */
+    constructor(url) {
+      super()
+      this.url = url
+      sockets.push(this)
+    }
+
+    /** @param {string} text */
+    send(text) { this.sent.push(JSON.parse(text)) }
+    /** Returns the messages since the last time. */
+    take() { return this.sent.splice(0) }
+    /** @param {object} message */
+    say(message) { this.dispatchEvent(new MessageEvent('message', { data: JSON.stringify(message) })) }
+    /** @param {object} fields */
+    update(fields) { this.say({ type: 'update', ...fields }) }
+
+    close() {
+      this.readyState = 3
+      this.dispatchEvent(new Event('close'))
+    }
+  }
+  const client = connect(addresses, { WebSocket: Socket, onError: (error) => errors.push(error), ...options })
+  t.after(client.close)
+  /** Advances the clock to the next socket. Its `waited` is the time that took. */
+  const nextSocket = async () => {
+    for (let waited = 0; waited < 60_000; waited += 50) {
+      await settle()
+      if (sockets.length > 0) return Object.assign(sockets.shift(), { waited })
+      t.mock.timers.tick(50)
+    }
+    assert.fail('the client opened no socket')
+  }
+  /** Opens the next socket, and answers its `hello`. @param {object} [answer] */
+  const accept = async (answer) => {
+    const socket = await nextSocket()
+    socket.readyState = 1
+    socket.dispatchEvent(new Event('open'))
+    socket.hello = socket.sent.shift()
+    socket.say({ type: 'welcome', caller: 'anna', time: 't-1', expires: null, ...answer })
+    return socket
+  }
+  /** Advances the clock while a socket gets its pings. @param {any} socket @param {number} seconds */
+  const pass = async (socket, seconds) => {
+    for (let i = 0; i < seconds; i++) {
+      socket.say({ type: 'ping', time: 't-1' })
+      t.mock.timers.tick(1000)
+      await settle()
+    }
+    socket.sent = socket.sent.filter((/** @type {any} */ { type }) => type !== 'pong')
+  }
+  return { client, errors, sockets, nextSocket, accept, pass }
+}
+
+/** @param {Promise<unknown>} call */
+const outcomeOf = (call) => call.then(() => 'done', (error) => error.code)
+
+/** @param {number} number @param {string} [outcome] */
+const answer = (number, outcome = 'done') => ({ number, outcome })
+
+/** @param {any} socket */
+const numbersOf = (socket) => socket.take().map((/** @type {any} */ { number }) => number)
+
+/** @param {unknown} item */
+const appending = (item) => ({ predict: { list: (/** @type {unknown[]} */ list) => [...list, item] } })
+
+/** @param {import('conflux/users').View} view */
+const stateOf = (view) => [view.status(), view.get(), view.error()?.code]
+
+test('at most 16 calls are under way, counted from the oldest', async (t) => {
+  const { client, accept } = scripted(t)
+  for (let i = 1; i <= 20; i++) outcomeOf(client.perform('add', [i]))
+  const socket = await accept()
+  assert.deepEqual(socket.sent[1], { type: 'call', number: 2, oldest: 1, since: 't-1', again: false, method: 'add', args: [2] })
+  assert.equal(socket.take().length, 16)
+  socket.update({ answers: [answer(2)] })
+  assert.deepEqual(socket.take(), [])
+  socket.update({ answers: [answer(1)] })
+  assert.equal(socket.sent[0].oldest, 3)
+  assert.deepEqual(numbersOf(socket), [17, 18])
+})
+
+test('retried calls are repeated in order after a pause, before new ones', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  for (let i = 0; i < 3; i++) outcomeOf(client.perform('add'))
+  socket.say({ type: 'ping', time: 't-2' })
+  assert.deepEqual(socket.take().at(-1), { type: 'pong' })
+  socket.update({ answers: [answer(3, 'retry'), answer(1), answer(2, 'retry')] })
+  outcomeOf(client.perform('add'))
+  assert.deepEqual(socket.take(), [])
+  t.mock.timers.tick(1000)
+  const sent = socket.take().map((/** @type {any} */ { number, oldest, since, again }) => [number, oldest, since, again])
+  assert.deepEqual(sent, [[2, 2, 't-1', true], [3, 2, 't-1', true], [4, 2, 't-2', false]])
+})
+
+test('each final answer settles its call', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  const [rejected, ...others] = [1, 2, 3, 4].map(() => client.perform('add'))
+  socket.update({ answers: [{ ...answer(1, 'rejected'), message: 'taken', data: [7] }, answer(2), answer(3, 'failed'), answer(4, 'unknown')] })
+  await assert.rejects(rejected, { name: 'ConfluxError', code: 'rejected', message: 'taken', data: [7] })
+  assert.deepEqual(await Promise.all(others.map(outcomeOf)), ['done', 'failed', 'unknown'])
+})
+
+test('a deadline gives unknown if the call was sent, and otherwise never_proposed', async (t) => {
+  const { client, accept, pass } = scripted(t, { timeout: 3000 })
+  const socket = await accept()
+  const outcomes = Array.from({ length: 18 }, () => outcomeOf(client.perform('add')))
+  outcomeOf(client.perform('add', [], { timeout: 9000 }))
+  await pass(socket, 4)
+  assert.deepEqual(await Promise.all(outcomes), [...Array(16).fill('unknown'), 'never_proposed', 'never_proposed'])
+  assert.deepEqual([socket.sent.length, socket.sent[16].number, socket.sent[16].oldest], [17, 17, 17])
+})
+
+test('a silent socket is replaced at the next address, with its views and calls', async (t) => {
+  const { client, accept } = scripted(t, {}, ['http://a', 'https://b/shop/'])
+  const view = client.view('list')
+  const first = await accept()
+  first.update({ views: [{ id: 1, value: [] }] })
+  outcomeOf(client.perform('add', [1]))
+  t.mock.timers.tick(14_000)
+  assert.equal(client.status(), 'ready')
+  t.mock.timers.tick(1000)
+  assert.deepEqual([client.status(), first.readyState, ...stateOf(view)], ['offline', 3, 'offline', [], undefined])
+  const second = await accept({ time: 't-9' })
+  assert.deepEqual([first.url, second.url], ['ws://a/socket', 'wss://b/shop/socket'])
+  assert.deepEqual(second.hello, { ...first.hello, sent: 1 })
+  assert.deepEqual(second.take(), [first.sent[0], { ...first.sent[1], again: true }])
+})
+
+test('reconnects back off, and an outage is reported once', async (t) => {
+  const { client, errors, nextSocket } = scripted(t)
+  const view = client.view('list')
+  const waits = []
+  for (let i = 0; i < 9; i++) {
+    const socket = await nextSocket()
+    waits.push(socket.waited)
+    socket.close()
+  }
+  assert.ok(waits[1] <= 200 && waits[8] >= 2500 && waits[8] <= 5000, String(waits))
+  assert.deepEqual([errors.map(({ code }) => code), view.status()], [['unreachable'], 'offline'])
+})
+
+test('all views change before any listener runs or any call settles', async (t) => {
+  const { client, errors, accept } = scripted(t)
+  const [one, other] = [client.view('one'), client.view('other')]
+  const socket = await accept()
+  /** @type {unknown[]} */
+  const seen = []
+  one.subscribe(() => { throw new Error('a bug') })
+  one.subscribe(() => seen.push(other.get()))
+  const call = client.perform('add').then(() => seen.push('settled'))
+  socket.update({ views: [{ id: 1, value: 1 }, { id: 2, value: 2 }], answers: [answer(1)], last: 1 })
+  await call
+  assert.deepEqual([seen, errors.map(({ message }) => message), client.status()], [[2, 'settled'], ['a bug'], 'ready'])
+})
+
+test('a patch keeps the order of keys and the identity of unchanged parts', async (t) => {
+  const { client, accept } = scripted(t)
+  const view = client.view('all')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: { 'b/~': [{ n: 1 }, { n: 2 }], c: {} } }] })
+  const before = await view.ready()
+  const patch = [{ op: 'remove', path: '/b~1~0/0' }, { op: 'add', path: '/__proto__', value: { n: 3 }, before: 'c' }]
+  socket.update({ views: [{ id: 1, patch }] })
+  const after = view.get()
+  assert.equal(JSON.stringify(after), '{"b/~":[{"n":2}],"__proto__":{"n":3},"c":{}}')
+  assert.ok(after.c === before.c && after['b/~'][0] === before['b/~'][1] && Object.isFrozen(after['b/~']))
+  socket.update({ views: [{ id: 1, value: after }] })
+  assert.equal(view.get(), after)
+})
+
+test('a prediction ends at `last` or at its answer', async (t) => {
+  const { client, accept } = scripted(t)
+  const view = client.view('list')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: [] }] })
+  for (const word of ['a', 'b']) outcomeOf(client.perform('add', [word], appending({ word })))
+  const predicted = view.get()
+  assert.deepEqual(predicted, [{ word: 'a' }, { word: 'b' }])
+  socket.update({ views: [{ id: 1, patch: [{ op: 'add', path: '/0', value: { word: 'a' } }] }], last: 1 })
+  assert.equal(view.get(), predicted)
+  socket.update({ answers: [answer(1), answer(2, 'failed')] })
+  assert.deepEqual(view.get(), [{ word: 'a' }])
+  assert.equal(view.get()[0], predicted[0])
+})
+
+test('a bad prediction is reported once, and its call proceeds', async (t) => {
+  const { client, errors, accept } = scripted(t)
+  const view = client.view('list', [7])
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: [] }] })
+  /** @type {((list: any, args: any) => any)[]} */
+  const predictions = [(list) => list.push(1), () => {}, async (list) => list, (list, args) => [...list, ...args]]
+  const outcomes = predictions.map((list) => outcomeOf(client.perform('add', [], { predict: { list } })))
+  socket.update({ views: [{ id: 1, value: [0] }] })
+  assert.deepEqual(view.get(), [0, 7])
+  socket.update({ answers: [1, 2, 3, 4].map((number) => answer(number)) })
+  assert.deepEqual([await Promise.all(outcomes), errors.length], [Array(4).fill('done'), 3])
+})
+
+test('after a reconnect, views that arrive apart change together', async (t) => {
+  const { client, accept } = scripted(t)
+  const views = [client.view('list', [1]), client.view('list', [2]), client.view('list', [3])]
+  const first = await accept()
+  first.update({ views: [1, 2, 3].map((id) => ({ id, value: [] })) })
+  outcomeOf(client.perform('add', [], appending('mine')))
+  first.close()
+  const second = await accept()
+  second.update({ views: [{ id: 1, value: ['mine', 'theirs'] }], last: 1 })
+  assert.deepEqual(views.map((view) => view.get()), [['mine'], ['mine'], ['mine']])
+  second.update({ views: [{ id: 2, value: ['mine', 'theirs'] }] })
+  views[2].close()
+  assert.deepEqual(await Promise.all([views[0].ready(), views[1].ready()]), [['mine', 'theirs'], ['mine', 'theirs']])
+})
+
+test('a refused view has no value, and may get one later', async (t) => {
+  const { client, accept } = scripted(t)
+  const view = client.view('list')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: [] }] })
+  outcomeOf(client.perform('add', [], appending('a')))
+  socket.update({ views: [{ id: 1, error: { code: 'rejected', message: 'banned', data: 1 } }] })
+  assert.deepEqual(stateOf(view), ['refused', undefined, 'rejected'])
+  await assert.rejects(view.ready(), { message: 'banned', data: 1 })
+  socket.update({ views: [{ id: 1, value: ['a'] }], last: 1 })
+  assert.deepEqual(stateOf(view), ['ready', ['a'], undefined])
+})
+
+test('equal views share an id until the last one closes', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  const [one, other] = [client.view('list', [{ a: 1 }]), client.view('list', [{ a: 1 }])]
+  const waiting = outcomeOf(one.ready())
+  one.close()
+  one.close()
+  assert.equal(await waiting, 'closed')
+  socket.update({ views: [{ id: 1, value: 1 }] })
+  assert.deepEqual([one.get(), other.get(), socket.take().length], [undefined, 1, 1])
+  other.close()
+  await settle()
+  const again = client.view('list', [{ a: 1 }])
+  socket.update({ views: [{ id: 1, value: 2 }] })
+  assert.deepEqual([again.status(), socket.take().map((/** @type {any} */ { type, id }) => [type, id])], ['loading', [['close', 1], ['view', 2]]])
+})
+
+test('the 65th view is refused until another one closes', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  const views = Array.from({ length: 64 }, (_, i) => client.view('item', [i]))
+  assert.throws(() => client.view('item', [64]), { code: 'invalid', message: /64 views/ })
+  views[0].close()
+  client.view('item', [64])
+  assert.deepEqual(socket.take().slice(64).map((/** @type {any} */ { type }) => type), ['close', 'view'])
+})
+
+test('a call that the node would not accept fails alone', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  /** @type {any[]} */
+  const cycle = []
+  cycle.push(cycle)
+  const deep = JSON.parse('['.repeat(128) + ']'.repeat(128))
+  /** @type {[any, any?, any?][]} */
+  const calls = [
+    ...[undefined, NaN, 1n, new Date(), () => {}, '\ud800', cycle, deep, 'é'.repeat(33_000)].map((value) => /** @type {[any, any]} */ (['add', [value]])),
+    [7], ['é'.repeat(129)], ['\ud800'], ['add', 7], ['add', [], null], ['add', [], { predicts: {} }], ['add', [], { predict: () => {} }],
+    ['add', [], { timeout: 0 }],
+  ]
+  for (const call of calls) await assert.rejects(client.perform(...call), { code: 'invalid' })
+  assert.throws(() => client.view('list', [{ at: NaN }]), { message: 'list cannot be called with NaN at args[0].at' })
+  outcomeOf(client.perform('add'))
+  assert.deepEqual(numbersOf(socket), [1])
+})
+
+/** Each replaces Anna by Bob, and returns once the client knows. @type {Record<string, (script: any, socket: any) => Promise<unknown>>} */
+const CHANGES_OF_USER = {
+  'a welcome for another user': ({ client, accept }) => {
+    client.reconnect()
+    return accept({ caller: 'bob' }).then((/** @type {any} */ socket) => assert.deepEqual([socket.sent, socket.readyState], [[], 3]))
+  },
+  other_user: async (_, socket) => socket.say({ type: 'error', code: 'other_user', message: '' }),
+}
+
+for (const [change, makeChange] of Object.entries(CHANGES_OF_USER)) {
+  test(`${change} ends all calls, clears the views and starts a new page`, async (t) => {
+    const script = scripted(t, { token: () => 'token' })
+    const { client, accept } = script
+    const view = client.view('list')
+    const annas = await accept()
+    annas.update({ views: [{ id: 1, value: ['secret'] }] })
+    const outcomes = Array.from({ length: 17 }, () => outcomeOf(client.perform('add', [], appending('a'))))
+    await makeChange(script, annas)
+    assert.deepEqual(stateOf(view), ['loading', undefined, undefined])
+    assert.deepEqual(await Promise.all(outcomes), [...Array(16).fill('unknown'), 'never_proposed'])
+    const bobs = await accept({ caller: 'bob' })
+    assert.notEqual(bobs.hello.page, annas.hello.page)
+    assert.deepEqual([client.caller, bobs.hello.sent, bobs.take()], ['bob', 0, [annas.sent[0]]])
+  })
+}
+
+test('reconnect ends the calls of a user who never got a welcome', async (t) => {
+  const { client, accept, nextSocket } = scripted(t, { token: () => 'token' })
+  const outcome = outcomeOf(client.perform('add'))
+  await nextSocket()
+  const ready = client.reconnect()
+  assert.deepEqual([(await accept({ caller: 'bob' })).sent, await outcome, await ready], [[], 'never_proposed', undefined])
+})
+
+test('signing out clears the views even while no node answers', async (t) => {
+  const tokens = ['token']
+  const { client, accept, nextSocket } = scripted(t, { token: () => tokens.shift() })
+  const view = client.view('list')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: ['secret'] }] })
+  client.reconnect()
+  await nextSocket()
+  assert.deepEqual([client.caller, view.get()], [null, undefined])
+})
+
+test('a token is renewed before it expires, although its function throws', async (t) => {
+  const tokens = [new Error('down'), 'first', new Error('down'), 'second', null]
+  const token = async () => {
+    const next = tokens.shift()
+    if (next instanceof Error) throw next
+    return next
+  }
+  const { client, errors, accept, pass } = scripted(t, { token })
+  const socket = await accept({ expires: 10_000 })
+  assert.equal(socket.hello.token, 'first')
+  // The mock clock leaves `performance.now` alone, so the second pause is as long as the first.
+  await pass(socket, 11)
+  assert.deepEqual([socket.take(), errors.length], [[{ type: 'token', token: 'second' }], 2])
+  socket.say({ type: 'welcome', caller: 'anna', time: 't-2', expires: 2000 })
+  await pass(socket, 1)
+  assert.match((await accept({ caller: 'guest:1' })).hello.guest, /^[0-9a-f]{64}$/)
+  assert.equal(client.caller, 'guest:1')
+})
+
+test('unauthorized clears the views, and stops the client until reconnect', async (t) => {
+  const { client, sockets, accept } = scripted(t, { token: 'token' })
+  const view = client.view('list')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: ['secret'] }] })
+  const sent = outcomeOf(client.perform('add'))
+  socket.say({ type: 'error', code: 'expired', message: '' })
+  const unsent = outcomeOf(client.perform('add'))
+  await accept({ type: 'error', code: 'unauthorized', message: 'no' })
+  assert.deepEqual([client.status(), client.caller, ...stateOf(view)], ['refused', null, 'refused', undefined, 'unauthorized'])
+  const outcomes = [sent, unsent, outcomeOf(client.perform('add')), outcomeOf(client.ready())]
+  assert.deepEqual(await Promise.all(outcomes), ['unknown', 'unauthorized', 'unauthorized', 'unauthorized'])
+  t.mock.timers.tick(60_000)
+  await settle()
+  assert.deepEqual(sockets, [])
+  client.reconnect()
+  await accept()
+  assert.deepEqual([client.status(), view.status()], ['ready', 'loading'])
+})
+
+test('bad_message closes the client, and ends everything that waits', async (t) => {
+  const { client, errors, accept } = scripted(t)
+  const socket = await accept()
+  const outcomes = [client.perform('add'), client.view('list').ready()].map(outcomeOf)
+  socket.say({ type: 'error', code: 'bad_message', message: 'too large' })
+  outcomes.push(outcomeOf(client.perform('add')), outcomeOf(client.reconnect()))
+  assert.deepEqual(await Promise.all(outcomes), ['unknown', 'closed', 'closed', 'closed'])
+  assert.match(errors[0].message, /too large/)
+})
+
+test("a guest's secret is kept in localStorage", async (t) => {
+  const stored = new Map()
+  const original = Object.getOwnPropertyDescriptor(globalThis, 'localStorage') ?? { value: undefined }
+  Object.defineProperty(globalThis, 'localStorage', { configurable: true, value: { getItem: stored.get.bind(stored), setItem: stored.set.bind(stored) } })
+  t.after(() => Object.defineProperty(globalThis, 'localStorage', original))
+  const secrets = []
+  for (const guest of [undefined, undefined, 'x'.repeat(32)]) {
+    t.mock.timers.reset()
+    const { client, accept } = scripted(t, { guest })
+    secrets.push((await accept()).hello.guest)
+    client.close()
+  }
+  assert.deepEqual(secrets, [...stored.values(), ...stored.values(), 'x'.repeat(32)])
+})
+
+test('a lazy client connects at first use', async (t) => {
+  const { client, sockets } = scripted(t, { lazy: true })
+  await settle()
+  assert.equal(sockets.length, 0)
+  client.view('list')
+  await settle()
+  assert.equal(sockets.length, 1)
+})
+
+test('connect names the option or address that is wrong', () => {
+  /** @type {[any, any, RegExp][]} */
+  const cases = [
+    ['localhost:3000', {}, /"localhost:3000" is not the address/], [[], {}, /empty/], ['http://a', { tokens: 1 }, /"tokens" is not an option/],
+    ['http://a', { token: Promise.resolve() }, /option token/], ['http://a', { guest: 'short' }, /option guest/], ['http://a', { timeout: NaN }, /NaN/],
+  ]
+  if (!globalThis.WebSocket) cases.push(['http://a', {}, /option WebSocket/])
+  for (const [address, options, message] of cases) assert.throws(() => connect(address, options), { code: 'invalid', message })
+})
+
+test('close leaves no timer behind', () => {
+  const program = `
+    const WebSocket = require('ws')
+    const server = new WebSocket.Server({ host: '127.0.0.1', port: 0 }, async () => {
+      const client = require('conflux/users').connect('ws://127.0.0.1:' + server.address().port, { WebSocket, token: 't' })
+      await client.ready()
+      const call = client.perform('add').catch((error) => error.code)
+      client.close()
+      console.log(await call, process.getActiveResourcesInfo().includes('Timeout'))
+      process.exit()
+    })
+    server.on('connection', (socket) => socket.send('{"type":"welcome","caller":"anna","time":"t-1","expires":900000}'))`
+  const { stdout, stderr } = spawnSync(process.execPath, ['-e', program], { cwd: new URL('..', import.meta.url), encoding: 'utf8' })
+  assert.equal(stdout + stderr, 'unknown false\n')
+})
+
+test('require has the same exports as import', async () => {
+  for (const name of ['conflux/users', 'conflux/users/react']) {
+    assert.deepEqual(Object.keys(createRequire(import.meta.url)(name)).toSorted(), Object.keys(await import(name)))
+  }
+})

@@ -1,0 +1,110 @@
+import { newElement } from './dom.js'
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { connect } from 'conflux/users'
+import { UsersProvider, useCaller, usePerform, useView } from 'conflux/users/react'
+import { act, createElement, StrictMode } from 'react'
+import { createRoot, hydrateRoot } from 'react-dom/client'
+import { renderToString } from 'react-dom/server'
+import { WebSocket } from 'ws'
+import { serve } from './support.js'
+
+const seats = {
+  initialState: {},
+  methods: { book: ({ caller }, seat) => ({ [seat]: caller }) },
+  views: {
+    mine: ({ state, caller }) => Object.keys(state).filter((seat) => state[seat] === caller),
+    row: ({ reject }, row) => (row > 9 ? reject('no such row') : `row ${row}`),
+  },
+  reduce: (state, booking) => ({ ...state, ...booking }),
+}
+
+const page = (client, Component, props) => (
+  createElement(StrictMode, null, createElement(UsersProvider, { client }, createElement(Component, props)))
+)
+
+/** Returns a signed-in client, and the types of the messages about views that it sends. */
+async function signIn(t, token = () => 'anna') {
+  const { node } = await serve(t, seats)
+  const { port } = await node.listenForUsers({ authenticate: (caller) => ({ caller }) })
+  const sent = []
+  class Recording extends WebSocket {
+    send(text) {
+      const { type } = JSON.parse(text)
+      if (type === 'view' || type === 'close') sent.push(type)
+      super.send(text)
+    }
+  }
+  const client = connect(`http://127.0.0.1:${port}`, { WebSocket: Recording, token, onError: () => {} })
+  t.after(client.close)
+  await client.ready()
+  const element = newElement()
+  const shows = async (text) => {
+    for (let i = 0; i < 3000 && element.textContent !== text; i++) await act(() => sleep(10))
+    assert.equal(element.textContent, text)
+  }
+  return { node, client, sent, element, shows }
+}
+
+// These tests also change state between two calls of `act`, as a socket does.
+const quietly = (run) => async (t) => {
+  const logged = t.mock.method(console, 'error', () => {})
+  await run(t)
+  assert.deepEqual(logged.mock.calls.map((call) => call.arguments[0]).filter((text) => !/not wrapped in act/.test(text)), [])
+}
+
+function Seats() {
+  const { value, status } = useView('mine', [])
+  const book = usePerform('book', { predict: (seat) => ({ mine: (mine) => [...mine, `${seat}?`] }) })
+  return createElement('button', { onClick: () => book(12) }, `${useCaller()} ${status} [${value ?? ''}]`)
+}
+
+function Row({ row }) {
+  const { value, status, error } = useView('row', [row])
+  return value ?? error?.code ?? status
+}
+
+test('a component follows its view through a prediction, another user and an outage', quietly(async (t) => {
+  let user = 'anna'
+  const { node, client, element, shows } = await signIn(t, () => user)
+  await act(async () => createRoot(element).render(page(client, Seats)))
+  await shows('anna ready []')
+  act(() => element.querySelector('button').click())
+  assert.equal(element.textContent, 'anna ready [12?]')
+  await shows('anna ready [12]')
+  user = 'bob'
+  await act(client.reconnect)
+  await shows('bob ready []')
+  await act(() => node.close())
+  await shows('bob offline []')
+}))
+
+test('a view opens once under StrictMode, follows its arguments, and closes on unmount', quietly(async (t) => {
+  const { client, sent, element, shows } = await signIn(t)
+  const root = createRoot(element)
+  const render = (props) => act(async () => root.render(page(client, Row, props)))
+  await render({ row: 1 })
+  await shows('row 1')
+  await render({ row: 1, key: 'another component' })
+  assert.deepEqual([element.textContent, sent], ['row 1', ['view']])
+  await render({ row: 10 })
+  await shows('rejected')
+  await render({ row: undefined })
+  await shows('invalid')
+  await render({ row: 2 })
+  await shows('row 2')
+  await act(async () => root.unmount())
+  assert.deepEqual(sent.toSorted(), ['close', 'close', 'close', 'view', 'view', 'view'])
+}))
+
+test('a server renders without a socket, and hydration succeeds when the view arrives first', quietly(async (t) => {
+  const { client, element, shows } = await signIn(t)
+  element.innerHTML = renderToString(page(connect('http://127.0.0.1:1', { lazy: true, token: assert.fail }), Seats))
+  assert.equal(element.textContent, 'null loading []')
+  await client.view('mine').ready()
+  const errors = []
+  await act(async () => hydrateRoot(element, page(client, Seats), { onRecoverableError: (error) => errors.push(error) }))
+  await shows('anna ready []')
+  assert.deepEqual(errors, [])
+}))

@@ -1,0 +1,143 @@
+type Functions = Record<string, (...args: any[]) => unknown>
+
+/** The parts of a container that users can reach. Its `internal` methods are not among them. */
+export interface Container {
+  methods: Functions
+  views: Functions
+}
+
+/** The parameters after the context. */
+type Arguments<Run> = Run extends (context: any, ...args: infer Args) => unknown ? Args : never
+
+/** A value that is frozen, with everything in it. */
+type Frozen<Value> = Value extends object ? { readonly [Key in keyof Value]: Frozen<Value[Key]> } : Value
+
+/** A view that returns nothing has the value `null`. */
+type Returned<Run> = Run extends (...args: any[]) => infer Value ? (Value extends void ? null : Value) : never
+
+/** Gives `Typed` for a known container, and `Untyped` for `any`. */
+type IfTyped<App, Typed, Untyped> = 0 extends 1 & App ? Untyped : Typed
+
+export type MethodName<App extends Container> = keyof App['methods'] & string
+export type MethodArguments<App extends Container, Name extends MethodName<App>> = IfTyped<App, Arguments<App['methods'][Name]>, any[]>
+export type ViewName<App extends Container> = keyof App['views'] & string
+export type ViewArguments<App extends Container, Name extends ViewName<App>> = IfTyped<App, Arguments<App['views'][Name]>, any[]>
+export type ViewValue<App extends Container, Name extends ViewName<App>> = IfTyped<App, Returned<App['views'][Name]>, any>
+
+/** The parameter for an array of arguments. It is optional if the array may be empty. */
+export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = []> =
+  [] extends Args ? [args?: Readonly<Args>, ...More] : [args: Readonly<Args>, ...More]
+
+export type ErrorCode =
+  /** The method or the view rejected, with `message` and perhaps `data`. */
+  | 'rejected'
+  /** The method or the view does not exist, is internal, or has a bug. The call has no effect. */
+  | 'failed'
+  /** The call was sent and has no answer. It takes effect before all later calls, or never. */
+  | 'unknown'
+  /** The call was not sent, and has no effect. */
+  | 'never_proposed'
+  /** The node refused the token or the guest. The call has no effect. */
+  | 'unauthorized'
+  /** The client or the view is closed. The call has no effect. */
+  | 'closed'
+  /** An argument or an option is wrong. Nothing was sent. */
+  | 'invalid'
+  /** Only for `onError`: no node accepts the connection. The client keeps trying. */
+  | 'unreachable'
+
+/** Why a call, a view or the connection failed. */
+export class ConfluxError extends Error {
+  constructor(message: string, code: ErrorCode, more?: object)
+  code: ErrorCode
+  /** For a rejection: the data that came with the message. */
+  data?: unknown
+}
+
+type Token = string | null | undefined
+
+export interface Options {
+  /** Returns the user's token, or `null` for a guest. It is asked at each connect and before the token expires, and again if it throws. */
+  token?: string | (() => Token | PromiseLike<Token>)
+  /** The class of sockets. Default: the global one. Node 20 has none: pass that of the package `ws`. */
+  WebSocket?: new (url: string) => unknown
+  /** The secret that identifies a guest, of 32 to 256 bytes. Default: a random one, kept in `localStorage` if possible. */
+  guest?: string
+  /** The timeout of performs, in milliseconds. Default: 30,000. */
+  timeout?: number
+  /** Receives connection errors, and errors thrown by `token`, `predict` and listeners. Default: `console.error`. */
+  onError?: (error: Error) => void
+  /** Connects at first use, so that rendering on a server opens no connection. */
+  lazy?: boolean
+}
+
+/** For each view that a call changes, a function that returns its next value. It may run many times, and must not change `value`. */
+export type Predict<App extends Container = any> = {
+  [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
+}
+
+export interface PerformOptions<App extends Container = any> {
+  /** Changes views at once, until the cluster's views include the call or the call ends. */
+  predict?: Predict<App>
+  /** In milliseconds. Default: that of the client. */
+  timeout?: number
+}
+
+/** An offline view keeps its last value, if it had one. A refused view stays open, and may get a value later. */
+export type ViewSnapshot<Value = any> =
+  | { readonly status: 'loading', readonly value: undefined, readonly error: null }
+  | { readonly status: 'ready', readonly value: Value, readonly error: null }
+  | { readonly status: 'offline', readonly value: Value | undefined, readonly error: null }
+  | { readonly status: 'refused', readonly value: undefined, readonly error: ConfluxError }
+
+export type ViewStatus = ViewSnapshot['status']
+
+/** A `refused` client stays so until `reconnect`. */
+export type ClientStatus = ViewStatus | 'closed'
+
+export interface View<Value = any> {
+  /** Returns the frozen value, with the predictions of pending calls. Unchanged parts keep their identity. */
+  get: () => Value | undefined
+  status: () => ViewStatus
+  /** Returns the reason for the status `refused`. */
+  error: () => ConfluxError | null
+  /** Calls `listener` whenever the value, the status or the error has changed. Returns a function that unsubscribes. */
+  subscribe: (listener: () => void) => () => void
+  /** Resolves to the value once the status is `ready`. Rejects if the view is refused or closed. */
+  ready: () => Promise<Value>
+  close: () => void
+}
+
+/** One user's connection to a cluster. */
+export interface Client<App extends Container = any> {
+  /** The user's id, or `null` until a node has signed the user in. */
+  readonly caller: string | null
+  status: () => ClientStatus
+  /** Calls `listener` whenever the status or the caller has changed. Returns a function that unsubscribes. */
+  subscribe: (listener: () => void) => () => void
+  /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. */
+  ready: () => Promise<void>
+  /** Opens a view. Equal views count once towards the limit of 64. */
+  view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>) => View<ViewValue<App, Name>>
+  /** Returns the state of a view if it is open, without opening it. */
+  peek: <Name extends ViewName<App>>(
+    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>
+  ) => ViewSnapshot<ViewValue<App, Name>> | undefined
+  /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
+  perform: <Name extends MethodName<App>>(
+    name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: PerformOptions<App>]>
+  ) => Promise<void>
+  /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`; wait for that before performing as the new user. */
+  reconnect: () => Promise<void>
+  /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */
+  close: () => void
+}
+
+/**
+ * Connects a user to the users' ports of one or more nodes, or to the page's origin. A type import of the container gives the client its
+ * types, and keeps the container's code out of the page:
+ *
+ *     import type * as app from './app.js'
+ *     const client = connect<typeof app>('http://127.0.0.1:3000')
+ */
+export function connect<App extends Container = any>(addresses?: string | URL | readonly (string | URL)[], options?: Options): Client<App>
