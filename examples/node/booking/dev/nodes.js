@@ -1,0 +1,52 @@
+// Starts `conflux node` once for each port, as you would on separate machines.
+
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createRequire } from 'node:module'
+import { createServer } from 'node:net'
+import path from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+
+/** The script that `npx conflux` runs. */
+export const CONFLUX = path.join(createRequire(import.meta.url).resolve('conflux/package.json'), '../bin/conflux.js')
+export const CONTAINER = path.join(import.meta.dirname, '../booking.js')
+
+/**
+ * Resolves once all nodes serve their page. The first node also serves operators, at `operatorPort`.
+ *
+ * @param {{ ports: number[], operatorPort: number, issuer: string, audience: string, www: string }} options
+ */
+export async function startNodes({ ports, operatorPort, issuer, audience, www }) {
+  const peers = (await freePorts(ports.length)).map((port, i) => `node-${i + 1}=127.0.0.1:${port}`)
+  const nodes = ports.map((port, i) => spawn(process.execPath, [
+    CONFLUX, 'node', CONTAINER, '--id', `node-${i + 1}`, '--peers', peers.join(','),
+    '--users', `127.0.0.1:${port}`, '--www', www, '--guests', '--issuer', `login=${issuer}`, '--audience', audience,
+    ...(i === 0 ? ['--http', `127.0.0.1:${operatorPort}`] : []),
+  ], { stdio: ['ignore', 'ignore', 'inherit'] }))
+  const exits = nodes.map((node) => once(node, 'exit'))
+
+  async function stop() {
+    for (const node of nodes) node.kill()
+    await Promise.all(exits)
+  }
+
+  for (const port of ports) {
+    while (!(await fetch(`http://127.0.0.1:${port}/users.js`, { method: 'HEAD' }).catch(() => null))?.ok) {
+      if (nodes.some((node) => node.exitCode !== null || node.signalCode !== null)) {
+        await stop()
+        throw new Error('a node exited at its start; its message is above')
+      }
+      await setTimeout(50)
+    }
+  }
+  return { stop }
+}
+
+/** @param {number} count */
+export async function freePorts(count) {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
+  await Promise.all(servers.map((server) => once(server, 'listening')))
+  const ports = servers.map((server) => /** @type {import('node:net').AddressInfo} */ (server.address()).port)
+  await Promise.all(servers.map((server) => once(server.close(), 'close')))
+  return ports
+}
