@@ -18,10 +18,10 @@ function table() {
   const one = {
     state: game.initialState,
     elapsed: 0,
-    /** @param {keyof typeof game.methods} name @param {any[]} args */
-    perform(name, ...args) {
+    /** @param {keyof typeof game.methods} name @param {string | null} caller @param {any[]} args */
+    perform(name, caller, ...args) {
       const { state, elapsed } = this
-      const action = /** @type {any} */ (game.methods[name])({ state, elapsed, reject }, ...args)
+      const action = /** @type {any} */ (game.methods[name])({ state, caller, elapsed, reject }, ...args)
       if (action !== null) this.state = game.reduce(state, action)
     },
     /** Moves of both players in turn. @param {number[]} fields */
@@ -55,7 +55,7 @@ test('a player moves in turn, to a free field', () => {
   const one = table()
   one.play(4)
   assert.throws(() => one.perform('move', 'ann', 0), { message: "It is O's turn." })
-  for (const field of [4, 9, -1, 0.5, undefined]) {
+  for (const field of [4, 9, -1, 0.5, '0', [0], undefined]) {
     assert.throws(() => one.perform('move', 'bob', field), { message: 'This field is not free.' })
   }
   assert.throws(() => one.perform('move', 'cat', 0), { message: 'You are watching. Take a seat to play.' })
@@ -83,6 +83,13 @@ test('a seat is free after its player left, or made no move for a minute', () =>
   assert.throws(() => one.perform('move', 'cat', 0), { message: 'O has no player yet.' })
   one.perform('sit', 'ann', 'O')
   assert.deepEqual(one.state.seats, { X: 'cat', O: 'ann' })
+})
+
+test('a call without a caller cannot use an empty seat', () => {
+  const one = table()
+  one.perform('stand', 'ann')
+  assert.throws(() => one.perform('sit', null, 'X'), { message: 'Only users can play.' })
+  assert.throws(() => one.perform('move', null, 0), { message: 'You are watching. Take a seat to play.' })
 })
 
 /** @type {import('puppeteer-core').Browser} */
@@ -165,20 +172,70 @@ test('two browsers play at two nodes, and a third one watches', async (t) => {
   assert.equal(await boardOf(o), '---------')
 })
 
+/**
+ * Runs in a page, as if typed into its console: connects, and makes moves that no button offers.
+ *
+ * @param {{ guest?: string }} options
+ * @param {unknown[][]} moves the arguments of each call
+ */
+async function fromConsole(options, moves) {
+  // @ts-ignore: the users' port serves this module.
+  const client = (await import('/users.js')).connect(location.origin, options)
+  const view = client.view('game', [])
+  await view.ready()
+  const answers = []
+  for (const args of moves) answers.push(await client.perform('move', args).then(() => 'done', (/** @type {Error} */ error) => error.message))
+  const result = { caller: client.caller, seats: view.get().seats, answers }
+  client.close()
+  return result
+}
+
+test('a player cannot move for the other, even with their id', async (t) => {
+  const [x, o] = await opened(t)
+  await click(x, 'Play X')
+  await click(o, 'Play O')
+  await reads(x, 'Your turn')
+  const { caller: id, seats } = await x.evaluate(fromConsole, {}, [])
+  assert.deepEqual(seats, { X: 'you', O: 'another' })
+
+  const asArgument = await o.evaluate(fromConsole, {}, [[4], [id, 4], [4, id]])
+  assert.deepEqual(asArgument.answers, Array(3).fill("It is X's turn."))
+  assert.deepEqual(asArgument.seats, { X: 'another', O: 'you' })
+  const asSecret = await o.evaluate(fromConsole, { guest: id }, [[4]])
+  assert.deepEqual(asSecret.answers, ['You are watching. Take a seat to play.'])
+  // The operators' routes are not on this port.
+  for (const [method, route] of [['POST', '/perform'], ['GET', '/state']]) {
+    assert.equal((await fetch(new URL(route, o.url()), { method })).status, 404)
+  }
+
+  await click(x, 'Row 1, column 1: free')
+  await reads(o, 'Your turn')
+  assert.equal(await boardOf(o), 'X--------')
+})
+
 test('a click is shown at once, and taken back when it is refused', async (t) => {
   const [slow, fast] = await opened(t)
   await reads(slow, 'Take a seat to play')
-  await slow.setRequestInterception(true)
-  /** @type {Promise<import('puppeteer-core').HTTPRequest>} */
-  const held = new Promise((resolve) => {
-    slow.on('request', (request) => (request.url().endsWith('/perform') ? resolve(request) : request.continue()))
+  // Holds back the page's calls until the returned function runs.
+  const release = await slow.evaluateHandle(() => {
+    const { send } = WebSocket.prototype
+    /** @type {(() => void)[]} */
+    const held = []
+    WebSocket.prototype.send = function (message) {
+      if (JSON.parse(String(message)).type === 'call') held.push(() => send.call(this, message))
+      else send.call(this, message)
+    }
+    return () => {
+      WebSocket.prototype.send = send
+      for (const resume of held) resume()
+    }
   })
 
   await click(slow, 'Play O')
   await reads(slow, 'Waiting for a second player')
   await click(fast, 'Play O')
   await reads(fast, 'Waiting for a second player')
-  await (await held).continue()
+  await release.evaluate((resume) => resume())
   await reads(slow, 'O has a player.', 'alert')
   await reads(slow, 'Take a seat to play')
 })

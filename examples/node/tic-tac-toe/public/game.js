@@ -3,10 +3,14 @@
 /** @typedef {'X' | 'O'} Mark */
 /** @typedef {Record<Mark, string | null>} Seats the ids of the players */
 /** @typedef {{ seats: Seats, fields: (Mark | null)[], first: Mark, turn: Mark, since: number }} Game `since`: when the turn began */
-/** @typedef {{ state: Game, elapsed: number, reject: (message: string) => never }} Context */
+/** @typedef {{ state: Game, caller: string | null, elapsed: number, reject: (message: string) => never }} Context */
+/** @typedef {{ state: Game, caller: string }} ViewContext */
 
 /** After this time without a move, another player can take the seat. */
 const TURN_MS = 60_000
+
+/** In a view, this stands for the id of the page's own player. */
+export const YOU = 'you'
 
 const LINES = [[0, 1, 2], [3, 4, 5], [6, 7, 8], [0, 3, 6], [1, 4, 7], [2, 5, 8], [0, 4, 8], [2, 4, 6]]
 
@@ -19,43 +23,53 @@ export const initialState = {
   since: 0,
 }
 
+// The player is always `caller`, which the node verifies. An argument could name anyone.
 export const methods = {
-  /** Takes a seat. @param {Context} context @param {string} player @param {Mark} mark */
-  sit({ state, elapsed, reject }, player, mark) {
-    if (typeof player !== 'string' || player === '') return reject('A player needs an id.')
+  /** Takes a seat. @param {Context} context @param {Mark} mark */
+  sit({ state, caller, elapsed, reject }, mark) {
+    if (caller === null) return reject('Only users can play.')
     if (mark !== 'X' && mark !== 'O') return reject('A player is X or O.')
-    const own = markOf(state, player)
+    const own = markOf(state, caller)
     if (own) return reject(`You play ${own} already.`)
     if (state.seats[mark] !== null) {
       if (state.turn !== mark) return reject(`${mark} has a player.`)
       const leftMs = state.since + TURN_MS - elapsed
       if (leftMs > 0) return reject(`${mark} has a player. You can take over in ${Math.ceil(leftMs / 1000)} s without a move.`)
     }
-    return { type: 'SAT', player, mark, since: elapsed }
+    return { type: 'SAT', player: caller, mark, since: elapsed }
   },
 
-  /** Leaves the seat. The next player continues the game. @param {Context} context @param {string} player */
-  stand({ state }, player) {
-    const mark = markOf(state, player)
+  /** Leaves the seat. The next player continues the game. @param {Context} context */
+  stand({ state, caller }) {
+    const mark = markOf(state, caller)
     return mark && { type: 'STOOD', mark }
   },
 
-  /** @param {Context} context @param {string} player @param {number} field 0 to 8, row by row */
-  move({ state, elapsed, reject }, player, field) {
-    const mark = markOf(state, player)
+  /** @param {Context} context @param {number} field 0 to 8, row by row */
+  move({ state, caller, elapsed, reject }, field) {
+    const mark = markOf(state, caller)
     if (!mark) return reject('You are watching. Take a seat to play.')
     if (resultOf(state)) return reject('The game is over.')
     if (state.seats[other(mark)] === null) return reject(`${other(mark)} has no player yet.`)
     if (state.turn !== mark) return reject(`It is ${state.turn}'s turn.`)
-    if (state.fields[field] !== null) return reject('This field is not free.')
+    if (!Number.isInteger(field) || state.fields[field] !== null) return reject('This field is not free.')
     return { type: 'MOVED', mark, field, since: elapsed }
   },
 
-  /** Begins a new game, in which the other player has the first move. @param {Context} context @param {string} player */
-  restart({ state, elapsed, reject }, player) {
-    if (!markOf(state, player)) return reject('Only players can begin a new game.')
+  /** Begins a new game, in which the other player has the first move. @param {Context} context */
+  restart({ state, caller, elapsed, reject }) {
+    if (!markOf(state, caller)) return reject('Only players can begin a new game.')
     if (!resultOf(state)) return reject('The game is not over yet.')
     return { type: 'RESTARTED', since: elapsed }
+  },
+}
+
+export const views = {
+  /** The game without ids. It has the state's shape, so the page can apply the rules to it. @param {ViewContext} context */
+  game({ state, caller }) {
+    /** @param {string | null} player */
+    const shown = (player) => player && (player === caller ? YOU : 'another')
+    return { ...state, seats: { X: shown(state.seats.X), O: shown(state.seats.O) } }
   },
 }
 
@@ -80,8 +94,9 @@ export function reduce(state, { type, player, mark, field, since }) {
 /** @param {Mark} mark @returns {Mark} */
 export const other = (mark) => (mark === 'X' ? 'O' : 'X')
 
-/** The mark of a player; `null` for a watcher. @param {Game} state @param {string} player @returns {Mark | null} */
+/** The mark of a player; `null` for a watcher. @param {Game} state @param {string | null} player @returns {Mark | null} */
 export function markOf({ seats }, player) {
+  if (player === null) return null
   if (seats.X === player) return 'X'
   return seats.O === player ? 'O' : null
 }

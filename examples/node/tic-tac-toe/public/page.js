@@ -1,17 +1,15 @@
 // Shows the game, and performs a method for each click. No button checks the rules: the leader does, and the page shows its refusals.
 
-// @ts-ignore: each node serves this module.
-import { connect } from '/store.js'
-import { initialState, markOf, methods, reduce, resultOf } from './game.js'
+// @ts-ignore: the users' port serves this module.
+import { connect } from '/users.js'
+import { initialState, markOf, methods, reduce, resultOf, YOU } from './game.js'
 
 /** @typedef {import('./game.js').Mark} Mark */
 /** @typedef {import('./game.js').Game} Game */
 
-const store = connect(undefined, { initialState, methods, reduce })
-
-// After a reload, this browser is the same player.
-const player = localStorage.getItem('player') ?? crypto.randomUUID()
-localStorage.setItem('player', player)
+// Without a token, the user is a guest. The browser keeps the guest's secret, so it is the same player after a reload.
+const client = connect()
+const view = client.view('game', [])
 
 const board = element('#board')
 const refusal = element('#refusal')
@@ -29,32 +27,38 @@ element('#restart').addEventListener('click', () => perform('restart'))
 const seats = [...document.querySelectorAll('.seat')].map((seat) => {
   const mark = /** @type {Mark} */ (/** @type {HTMLElement} */ (seat).dataset.mark)
   const button = /** @type {HTMLButtonElement} */ (seat.querySelector('button'))
-  button.addEventListener('click', () => (markOf(store.getState(), player) === mark ? perform('stand') : perform('sit', mark)))
+  button.addEventListener('click', () => (markOf(view.get(), YOU) === mark ? perform('stand') : perform('sit', mark)))
   return { seat, mark, button, label: /** @type {HTMLElement} */ (seat.querySelector('p')) }
 })
 
-await store.ready()
-store.subscribe(show)
-show()
+view.subscribe(show)
 
-/** @param {string} method @param {any[]} args */
+/** @param {keyof typeof methods} method @param {any[]} args */
 async function perform(method, ...args) {
   setText(refusal, '')
   try {
-    await store.perform(method, [player, ...args])
+    await client.perform(method, args, { predict: { game: (/** @type {Game} */ game) => predicted(game, method, args) } })
   } catch (/** @type {any} */ error) {
     setText(refusal, error.code === 'rejected' ? error.message : 'The cluster did not answer.')
   }
 }
 
+/** Returns the game after a call, unless the rules reject it. @param {Game} game @param {keyof typeof methods} method @param {any[]} args */
+function predicted(game, method, args) {
+  // The page does not have the cluster's clock, so it never predicts a takeover.
+  const action = /** @type {any} */ (methods[method])({ state: game, caller: YOU, elapsed: game.since, reject: () => null }, ...args)
+  return action ? reduce(game, action) : game
+}
+
 function show() {
-  /** @type {Game} */
-  const game = store.getState()
-  const own = markOf(game, player)
+  /** @type {Game | undefined} */
+  const game = view.get()
+  if (!game) return
+  const own = markOf(game, YOU)
   const result = resultOf(game)
 
   setText(refusal, '')
-  setText(element('#status'), statusOf(game, own))
+  setText(element('#status'), view.status() === 'ready' ? statusOf(game, own) : 'Connecting to the cluster')
   element('#restart').classList.toggle('next', result !== null && own !== null)
   board.classList.toggle('open', result === null && own === game.turn)
   board.classList.toggle('over', result !== null)
@@ -70,9 +74,9 @@ function show() {
   for (const { seat, mark, button, label } of seats) {
     const holder = game.seats[mark]
     seat.classList.toggle('turn', result === null && holder !== null && game.turn === mark)
-    setText(label, holder === player ? 'You' : holder === null ? 'No player' : own ? 'Your opponent' : 'A player')
-    setText(button, holder === player ? 'Stand up' : holder === null ? `Play ${mark}` : `Take over ${mark}`)
-    button.hidden = own !== null && holder !== player
+    setText(label, holder === YOU ? 'You' : holder === null ? 'No player' : own ? 'Your opponent' : 'A player')
+    setText(button, holder === YOU ? 'Stand up' : holder === null ? `Play ${mark}` : `Take over ${mark}`)
+    button.hidden = own !== null && holder !== YOU
   }
 }
 
