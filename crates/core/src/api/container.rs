@@ -108,7 +108,9 @@ pub trait Container: Send + Sync + 'static {
 
     /// Returns the methods that users may call, and the views that they may see. By default no user is admitted.
     ///
-    /// A method finds the user in [`Context::caller`]. `docs/guide/users.md` has an example.
+    /// A method finds the user in [`Context::caller`]. `docs/guide/users.md` has an example. A batch with a user's call
+    /// goes through [`decide`](Self::decide) and [`reduce`](Self::reduce), even if the container has its own
+    /// [`decide_batch`](Self::decide_batch).
     fn users(&self) -> Users<Self::State, Self::Method> {
         Users::none()
     }

@@ -345,12 +345,9 @@ impl<C: Container> Fork<C> {
         calls.truncate(self.nesting.calls_max());
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
-        let mut decided = match callers {
-            [] => C::decide_batch(&self.store.container, state, context, calls),
-            _ => {
-                let callers = &callers[..calls.len()];
-                C::decide_for(&self.store.container, state, context, calls, callers)
-            }
+        let mut decided = match callers.get(..calls.len()).filter(|callers| callers.iter().any(Option::is_some)) {
+            Some(callers) => C::decide_for(&self.store.container, state, context, calls, callers),
+            None => C::decide_batch(&self.store.container, state, context, calls),
         };
         if !decided.damaged && self.nesting.is_too_deep::<C>(state, &decided.decisions) {
             decided = self.give_up_state(is_one);
@@ -442,7 +439,9 @@ impl<C: Container> Fork<C> {
                             let is_forgotten =
                                 first_try.is_some_and(|first_try| *first_try < sessions.chosen_forgotten());
                             let remembered = sessions.chosen_count() + chosen_here.len();
-                            let is_full = remembered >= self.retention.chosen_ids_max;
+                            // Users must not be able to fill the table for operators.
+                            let reserved = if user.is_some() { self.retention.chosen_ids_max / 4 } else { 0 };
+                            let is_full = remembered + reserved >= self.retention.chosen_ids_max;
                             let oldest_open = user.and_then(|(_, user)| user.oldest_open);
                             let is_early = oldest_open
                                 .is_some_and(|oldest| !sessions.chosen.is_next(&chosen_here, &chosen.id, oldest));

@@ -98,13 +98,14 @@ impl<C: Container> ChosenIds<C> {
 
     /// Returns the call digest that [`find`](Self::find) will return for `id` once the ids in `added` are inserted.
     pub(crate) fn call_after(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> Option<Digest> {
-        if self.has_later(added, id) {
+        let distance =
+            self.series(id).and_then(|id| Some((last_number(added, id.prefix)?.checked_sub(id.number)?, id.window)));
+        if distance.is_some_and(|(distance, window)| distance >= window) {
+            // A later call in `added` removes the id.
             return Some(ANY_CALL);
         }
-        if let Some(call) = added.get(id) {
-            return Some(*call);
-        }
-        self.find(id).map(|(call, _)| call)
+        let known = added.get(id).copied().or_else(|| self.find(id).map(|(call, _)| call));
+        known.or_else(|| self.has_later(added, id).then_some(ANY_CALL))
     }
 
     fn series<'a>(&self, id: &'a str) -> Option<SeriesId<'a>> {

@@ -18,4 +18,5 @@ mod panics;
 mod sample;
 mod shape;
 mod upgrades;
+mod users;
 mod wakes;

@@ -1,0 +1,82 @@
+//! The leader's rules for calls from pages.
+
+use conflux_core::fork::UserCalls;
+use conflux_core::ids::PageCall;
+use conflux_core::{
+    Addendum, CallNumber, Caller, ChosenId, Container, Context, Digest, FirstTries, Never, Random, RandomKey, Request,
+    Stamps, UserCall, Users,
+};
+
+use crate::common::{apply, fork, opened, restored, session};
+
+/// Records each call with its caller. The call 0 is internal.
+struct Calls;
+
+impl Container for Calls {
+    type State = Vec<(String, u64)>;
+    type Method = u64;
+    type Action = (String, u64);
+    type Rejection = Never;
+
+    fn initial(&self) -> Self::State {
+        Vec::new()
+    }
+
+    fn decide(&self, _: &Self::State, call: u64, context: &Context<'_>) -> Result<Option<Self::Action>, Never> {
+        Ok(Some((context.caller().map_or("operator", Caller::id).into(), call)))
+    }
+
+    fn reduce(&self, state: &mut Self::State, action: &Self::Action, _: &Context<'_>) {
+        state.push(action.clone());
+    }
+
+    fn users(&self) -> Users<Self::State, u64> {
+        Users::new(|call| *call > 0).view("nothing", |_, _, ()| Ok(()))
+    }
+}
+
+/// Pages are untrusted: they repeat, skip and reorder numbers, and reuse them for other calls.
+#[test]
+fn any_numbers_from_pages_take_effect_once_in_order_and_halt_no_replica() {
+    for seed in 0..40 {
+        let (mut random, mut store, mut next) = (Random::new(seed), opened(Calls), CallNumber::FIRST);
+        let (key, mut leader) = (store.sessions().key(&session("a", 1)).unwrap(), fork(&store));
+        for round in 0..30 {
+            let (mut requests, mut user_calls) = (Vec::new(), UserCalls::new());
+            for _ in 0..=random.below(24) {
+                let page = random.below(2);
+                let number = (round * 3 + random.below(6)).saturating_sub(random.below(2) * random.below(20)).max(1);
+                let id = PageCall { page: page.into(), number }.to_string().into();
+                let chosen = Some(Box::new(ChosenId { id, call: Digest(1 + u128::from(random.below(2))) }));
+                let method = if random.below(10) == 0 { 0 } else { number };
+                requests.push(Request::Call { session: key, number: next, floor: next, chosen, audit: None, method });
+                let oldest_open = Some(number.saturating_sub(random.below(3)).max(1));
+                user_calls
+                    .insert((key, next), UserCall { caller: Caller::new(&page.to_string()).unwrap(), oldest_open });
+                next = next.next();
+            }
+            leader.attach(Some(Addendum::new(RandomKey([1; 32]), Vec::new())));
+            // The first batch only raises the format level, as the opening of a session does in a node.
+            if round == 0 {
+                apply(&mut store, &leader.batch(1000, Stamps::default(), 0, Vec::new(), true).unwrap().unwrap());
+                leader.attach(Some(Addendum::new(RandomKey([1; 32]), Vec::new())));
+            }
+            let batch = leader.batch_of_users(
+                1001 + round,
+                Stamps::default(),
+                0,
+                requests,
+                (&FirstTries::new(), &user_calls),
+                false,
+            );
+            apply(&mut store, &batch.unwrap_or_else(|halt| panic!("seed {seed}: {halt}")).unwrap());
+            store = restored(&store);
+        }
+        assert!(store.state().len() > 40 && store.state().iter().all(|(who, call)| who != "operator" && *call > 0));
+        for page in ["0", "1"] {
+            let numbers = store.state().iter().filter(|(who, _)| who == page).map(|(_, number)| number);
+            assert!(numbers.is_sorted_by(|a, b| a < b), "seed {seed}: {:?}", store.state());
+        }
+        assert!(store.sessions().chosen_count() <= 2 * PageCall::WINDOW as usize);
+    }
+}
