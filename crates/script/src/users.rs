@@ -19,7 +19,7 @@ use crate::tree;
 struct ViewHeap {
     sources: Arc<Sources>,
     options: Options,
-    engine: OnceLock<Result<Engine, Failure>>,
+    engine: OnceLock<Engine>,
 }
 
 /// Returns the rules that the script's exports describe.
@@ -39,12 +39,14 @@ pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Optio
 }
 
 impl ViewHeap {
+    /// A failure is not remembered: loading can exceed its time limit on a busy machine.
     fn engine(&self) -> Result<&Engine, Failure> {
-        let loaded = self.engine.get_or_init(|| {
-            let loaded = Engine::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, Purpose::Node);
-            loaded.map(|(engine, _)| engine).map_err(|error| Failure { message: error.to_string(), at: None })
-        });
-        loaded.as_ref().map_err(Failure::clone)
+        if let Some(engine) = self.engine.get() {
+            return Ok(engine);
+        }
+        let loaded = Engine::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, Purpose::Node);
+        let (engine, _) = loaded.map_err(|error| Failure { message: error.to_string(), at: None })?;
+        Ok(self.engine.get_or_init(|| engine))
     }
 
     fn view(

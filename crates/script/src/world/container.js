@@ -25,6 +25,7 @@ function adopt(exports, isPlain, mayHaveAccessors) {
   if (typeof table !== 'object' || table === null || isArray(table)) {
     return problem('"methods" is ' + show(table) + ', but must be an object of functions');
   }
+  hasViews = isTableOfFunctions(source.views) && keys(source.views).length > 0;
   plain = isPlain && !wasModule(source, table, exports.__esModule === true);
   const found = keys(table);
   if (found.length === 0) return problem('"methods" is empty: a container without methods can never change');
@@ -128,6 +129,7 @@ function takesContext(text) {
 
 // Whether these names are a context's, and one of them hardly an argument's.
 function isOfContext(names) {
+  if (hasViews) names = names.replace(/\b(?:caller|claims|uuid)\b/g, 'state');
   return matches(/(?:^|[\s,])(?:state|elapsed|random|reject)\s*(?:[:=,]|$)/, names)
     && matches(/^\s*(?:(?:state|time|elapsed|random|reject|origin|index)\s*(?:[:=][^,]*)?(?:,\s*|$))+$/, names);
 }

@@ -54,7 +54,7 @@ function outcomeOfThrown(name, error) {
     const message = String(error.message);
     if (message !== '') return rejection(name, message, error.data, false);
     // The next best is where it comes from.
-    const at = placeOf(error);
+    const at = isViewing || methodContext.caller !== null ? undefined : placeOf(error);
     return rejection(name, String(error.name) + ' without a message' + (at === undefined ? '' : ', at ' + at), error.data, false);
   }
   return failed(name + ' ' + thrownText(error));

@@ -3,19 +3,7 @@
 const viewFunctions = [], viewNames = [], viewPlaces = [];
 let disguiser = null, revealing = [];
 
-// The view that runs now, or null.
-let viewing = null;
-const viewContext = freeze({
-  get state() { return viewing?.state; },
-  get caller() { return readViewer()?.caller; },
-  get claims() { return readViewer()?.claims; },
-  reject,
-});
-
-function readViewer() {
-  if (viewing !== null) viewing.wasRead = true;
-  return viewing;
-}
+let hasViews = false, isViewing = false;
 
 function isTableOfFunctions(table) {
   if (typeof table !== 'object' || table === null || isArray(table)) return false;
@@ -31,7 +19,7 @@ function isTableOfFunctions(table) {
 function adoptUsers(source) {
   const { views, internal = {} } = source;
   if (views === undefined && source.internal === undefined) return;
-  const why = !isTableOfFunctions(views) || keys(views).length === 0 ? '`views` is not an object with at least one function'
+  const why = !hasViews ? '`views` is not an object with at least one function'
     : !isTableOfFunctions(internal) ? '`internal` is not an object of functions'
       : plain ? 'its methods get no context, so they cannot know the caller'
         : badInternalName(keys(internal));
@@ -67,21 +55,34 @@ function badInternalName(found) {
 // Returns 1 or 0 for whether the view read the user, then V and the value's JSON, or a rejection or a failure.
 function runView(nth, state, argumentsText, caller, claimsText) {
   const name = 'the view ' + viewNames[nth];
-  const run = viewing = { state, caller, claims: sealText(claimsText), wasRead: false };
-  let outcome;
+  let wasRead = false, claims, outcome;
+  // A new object for each run, because memoized selectors compare their arguments by identity.
+  const context = freeze({
+    state,
+    get caller() {
+      wasRead = true;
+      return caller;
+    },
+    get claims() {
+      wasRead = true;
+      return claims ??= sealText(claimsText);
+    },
+    reject,
+  });
+  isViewing = true;
   host.begin(INVARIANT);
   try {
-    const value = apply(viewFunctions[nth], undefined, [viewContext, ...sealText(argumentsText)]) ?? null;
+    const value = apply(viewFunctions[nth], undefined, [context, ...sealText(argumentsText)]) ?? null;
     const text = host.text(value);
     outcome = text !== undefined ? 'V' + text
       : failed(name + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')));
   } catch (error) {
     outcome = threw(name, error);
   } finally {
-    viewing = null;
+    isViewing = false;
     host.begin(LOADING);
   }
-  return (run.wasRead ? '1' : '0') + outcome;
+  return (wasRead ? '1' : '0') + outcome;
 }
 
 // Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.

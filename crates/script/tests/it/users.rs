@@ -13,6 +13,8 @@ const GAME: &str = "
       hand: ({ state, caller, reject }) => state.hands[caller] ?? reject('not a player', 7),
       late: (context, extra) => (context.state.isDealt ? context.caller : extra),
       role: ({ claims }) => claims.role,
+      memoized: ((seen) => (context) => seen.get(context) ?? seen.set(context, context.caller).get(context))(new WeakMap()),
+      empty() { throw new Error() },
       clock: () => Date.now(),
       dice: () => Math.random(),
       write({ state }) { state.hands.anna.push('AS') },
@@ -52,6 +54,10 @@ fn a_view_is_shared_unless_it_reads_the_user() {
     assert_eq!(run("hand", &anna()), (Ok(r#"["QH"]"#.into()), false));
     assert_eq!(run("role", &anna()), (Ok(r#""host""#.into()), false));
     assert_eq!(run("late", &anna()), (Ok("5".into()), true));
+    for id in ["anna", "bob"] {
+        assert_eq!(run("memoized", &Caller::new(id).unwrap()), (Ok(format!("{id:?}")), false));
+    }
+    assert_eq!(run("empty", &anna()).0, Err(ViewError::Rejected("Error without a message".into())), "no file is named");
     let stranger = run("hand", &Caller::new("eve").unwrap());
     assert!(matches!(&stranger, (Err(ViewError::Rejected(it)), false) if it.data == Some(json!(7))), "{stranger:?}");
     for (name, says) in [
@@ -86,4 +92,14 @@ fn exports_of_these_names_in_another_form_are_ignored() {
         assert_eq!((script.methods(), script.users().views().count()), (vec!["go".to_owned()], 0), "{more}");
         assert!(script.users().allows(&script.method("go", vec![]).unwrap()).is_err());
     }
+}
+
+#[test]
+fn a_compiled_module_with_views_gets_its_context() {
+    let text = "exports.initialState = 0; exports.reduce = (state) => state; exports.views = { a: () => 1 };
+        exports.methods = { book({ state, caller, reject }, seat) { return { caller, seat } } }";
+    let (script, anna) = (ScriptContainer::from_source("app.cjs", text).unwrap(), anna());
+    let call = script.method("book", vec![json!(12)]).unwrap();
+    let action = script.decide(&script.initial(), call, &Context::for_tests().with_caller(&anna)).unwrap().unwrap();
+    assert_eq!(action.json(), r#"{"caller":"anna","seat":12}"#);
 }
