@@ -484,7 +484,7 @@ class Store {
     const { methods, hasContext } = this.#container
     if (methods === undefined || !Object.hasOwn(methods, name)) return null
     const world = { index, origin: '', time: Date.now(), elapsed: Math.round(performance.now() + this.#elapsedOffset) }
-    const context = { ...world, random: Math.random, uuid: () => uuidOf(Math.random), reject: refuseCall }
+    const context = { ...world, random: Math.random, uuid: () => uuidOf(Math.random), reject: refuseCall, caller: null, claims: null }
     const getState = () => state
     try {
       const given = JSON.parse(JSON.stringify(args))

@@ -1,6 +1,7 @@
 //! A standalone server with connection limits and graceful shutdown.
 
 pub(crate) mod header_timeout;
+pub(crate) mod peers;
 #[doc(hidden)]
 pub mod resources;
 pub(crate) mod write_timeout;
@@ -31,7 +32,8 @@ use crate::config::options::{Access, Limits, Options};
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::header_timeout::HeadTimer;
-use crate::server::resources::{Counted, connections_allowed};
+use crate::server::peers::Peers;
+use crate::server::resources::{Counted, connections_allowed, public_connections_allowed};
 use crate::server::write_timeout::Stalling;
 
 /// The maximum size of the request line and headers, in bytes.
@@ -88,6 +90,17 @@ pub async fn serve(
     options: &Options,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
+    serve_port(listener, router, options, false, shutdown).await
+}
+
+/// Like [`serve`]. A port that `is_public` leaves room for other addresses, and for the process's other ports.
+pub(crate) async fn serve_port(
+    listener: TcpListener,
+    router: Router,
+    options: &Options,
+    is_public: bool,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
     let address = listener.local_addr()?;
     if matches!(options.access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
         return Err(ServeError::Exposed(address));
@@ -97,7 +110,8 @@ pub async fn serve(
     let (end, ending) = watch::channel(false);
     let mut connections = JoinSet::new();
     let mut shutdown = pin!(shutdown);
-    let allowed = connections_allowed();
+    let allowed = if is_public { public_connections_allowed() } else { connections_allowed() };
+    let mut peers = Peers::default();
     let too_many = format!(
         "{} connections are open, which is the limit; try again in a moment",
         allowed.min(limits.connections_max)
@@ -113,7 +127,9 @@ pub async fn serve(
         match accepted {
             Ok((stream, peer)) => {
                 let ending = Ending(Some(ending.clone()));
-                if let Some(place) = places.clone().try_acquire_owned().ok().zip(Counted::within(allowed)) {
+                let is_crowded = is_public && connections.len() * 2 > allowed.min(limits.connections_max);
+                let token = peers.admit(peer.ip(), is_crowded);
+                if let Some(place) = token.zip(places.clone().try_acquire_owned().ok()).zip(Counted::within(allowed)) {
                     let connection = connection(stream, peer, router.clone(), limits.clone(), ending);
                     connections.spawn(async move {
                         connection.await;

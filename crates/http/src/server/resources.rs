@@ -35,6 +35,11 @@ pub(crate) fn connections_allowed() -> usize {
     files.map_or(usize::MAX, |files| (files.saturating_sub(RESERVED_FILES) / 2).max(files / 8))
 }
 
+/// Like [`connections_allowed`], for a port that strangers can reach. A quarter stays free for operators.
+pub(crate) fn public_connections_allowed() -> usize {
+    connections_allowed() / 4 * 3
+}
+
 /// Returns the number of HTTP connections of all servers of this process.
 pub(crate) fn connections() -> usize {
     CONNECTIONS.load(Ordering::Relaxed)

@@ -10,8 +10,9 @@ use std::time::Duration;
 use conflux::{Caller, Index, JsonNode};
 use futures_util::StreamExt;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use crate::users::limits::Debt;
 use crate::users::messages::End;
 use crate::users::update::{self, OpenView, Round};
 
@@ -21,15 +22,15 @@ const WITHOUT_LEADER_MAX: Duration = Duration::from_secs(5);
 
 const LEADER_CHECK: Duration = Duration::from_secs(1);
 
-/// A page whose views take longer than this waits [`SLOW_FACTOR`] times as long for its next update, so that it cannot
-/// occupy the hub.
-const SLOW_VIEWS: Duration = Duration::from_millis(50);
-const SLOW_FACTOR: u32 = 4;
+/// The views of one address may take one part in this many of the hub's time. Beyond that, its pages skip states.
+const TIME_SHARES: u32 = 4;
 
 /// The state of one socket that its task shares with the hub.
 pub(super) struct Page {
     /// The page's part of its calls' request ids.
     pub(super) key: u128,
+    /// The time that the views of the page's address have taken.
+    debt: Arc<Debt>,
     state: Mutex<PageState>,
     /// Notified when `outbox` or `end` is set.
     pub(super) ready: Notify,
@@ -48,7 +49,7 @@ pub(super) struct PageState {
     last: u64,
     /// The state's version and the edit count of the last round that included this page.
     seen: Option<((Index, u64), u64)>,
-    paused_until: Instant,
+    served_at: Instant,
     pub(super) outbox: Option<String>,
     /// Set from the start of a page's round until its update is written.
     pub(super) is_busy: bool,
@@ -58,7 +59,7 @@ pub(super) struct PageState {
 }
 
 impl Page {
-    pub(super) fn new(key: u128, caller: Caller, highest: u64) -> Page {
+    pub(super) fn new(key: u128, caller: Caller, highest: u64, debt: Arc<Debt>) -> Page {
         let state = PageState {
             caller,
             views: BTreeMap::new(),
@@ -67,13 +68,13 @@ impl Page {
             highest,
             last: 0,
             seen: None,
-            paused_until: Instant::now(),
+            served_at: Instant::now(),
             outbox: None,
             is_busy: false,
             was_skipped: false,
             end: None,
         };
-        Page { key, state: Mutex::new(state), ready: Notify::new() }
+        Page { key, debt, state: Mutex::new(state), ready: Notify::new() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, PageState> {
@@ -92,6 +93,10 @@ impl Page {
             // The state may include a call that arrived after the plan.
             return Some(began);
         }
+        let due = self.debt.add(Duration::ZERO);
+        if due > Instant::now() {
+            return Some(due);
+        }
         let (caller, mut views) = (page.caller.clone(), page.views.clone());
         let is_current = page.seen == seen;
         let answers: Vec<String> = page.answers.drain(..plan.answers).collect();
@@ -99,16 +104,17 @@ impl Page {
         drop(page);
 
         let items = if is_current { String::new() } else { round.changes(&caller, &mut views) };
+        self.debt.add(began.elapsed() * TIME_SHARES);
 
         let mut page = self.lock();
+        page.served_at = began;
         if Some((round.state.version, page.edits)) != seen {
             // The page may have closed a view and reused its id. Start again, so that no patch meets the wrong value.
             page.answers.splice(0..0, answers);
             page.is_busy = false;
-            page.paused_until = pause_after(began);
-            return Some(page.paused_until);
+            return Some(began);
         }
-        (page.views, page.seen, page.paused_until) = (views, seen, pause_after(began));
+        (page.views, page.seen) = (views, seen);
         page.is_busy = !items.is_empty() || !answers.is_empty();
         if page.is_busy {
             let last = last.filter(|last| *last > page.last);
@@ -120,11 +126,6 @@ impl Page {
     }
 }
 
-fn pause_after(began: Instant) -> Instant {
-    let took = began.elapsed();
-    if took > SLOW_VIEWS { Instant::now() + took * SLOW_FACTOR } else { began }
-}
-
 /// A page's needs, noted before a round takes its state.
 struct Plan {
     page: Arc<Page>,
@@ -132,6 +133,7 @@ struct Plan {
     answers: usize,
     /// Whether the state may include a call of the page that no update has named.
     needs_last: bool,
+    served_at: Instant,
 }
 
 pub(super) struct Hub {
@@ -192,7 +194,7 @@ impl Hub {
             }
             let asked = Instant::now();
             // Measure from the question: a node that was paused may get an answer that is long out of date.
-            if self.node.serves(LEADER_CHECK * 2).await.is_ok() {
+            if let Ok(Ok(())) = timeout_at(confirmed + WITHOUT_LEADER_MAX, self.node.serves(LEADER_CHECK * 2)).await {
                 confirmed = asked;
             }
         }
@@ -222,22 +224,23 @@ impl Hub {
 
     /// Updates all pages that are behind. Returns when the next round is due even if nothing changes.
     fn round(&self) -> Option<Instant> {
-        let (now, mut plans, mut again) = (Instant::now(), Vec::new(), Vec::new());
+        let (mut plans, mut again) = (Vec::new(), Vec::new());
         for page in self.pages() {
             let mut state = page.lock();
             if state.views.is_empty() && state.answers.is_empty() {
                 continue;
             } else if state.is_busy {
                 state.was_skipped = true;
-            } else if state.paused_until > now {
-                again.push(state.paused_until);
             } else {
-                let (answers, needs_last) = (state.answers.len(), state.highest > state.last);
+                let (answers, needs_last, served_at) =
+                    (state.answers.len(), state.highest > state.last, state.served_at);
                 drop(state);
-                plans.push(Plan { page, answers, needs_last });
+                plans.push(Plan { page, answers, needs_last, served_at });
             }
         }
         if !plans.is_empty() {
+            // The pages of an address in debt take turns.
+            plans.sort_by_key(|plan| plan.served_at);
             let keys: Vec<u128> = plans.iter().filter(|plan| plan.needs_last).map(|plan| plan.page.key).collect();
             let mut round = Round::new(self.node.users()?.views(&keys));
             let mut last_calls = std::mem::take(&mut round.state.last_calls).into_iter();

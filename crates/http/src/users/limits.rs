@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::server::resources::{Counted, connections_allowed};
+use crate::server::peers::network_of;
+use crate::server::resources::{Counted, public_connections_allowed};
 use crate::users::options::UserLimits;
 
 /// The cost of a failed call, in messages. A method that loops stops the whole cluster until its time limit.
@@ -18,25 +19,40 @@ pub(super) const FAILURE_COST: u32 = 100;
 /// The messages of this much time may arrive at once.
 const BURST: Duration = Duration::from_secs(2);
 
-/// The message budget of one user or address. Each socket holds a reference, so the reference count is the number of
-/// sockets, plus one for the table.
+/// Time that a user or an address has used up. It is paid off in real time.
+pub(super) struct Debt(Mutex<Instant>);
+
+impl Debt {
+    fn new() -> Debt {
+        Debt(Mutex::new(Instant::now()))
+    }
+
+    /// Adds to the debt. Returns when it will be down to [`BURST`].
+    pub(super) fn add(&self, time: Duration) -> Instant {
+        let now = Instant::now();
+        let mut paid_at = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *paid_at = now.max(*paid_at) + time;
+        now + (*paid_at - now).saturating_sub(BURST)
+    }
+
+    fn is_paid(&self) -> bool {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) <= Instant::now()
+    }
+}
+
+/// The budget of one user or address. Each socket holds a reference, so the reference count is the number of sockets,
+/// plus one for the table.
 pub(super) struct Budget {
     per_message: Duration,
-    /// When the messages so far will have been paid for.
-    paid_at: Mutex<Instant>,
+    pub(super) messages: Debt,
+    /// The time that views have taken. Only addresses are charged for it.
+    pub(super) views: Arc<Debt>,
 }
 
 impl Budget {
     /// Charges for `count` messages. Returns when the next one may be read.
     pub(super) fn charge(&self, count: u32) -> Instant {
-        let now = Instant::now();
-        let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
-        *paid_at = now.max(*paid_at) + self.per_message * count;
-        now + (*paid_at - now).saturating_sub(BURST)
-    }
-
-    fn is_paid(&self) -> bool {
-        *self.paid_at.lock().unwrap_or_else(PoisonError::into_inner) <= Instant::now()
+        self.messages.add(self.per_message * count)
     }
 }
 
@@ -58,10 +74,13 @@ impl<K: Eq + Hash> Table<K> {
         let (budgets, sweep_at) = &mut *self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
         if budgets.len() >= *sweep_at {
             // A debt outlives its sockets, so that reconnecting does not clear it.
-            budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.is_paid());
+            budgets.retain(|_, budget| {
+                Arc::strong_count(budget) > 1 || !budget.messages.is_paid() || !budget.views.is_paid()
+            });
             *sweep_at = budgets.len() * 2 + 64;
         }
-        let new = || Arc::new(Budget { per_message: self.per_message, paid_at: Mutex::new(Instant::now()) });
+        let new =
+            || Arc::new(Budget { per_message: self.per_message, messages: Debt::new(), views: Arc::new(Debt::new()) });
         let budget = budgets.entry(key).or_insert_with(new);
         (Arc::strong_count(budget) <= self.sockets_max).then(|| budget.clone())
     }
@@ -90,17 +109,11 @@ impl Quotas {
 
     /// Admits a socket before its user is known. The error names the limit.
     pub(super) fn admit_address(&self, address: IpAddr) -> Result<Admitted, &'static str> {
-        let key = match address {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & u128::MAX << 64).into(),
-            address => address,
-        };
-        let address = self.addresses.admit(key).ok_or("this address has too many sockets")?;
+        let address = self.addresses.admit(network_of(address)).ok_or("this address has too many sockets")?;
         if address.charge(0) > Instant::now() + BURST {
             return Err("this address has sent too much");
         }
-        // A quarter of the connections stay free for operators and for pages.
-        let allowed = connections_allowed() / 4 * 3;
-        let socket = self.sockets.clone().try_acquire_owned().ok().zip(Counted::within(allowed));
+        let socket = self.sockets.clone().try_acquire_owned().ok().zip(Counted::within(public_connections_allowed()));
         Ok(Admitted { address, _socket: socket.ok_or("this node has too many sockets")? })
     }
 

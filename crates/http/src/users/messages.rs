@@ -5,6 +5,8 @@ use conflux::ids::PageCall;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::protocol::json;
+
 /// JavaScript's largest exact integer.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 
@@ -75,6 +77,10 @@ impl End {
 
 /// Parses a message and checks its values. The parser limits the nesting to 128 levels.
 pub(super) fn parse(text: &str) -> Result<FromPage, End> {
+    // Values are refused as well as keys, because a method may turn one into the other.
+    if json::reserved_strings(text).next().is_some() {
+        return Err(End::bad_message("a string contains the reserved text `$serde_json::private::`"));
+    }
     let message = serde_json::from_str(text)
         .map_err(|error| End::bad_message(error.to_string().chars().take(200).collect::<String>()))?;
     let wrong = match &message {

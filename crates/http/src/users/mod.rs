@@ -82,7 +82,7 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     let options = Options { access: Access::Application, ..Options::default() };
-    crate::server::serve(listener, routes, &options, shutdown).await
+    crate::server::serve_port(listener, routes, &options, true, shutdown).await
 }
 
 async fn upgrade(

@@ -38,6 +38,16 @@ const SIGNED_IN_MAX: Duration = Duration::from_secs(20 * 24 * 3600);
 /// Each this many bytes of a message cost as much as another message.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
 
+/// A failed call that took this long has probably run into its time limit, and stopped the cluster meanwhile. Its
+/// address pays extra, because guests cost nothing to replace.
+const SLOW_FAILURE: Duration = Duration::from_millis(400);
+const SLOW_FAILURE_COST: Duration = Duration::from_secs(2);
+/// The extra cost, for the address, of each of a socket's first 16 calls. They grow the table of request ids; later
+/// calls replace them.
+const FIRST_CALL_COST: u32 = 4;
+/// The maximum total size of the arguments of a page's views. They are parsed again for every state.
+const VIEW_ARGUMENT_BYTES_MAX: usize = 64 << 10;
+
 /// The state that all sockets of a port share.
 pub(super) struct Port {
     pub(super) node: Arc<dyn JsonNode>,
@@ -52,15 +62,39 @@ pub(super) async fn serve(
     admitted: Result<Admitted, &'static str>,
     mut ending: Ending,
 ) {
+    let mut calls = Calls::default();
     let end = match &admitted {
         Ok(admitted) => tokio::select! {
             biased;
             () = ending.begins() => End::unavailable("this node is closing"),
-            Err(end) = Session::serve(&mut socket, &port, &admitted.address) => end,
+            Err(end) = Session::serve(&mut socket, &port, &admitted.address, &mut calls) => end,
         },
         Err(limit) => busy(limit),
     };
-    let End::Error(code, message) = end else { return };
+    if let End::Error(code, message) = end {
+        say_why(&mut socket, code, message, admitted.is_ok()).await;
+    }
+    drop(socket);
+    // Queued calls still run. Closing the socket must neither spare their cost nor free its place.
+    while let Some((_, outcome, queued)) = calls.outcomes.next().await {
+        if let (JsonOutcome::Failed(failure), Some(user), Ok(admitted)) = (outcome, &calls.user, &admitted) {
+            charge_failure(&failure, queued.elapsed(), user, &admitted.address);
+        }
+    }
+}
+
+/// Logs a failed call, and charges its user and address.
+fn charge_failure(why: &dyn std::fmt::Display, took: Duration, user: &Budget, address: &Budget) {
+    refusals::record("user_call", &format!("a user's call failed: {why}"));
+    user.charge(FAILURE_COST);
+    address.charge(FAILURE_COST);
+    if took > SLOW_FAILURE {
+        address.messages.add(SLOW_FAILURE_COST);
+    }
+}
+
+/// Sends the error that ends a socket.
+async fn say_why(socket: &mut WebSocket, code: &str, message: String, is_admitted: bool) {
     if code == "bad_message" {
         refusals::record("user_message", &message);
     }
@@ -69,7 +103,7 @@ pub(super) async fn serve(
         socket.send(Message::Close(None)).await?;
         // Closing with unread input would reset the connection, and the page could lose the error. A socket that was
         // not admitted must free its file descriptor at once.
-        while admitted.is_ok() && socket.recv().await.is_some_and(|message| message.is_ok()) {}
+        while is_admitted && socket.recv().await.is_some_and(|message| message.is_ok()) {}
         Ok::<(), axum::Error>(())
     };
     let _ = timeout(FAREWELL_TIME, farewell).await;
@@ -80,25 +114,39 @@ fn busy(limit: &str) -> End {
     End::Error("busy", limit.into())
 }
 
+/// The calls of a socket. They outlive it.
+#[derive(Default)]
+struct Calls {
+    user: Option<Arc<Budget>>,
+    /// The number of calls that were ever queued.
+    count: u64,
+    /// The numbers of the calls that this node has queued and not answered.
+    open: BTreeSet<u64>,
+    /// Each yields a call's number, its outcome, and when it was queued.
+    outcomes: FuturesUnordered<BoxFuture<'static, (u64, JsonOutcome, Instant)>>,
+}
+
 /// A socket whose user is signed in.
 struct Session<'a> {
     socket: &'a mut WebSocket,
     port: &'a Port,
     page: Arc<Page>,
-    user: Arc<Budget>,
     address: &'a Budget,
     /// No message is read before this time.
     paused_until: Instant,
     expires: Option<Instant>,
-    /// The numbers of the calls that this node has queued and not answered.
-    open: BTreeSet<u64>,
-    outcomes: FuturesUnordered<BoxFuture<'static, (u64, JsonOutcome)>>,
+    calls: &'a mut Calls,
 }
 
 impl<'a> Session<'a> {
-    async fn serve(socket: &'a mut WebSocket, port: &'a Port, address: &'a Budget) -> Result<(), End> {
+    async fn serve(
+        socket: &'a mut WebSocket,
+        port: &'a Port,
+        address: &'a Budget,
+        calls: &'a mut Calls,
+    ) -> Result<(), End> {
         // Boxed, so that the large state of signing in is freed afterwards.
-        let mut session = Box::pin(Session::begin(socket, port, address)).await?;
+        let mut session = Box::pin(Session::begin(socket, port, address, calls)).await?;
         let (mut heard, mut ping_at) = (Instant::now(), Instant::now() + PING_PAUSE);
         loop {
             let is_paused = session.paused_until > Instant::now();
@@ -119,9 +167,9 @@ impl<'a> Session<'a> {
                         session.send(json!({"type": "ping", "time": session.time()}).to_string()).await?;
                     }
                 }
-                Some(first) = session.outcomes.next() => {
+                Some(first) = session.calls.outcomes.next() => {
                     let mut answers = vec![session.answer(first)];
-                    while let Some(Some(next)) = session.outcomes.next().now_or_never() {
+                    while let Some(Some(next)) = session.calls.outcomes.next().now_or_never() {
                         answers.push(session.answer(next));
                     }
                     session.deliver(answers).await?;
@@ -141,7 +189,12 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn begin(socket: &'a mut WebSocket, port: &'a Port, address: &'a Budget) -> Result<Session<'a>, End> {
+    async fn begin(
+        socket: &'a mut WebSocket,
+        port: &'a Port,
+        address: &'a Budget,
+        calls: &'a mut Calls,
+    ) -> Result<Session<'a>, End> {
         sleep_until(address.charge(1)).await;
         let hello = timeout(SIGN_IN_TIME, receive(socket)).await;
         let (hello, _) = hello.map_err(|_| End::Error("timeout", "the page sent no `hello`".into()))??;
@@ -160,14 +213,17 @@ impl<'a> Session<'a> {
             refusals::record("user_unavailable", &why);
             return Err(End::unavailable("this cluster admits no users now"));
         }
-        let page = Arc::new(Page::new(page_key(&caller, &page), caller, sent));
+        let page = Arc::new(Page::new(page_key(&caller, &page), caller, sent, address.views.clone()));
         port.hub.add(&page);
-        let (open, outcomes) = (BTreeSet::new(), FuturesUnordered::new());
-        let mut session =
-            Session { socket, port, page, user, address, paused_until: Instant::now(), expires: None, open, outcomes };
+        calls.user = Some(user);
+        let mut session = Session { socket, port, page, address, paused_until: Instant::now(), expires: None, calls };
         session.charge(0);
         session.welcome(expires).await?;
         Ok(session)
+    }
+
+    fn user(&self) -> &Budget {
+        self.calls.user.as_ref().expect("a session's user is signed in")
     }
 
     fn time(&self) -> Option<String> {
@@ -215,7 +271,7 @@ impl<'a> Session<'a> {
     }
 
     fn charge(&mut self, messages: u32) {
-        let until = self.user.charge(messages).max(self.address.charge(messages)).max(self.paused_until);
+        let until = self.user().charge(messages).max(self.address.charge(messages)).max(self.paused_until);
         if until > Instant::now() && self.paused_until <= Instant::now() {
             refusals::record("user_rate", "a user or an address sends too fast, so its socket is paused");
         }
@@ -244,7 +300,9 @@ impl<'a> Session<'a> {
                 if page.views.len() >= views_max {
                     return Err(End::bad_message(format!("a page may have at most {views_max} open views")));
                 }
-                if page.views.insert(id, OpenView { key: ViewKey::new(name, args), sent: None }).is_some() {
+                let used: usize = page.views.values().filter_map(|view| view.key.as_ref()).map(ViewKey::bytes).sum();
+                let key = Some(ViewKey::new(name, args)).filter(|key| used + key.bytes() <= VIEW_ARGUMENT_BYTES_MAX);
+                if page.views.insert(id, OpenView { key, sent: None }).is_some() {
                     return Err(End::bad_message(format!("the view {id} is open already")));
                 }
                 page.edits += 1;
@@ -261,11 +319,11 @@ impl<'a> Session<'a> {
 
     async fn call(&mut self, Call { number, oldest, since, again, method, args }: Call) -> Result<(), End> {
         // The queued copy's answer serves for the repeat.
-        if self.open.contains(&number) {
+        if self.calls.open.contains(&number) {
             return Ok(());
         }
         // Only calls that the page has given up on can fill the window.
-        if self.open.len() as u64 >= PageCall::WINDOW {
+        if self.calls.open.len() as u64 >= PageCall::WINDOW {
             return self.deliver(vec![answer(number, "retry")]).await;
         }
         let caller = {
@@ -277,26 +335,31 @@ impl<'a> Session<'a> {
         let users = self.port.node.users().ok_or_else(|| End::unavailable("users are not supported"))?;
         match users.perform_as(&caller, &method, args, Some(order)) {
             Ok(outcome) => {
-                self.open.insert(number);
-                self.outcomes.push(Box::pin(outcome.map(move |outcome| (number, outcome))));
+                self.calls.open.insert(number);
+                let queued = Instant::now();
+                self.calls.outcomes.push(Box::pin(outcome.map(move |outcome| (number, outcome, queued))));
+                self.calls.count += 1;
+                if self.calls.count <= PageCall::WINDOW {
+                    self.address.charge(FIRST_CALL_COST);
+                }
                 Ok(())
             }
             Err(error) => {
-                self.fail(&error);
+                self.fail(&error, Duration::ZERO);
                 // An earlier copy may have taken effect before an upgrade removed the method.
                 self.deliver(vec![answer(number, if again { "unknown" } else { "failed" })]).await
             }
         }
     }
 
-    fn fail(&mut self, why: &dyn std::fmt::Display) {
-        refusals::record("user_call", &format!("a user's call failed: {why}"));
-        self.charge(FAILURE_COST);
+    fn fail(&mut self, why: &dyn std::fmt::Display, took: Duration) {
+        charge_failure(why, took, self.user(), self.address);
+        self.charge(0);
     }
 
     /// Returns the JSON of an answer. It must never include an index, an action or the reason for a failure.
-    fn answer(&mut self, (number, outcome): (u64, JsonOutcome)) -> String {
-        self.open.remove(&number);
+    fn answer(&mut self, (number, outcome, queued): (u64, JsonOutcome, Instant)) -> String {
+        self.calls.open.remove(&number);
         let outcome = match outcome {
             JsonOutcome::Committed { .. } => "done",
             JsonOutcome::Rejected { message, rejection, .. } => {
@@ -312,11 +375,11 @@ impl<'a> Session<'a> {
                 return answer.to_string();
             }
             JsonOutcome::Failed(failure) => {
-                self.fail(&failure);
+                self.fail(&failure, queued.elapsed());
                 "failed"
             }
             JsonOutcome::Conflict { .. } => {
-                self.fail(&"the page used one number for two calls");
+                self.fail(&"the page used one number for two calls", Duration::ZERO);
                 "failed"
             }
             JsonOutcome::Forgotten => "unknown",

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use conflux::json::JsonViews;
 use conflux::json_patch::patch_between_texts;
@@ -14,6 +15,9 @@ use crate::protocol::refusals;
 /// The maximum total size of one page's views. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
 
+/// A page's remaining views fail once its views have run for this long on one state.
+const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// A view's name and its arguments as JSON text. Parsed arguments would take many times the memory.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct ViewKey(Arc<(String, String)>);
@@ -21,6 +25,10 @@ pub(super) struct ViewKey(Arc<(String, String)>);
 impl ViewKey {
     pub(super) fn new(name: String, arguments: Vec<Value>) -> ViewKey {
         ViewKey(Arc::new((name, Value::Array(arguments).to_string())))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0.1.len()
     }
 }
 
@@ -32,7 +40,8 @@ type Change = Option<Arc<str>>;
 
 #[derive(Clone)]
 pub(super) struct OpenView {
-    pub(super) key: ViewKey,
+    /// `None` if the arguments were too large to keep. The view then fails.
+    pub(super) key: Option<ViewKey>,
     /// The last result that was sent.
     pub(super) sent: Option<Rendered>,
 }
@@ -57,13 +66,18 @@ impl Round {
 
     /// Runs the views, stores their results, and returns the JSON items for those that changed.
     pub(super) fn changes(&mut self, caller: &Caller, views: &mut BTreeMap<u32, OpenView>) -> String {
-        let (mut items, mut bytes) = (String::new(), 0);
+        let (mut items, mut bytes, began) = (String::new(), 0, Instant::now());
         for (id, view) in views {
-            let (mut now, mut is_shared) = self.run(&view.key, caller);
+            let is_over = |bytes| bytes > PAGE_BYTES_MAX || began.elapsed() > PAGE_TIME_MAX;
+            let key = view.key.as_ref().filter(|_| !is_over(bytes));
+            let (mut now, mut is_shared) = key.map_or_else(|| (failed(), false), |key| self.run(key, caller));
             let (Ok(text) | Err(text)) = &*now;
             bytes += text.len();
-            if bytes > PAGE_BYTES_MAX {
-                refusals::record("user_view", &format!("the views of one page exceed {PAGE_BYTES_MAX} bytes"));
+            if key.is_none() || bytes > PAGE_BYTES_MAX {
+                refusals::record(
+                    "user_view",
+                    "the views of one page exceed the limit for their size, arguments or time",
+                );
                 (now, is_shared) = (failed(), false);
             }
             let before = view.sent.replace(now.clone());
@@ -87,7 +101,7 @@ impl Round {
             return (shared.clone(), true);
         }
         let (name, arguments) = &*key.0;
-        let arguments: Vec<Value> = serde_json::from_str(arguments).expect("the text was written from these values");
+        let Ok(arguments) = serde_json::from_str::<Vec<Value>>(arguments) else { return (failed(), false) };
         let run = (self.state.run)(name, caller, &arguments);
         let rendered = match run.value {
             Ok(json) => Arc::new(Ok(json)),

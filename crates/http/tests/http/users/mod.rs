@@ -6,6 +6,7 @@ mod support;
 use std::time::{Duration, Instant};
 
 use conflux::{Caller, PerformError};
+use conflux_http::Options;
 use conflux_http::users::{UserLimits, UserOptions};
 use futures_util::SinkExt;
 use serde_json::json;
@@ -15,6 +16,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use self::support::{Cluster, Method, Page, SECRET};
+use crate::world::Server;
 
 fn limited(change: impl FnOnce(&mut UserLimits)) -> UserOptions {
     let mut limits = UserLimits::default();
@@ -166,6 +168,7 @@ async fn bad_messages_and_foreign_origins_are_refused() {
         json!({"type": "state"}).to_string(),
         json!({"type": "hello", "page": "2", "token": "anna user 1"}).to_string(),
         json!({"type": "view", "id": 2, "name": "mine"}).to_string(),
+        json!({"type": "close", "id": 1, "more": {"$serde_json::private::RawValue": "[]"}}).to_string(),
         call(17, 1).to_string(),
         call(0, 0).to_string(),
         call(u64::MAX, u64::MAX).to_string(),
@@ -207,6 +210,31 @@ async fn a_failed_call_pauses_its_user_for_a_hundred_messages() {
     let mut again = Page::of(cluster.ports[0], "anna").await;
     assert_eq!(again.perform((2, 2), "note", json!(["late"])).await["outcome"], "done");
     assert!(begun.elapsed() >= Duration::from_secs(2), "4 s of debt, less the burst");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_fails_after_its_socket_closed_is_still_counted() {
+    let cluster = Cluster::open(3, UserOptions::default()).await;
+    let operators = Server::start(cluster.nodes[0].clone(), Options::default()).await;
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    anna.call((1, 1), "crash", json!([])).await;
+    anna.socket.close(None).await.unwrap();
+    let counted = async {
+        while !String::from_utf8_lossy(operators.get("/metrics").await.body.as_ref()).contains("user_call") {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), counted).await.expect("the failure is counted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn views_beyond_a_pages_limits_fail_alone() {
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    for id in 1..=5 {
+        assert_eq!(anna.view(id, "padded", json!([1_000_000])).await["error"].is_null(), id < 5, "view {id}");
+    }
+    assert_eq!(anna.perform((1, 1), "note", json!([""])).await["outcome"], "rejected");
 }
 
 #[tokio::test(flavor = "multi_thread")]
