@@ -445,7 +445,10 @@ impl<C: Container> Fork<C> {
                             let oldest_open = user.and_then(|(_, user)| user.oldest_open);
                             let is_early = oldest_open
                                 .is_some_and(|oldest| !sessions.chosen.is_next(&chosen_here, &chosen.id, oldest));
-                            if is_forgotten || is_early || (is_full && !sessions.chosen.replaces_one(&chosen.id)) {
+                            if is_forgotten
+                                || is_early
+                                || (is_full && !sessions.chosen.replaces_one(&chosen_here, &chosen.id))
+                            {
                                 admitted.records.push(Record::Void { session, number, floor });
                                 continue;
                             }

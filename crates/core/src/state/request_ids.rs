@@ -140,8 +140,10 @@ impl<C: Container> ChosenIds<C> {
     }
 
     /// Returns whether this id would replace an entry instead of growing the table.
-    pub(crate) fn replaces_one(&self, id: &str) -> bool {
-        self.earlier(id).is_some()
+    pub(crate) fn replaces_one(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> bool {
+        // In a wider window, an id in `added` may have replaced the same entry already.
+        let is_first = |id: SeriesId<'_>| id.window == 1 || last_number(added, id.prefix).is_none();
+        self.earlier(id).is_some() && self.series(id).is_some_and(is_first)
     }
 
     /// Remembers an id that [`find`](Self::find) does not know.

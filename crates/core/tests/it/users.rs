@@ -3,8 +3,8 @@
 use conflux_core::fork::UserCalls;
 use conflux_core::ids::PageCall;
 use conflux_core::{
-    Addendum, CallNumber, Caller, ChosenId, Container, Context, Digest, FirstTries, Never, Random, RandomKey, Request,
-    Stamps, UserCall, Users,
+    Addendum, CallNumber, Caller, ChosenId, Container, Context, Digest, FirstTries, Fork, Incarnation, Never, Random,
+    RandomKey, Request, Retention, Stamps, UserCall, Users,
 };
 
 use crate::common::{apply, fork, opened, restored, session};
@@ -33,6 +33,37 @@ impl Container for Calls {
     fn users(&self) -> Users<Self::State, u64> {
         Users::new(|call| *call > 0).view("nothing", |_, _, ()| Ok(()))
     }
+}
+
+#[test]
+fn pages_cannot_grow_a_full_table_by_skipping_numbers() {
+    let (store, mut next) = (opened(Calls), CallNumber::FIRST);
+    let key = store.sessions().key(&session("a", 1)).unwrap();
+    let mut leader = Fork::new(store, 9, Incarnation(1), Retention { chosen_ids_max: 4, ..Retention::default() });
+    for (counter, (pages, numbers)) in (1..).zip([(0..0, 0..0), (0..9, 1..2), (0..3, 17..33)]) {
+        let (mut requests, mut user_calls) = (Vec::new(), UserCalls::new());
+        for (page, number) in pages.flat_map(|page| numbers.clone().map(move |number| (page, number))) {
+            let chosen = Some(Box::new(ChosenId { id: PageCall { page, number }.to_string().into(), call: Digest(1) }));
+            requests.push(Request::Call {
+                session: key,
+                number: next,
+                floor: next,
+                chosen,
+                audit: None,
+                method: number,
+            });
+            user_calls.insert(
+                (key, next),
+                UserCall { caller: Caller::new("anna").unwrap(), oldest_open: Some(numbers.start) },
+            );
+            next = next.next();
+        }
+        leader.attach(Some(Addendum::new(RandomKey([1; 32]), Vec::new())));
+        leader
+            .batch_of_users(counter, Stamps::default(), 0, requests, (&FirstTries::new(), &user_calls), true)
+            .unwrap();
+    }
+    assert_eq!((leader.store().state().len(), leader.store().sessions().chosen_count()), (6, 3));
 }
 
 /// Pages are untrusted: they repeat, skip and reorder numbers, and reuse them for other calls.
