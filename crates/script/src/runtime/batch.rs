@@ -153,7 +153,11 @@ impl<'js, 'a> Running<'js, 'a> {
             Some(this) => args.this(this.clone())?,
             None => {
                 lent.fill(place, origin, user)?;
-                args.push_arg(lent.object.clone())?;
+                // A memoized selector would take the shared object for an unchanged argument, and keep its first caller.
+                match self.script.views.is_empty() {
+                    true => args.push_arg(lent.object.clone())?,
+                    false => args.push_arg(self.world.get::<_, Function>("copyContext")?.call::<_, Value>(())?)?,
+                }
             }
         }
         args.push_args(arguments)?;

@@ -25,7 +25,7 @@ pub(crate) const TEXT: &str = concat!(
     include_str!("clone.js"),
     include_str!("console.js"),
     include_str!("frozen.js"),
-    "return { holds, nextWake, invent, runView, runDisguise, adopt, notInitial, run, trace, methods, methodContext, exported, plainThis, reduce, clock,\n",
+    "return { holds, nextWake, invent, copyContext, runView, runDisguise, adopt, notInitial, run, trace, methods, methodContext, exported, plainThis, reduce, clock,\n",
     "  returned, threw, broke, unsettled, changeIsLost, draftState, plainList, shift, unshift, splice,\n",
     "  slice, concat, whereAmI, keep, seal, sealText, get plain() { return plain; }, get migrate() { return migrator; } };\n",
     "})",

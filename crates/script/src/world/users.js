@@ -5,6 +5,8 @@ let disguiser = null, revealing = [];
 
 let hasViews = false, isViewing = false;
 
+const copyContext = () => freeze({ ...methodContext });
+
 function isTableOfFunctions(table) {
   if (typeof table !== 'object' || table === null || isArray(table)) return false;
   const found = keys(table);
@@ -19,7 +21,8 @@ function isTableOfFunctions(table) {
 function adoptUsers(source) {
   const { views, internal = {} } = source;
   if (views === undefined && source.internal === undefined) return;
-  const why = !hasViews ? '`views` is not an object with at least one function'
+  const why = views === undefined ? 'it exports no `views`'
+    : !hasViews ? '`views` is not an object with at least one function'
     : !isTableOfFunctions(internal) ? '`internal` is not an object of functions'
       : plain ? 'its methods get no context, so they cannot know the caller'
         : badInternalName(keys(internal));
@@ -42,6 +45,9 @@ function adoptUsers(source) {
   }
   if (typeof source.disguise === 'function') disguiser = source.disguise;
   if (isArray(source.revealing)) revealing = source.revealing.filter((name) => typeof name === 'string');
+  for (const name of revealing) {
+    if (!apply(ArrayPrototype_includes, names, [name])) host.log(1, '`revealing` names ' + stringify(name) + ', which is not a method', '');
+  }
 }
 
 function badInternalName(found) {

@@ -6,7 +6,9 @@ use serde_json::json;
 
 const GAME: &str = "
     export const initialState = { hands: { anna: ['QH'], bob: ['2C'] }, isDealt: false }
-    export const methods = { who: ({ caller, claims }) => ({ caller, claims }) }
+    const known = new WeakMap()
+    const who = (context) => known.get(context) ?? known.set(context, { caller: context.caller, claims: context.claims }).get(context)
+    export const methods = { who }
     export const internal = { deal: () => ({}) }
     export const reduce = (state) => state
     export const views = {
