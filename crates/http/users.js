@@ -192,7 +192,7 @@ class Client {
     const { token, WebSocket, guest, timeout = CALL_MS, onError = console.error, lazy } = options
     this.#urls = [addresses ?? '/'].flat().map(socketUrl)
     if (this.#urls.length === 0) throw invalid("the list of addresses is empty; pass the address of a node's users' port")
-    if (!['undefined', 'string', 'function'].includes(typeof token)) throw invalid(`the option token must be a function, got ${kindOf(token)}`)
+    if (token !== null && !['undefined', 'string', 'function'].includes(typeof token)) throw invalid(`the option token must be a function or a string, got ${kindOf(token)}`)
     if (typeof onError !== 'function') throw invalid(`the option onError must be a function, got ${kindOf(onError)}`)
     if (guest !== undefined && !isSecret(guest)) throw invalid('the option guest must be a random string of 32 to 256 bytes')
     this.#token = typeof token === 'function' ? token : () => token
@@ -392,7 +392,7 @@ class Client {
         this.#lose(`a message could not be read: ${messageOf(error)}`)
       }
     })
-    on('error', ({ message }) => this.#lose(message || 'the socket failed'))
+    on('error', ({ message }) => this.#lose(message || "the socket failed; if the node is up, check that it admits this page's origin (--origin)"))
     on('close', () => this.#lose('the socket closed'))
   }
 

@@ -23,7 +23,8 @@ pub(crate) fn record(code: &'static str, message: &str) {
         *logged = Some(Instant::now());
         let count = *count;
         drop(counts);
-        tracing::warn!("an HTTP client was refused ({count} so far with the code {code}): {message}");
+        let what = if code.starts_with("user_") { "on the users' port" } else { "an HTTP client was refused" };
+        tracing::warn!("{what} ({count} so far with the code {code}): {message}");
     }
 }
 

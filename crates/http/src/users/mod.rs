@@ -14,6 +14,7 @@
 //! ```
 
 mod hub;
+#[cfg(feature = "jwt")]
 mod jwt;
 mod limits;
 mod messages;
@@ -43,7 +44,9 @@ use crate::users::limits::Quotas;
 use crate::users::socket::Port;
 
 #[doc(hidden)]
+#[cfg(feature = "jwt")]
 pub use jwt::fuzz_jwt;
+#[cfg(feature = "jwt")]
 pub use jwt::{Issuer, Jwt, JwtError};
 #[doc(hidden)]
 pub use messages::fuzz_message;

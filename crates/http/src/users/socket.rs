@@ -441,13 +441,14 @@ async fn authenticate(port: &Port, token: String, address: &Budget) -> Result<Si
         return Err(unauthorized("a page presented a token, but this node has no way to verify one (--issuer)"));
     };
     let late = |_| SignInError::Unavailable(format!("verifying a token took longer than {SIGN_IN_TIME:?}"));
-    match timeout(SIGN_IN_TIME, authenticate.authenticate(token)).await.map_err(late).flatten() {
+    let result = timeout(SIGN_IN_TIME, authenticate.authenticate(token)).await.map_err(late).flatten();
+    if result.is_err() {
+        // Slows down guessing, also if the application's check throws on a bad token.
+        address.charge(FAILURE_COST / 10);
+    }
+    match result {
         Ok(signed_in) => Ok(signed_in),
-        Err(SignInError::Refused(why)) => {
-            // Slows down guessing.
-            address.charge(FAILURE_COST / 10);
-            Err(unauthorized(&why))
-        }
+        Err(SignInError::Refused(why)) => Err(unauthorized(&why)),
         Err(SignInError::Unavailable(why)) => {
             refusals::record("user_unavailable", &why);
             Err(End::unavailable("the token cannot be verified now"))

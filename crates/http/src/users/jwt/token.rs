@@ -82,7 +82,7 @@ impl<'a> Token<'a> {
     /// Checks the claims. The caller must have checked the signature.
     pub(super) fn claims(&self, audience: &str, now: SystemTime) -> Result<Claims, String> {
         // Users can often store data that the issuer copies into claims, and it could overflow the stack.
-        if self.payload.contains(RESERVED_KEY) {
+        if crate::protocol::json::reserved_strings(&self.payload).next().is_some() {
             return Err(format!("the token's payload contains {RESERVED_KEY:?}, which is reserved"));
         }
         let all: Map<String, Value> =

@@ -1,5 +1,6 @@
 //! The users' port, through real sockets.
 
+#[cfg(feature = "jwt")]
 mod jwt;
 mod support;
 
