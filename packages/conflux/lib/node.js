@@ -323,6 +323,7 @@ class ConfluxNode {
     const { host = '127.0.0.1', port = 0, tokens, cors = [], www } = options
     checkPort(port)
     if (typeof tokens === 'string') this.#privateFiles.push(tokens)
+    if (typeof www === 'string') this.#servedDirectories.push(path.resolve(www))
     return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles } }, readAddress)
   }
 
@@ -337,10 +338,21 @@ class ConfluxNode {
     checkPort(port)
     const { obstacleToUsers } = this.#replica.editions.own
     if (obstacleToUsers !== undefined) throw failure('invalid', `the container admits no users: ${obstacleToUsers}`)
-    if (issuerKey !== undefined) this.#privateFiles.push(issuerKey)
+    if (issuerKey !== undefined) {
+      // An open port keeps the list of private files that it was opened with.
+      const served = this.#servedDirectories.find((directory) => path.resolve(issuerKey).startsWith(path.join(directory, path.sep)))
+      if (served !== undefined && !this.#privateFiles.includes(issuerKey)) {
+        throw failure('invalid', `issuerKey ${issuerKey} is inside ${served}, which another port serves: move the key out of it`)
+      }
+      this.#privateFiles.push(issuerKey)
+    }
+    if (typeof www === 'string') this.#servedDirectories.push(path.resolve(www))
     const nth = authenticate === undefined ? undefined : this.#authenticators.push(authenticate) - 1
     return this.#ask({ listenForUsers: { host, port, www, private: this.#privateFiles, options: { ...rules, authenticate: nth } } }, readAddress)
   }
+
+  /** The directories that were passed as `www`. @type {string[]} */
+  #servedDirectories = []
 
   /** The functions that were passed as `authenticate`. @type {((token: string) => unknown)[]} */
   #authenticators = []
