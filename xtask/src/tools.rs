@@ -23,7 +23,8 @@ pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     package(root, "chromium", chromium, hint)?;
     // Without Redis, its tests would pass without checking anything.
     let hint = "the Redis channel needs it: `sudo apt-get install redis-server`";
-    package(root, "redis-server", on_path("redis-server"), hint)
+    package(root, "redis-server", on_path("redis-server"), hint)?;
+    package(root, "nginx", on_path("nginx"), "for the recipes in the documents: `sudo apt-get install nginx`")
 }
 
 /// Installs a Debian package unless it is already `there`. Fails with `hint` without root or `apt-get`.
