@@ -61,7 +61,7 @@ impl LeakCoverage {
         let mut lines: Vec<_> = self.why_inconclusive().into_iter().map(|why| format!("WARNING: {why}")).collect();
         for (view, error) in self.errors.iter().filter(|(view, _)| !self.answered.contains(*view)) {
             lines.push(format!(
-                "WARNING: the view {view:?} never returned a value in the leak check. One result: {error}"
+                "WARNING: the view {view:?} never returned a value in the leak check; if it needs claims, pass --claims. One result: {error}"
             ));
         }
         if self.lacks_disguise {
