@@ -134,7 +134,7 @@ impl<Old: Container, New: Container> After<Old, New> {
         })
     }
 
-    /// Decides a call with the earlier version.
+    /// Runs a call's method with the earlier version, and converts its action or rejection to the new version's type.
     fn judge_by_old(
         &self,
         state: &Old::State,

@@ -94,9 +94,9 @@ pub trait Container: Send + Sync + 'static {
     /// Applies an action to the state. Runs on every node after the commit, and before it on the leader's working copy.
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>);
 
-    /// Returns the state's next timer: a method and the time to perform it, such as a lease expiry, a reminder or a
-    /// daily job. When it is due, the leader performs the method before all calls that arrive later. The result must
-    /// depend only on the state.
+    /// Returns the state's next timer: a method and the time to call it, such as a lease expiry, a reminder or a daily
+    /// job. When it is due, the leader calls the method before all calls that arrive later. The result must depend only
+    /// on the state.
     ///
     /// The resulting action must change the state so that it requests a different timer. If it does not, or the method
     /// fails, the leader retries after a second and then backs off. Timers are limited to bursts of 1,000 calls and a
@@ -106,7 +106,8 @@ pub trait Container: Send + Sync + 'static {
         None
     }
 
-    /// Returns the methods that users may call, and the views that they may see. By default no user is admitted.
+    /// Returns the methods that end users may call, and the views (functions of the state) that they may see. By
+    /// default no user is admitted.
     ///
     /// A method finds the user in [`Context::caller`]. `docs/guide/users.md` has an example. A batch with a user's call
     /// goes through [`decide`](Self::decide) and [`reduce`](Self::reduce), even if the container has its own
@@ -127,8 +128,8 @@ pub trait Container: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Generates a random call for a simulation to perform, or `None` to skip a turn. The same random stream must
-    /// produce the same calls. Call it through [`sampled`].
+    /// Generates a random call for a simulation to make, or `None` to skip a turn. The same random stream must produce
+    /// the same calls. Call it through [`sampled`].
     ///
     /// The default implementation generates any value of the method type: see [`Payload::sample`]. Override it to
     /// generate the calls that matter.
@@ -292,8 +293,8 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("migrate", || self.migrate(before.version(), state))
     }
 
-    /// Like [`decide_batch`](Self::decide_batch), for a batch in which some calls come from users. `callers` has one
-    /// item for each call.
+    /// Like [`decide_batch`](Self::decide_batch), for a batch in which some calls come from end users. `callers` holds
+    /// each call's user, or `None` for an operator's call or a timer.
     #[doc(hidden)]
     fn decide_for(
         &self,
@@ -308,7 +309,7 @@ pub trait Container: Send + Sync + 'static {
         decide_each(self, state, batch, calls, callers)
     }
 
-    /// Like [`decide`](Self::decide), but can report a failure without panicking.
+    /// Like [`decide`](Self::decide), but returns a bug in the method as the outer error instead of panicking.
     #[doc(hidden)]
     fn judge(
         &self,
@@ -349,6 +350,7 @@ pub trait Container: Send + Sync + 'static {
     }
 
     /// Returns the version that the user's code declares, if the container ignores it and reports another as `version`.
+    /// Otherwise returns `None`.
     #[doc(hidden)]
     fn ignored_version(&self) -> Option<u32> {
         None

@@ -1,4 +1,5 @@
-//! What a container offers to users: the methods that they may call, and the views that they may see.
+//! Access rules for end users: the methods that they may call, and the views that they may see. A view is a function
+//! that computes the part of the state that one user may see.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -13,14 +14,15 @@ use crate::base::failure::Failure;
 use crate::base::panics;
 use crate::base::random::Random;
 
-/// The maximum size of a view's value as JSON.
+/// The maximum size of the JSON that a view (a per-user function of the state) may return.
 pub const VIEW_BYTES_MAX: usize = 1 << 20;
 
 type Predicate<M> = Arc<dyn Fn(&M) -> bool + Send + Sync>;
 type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<String, ViewError> + Send + Sync>;
 type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync>;
 
-/// The rules for users of a container with state `S` and methods `M`. See [`Container::users`](crate::Container::users).
+/// The methods that end users may call, and the parts of the state that they may see, for a container with state `S`
+/// and methods `M`. See [`Container::users`](crate::Container::users).
 pub struct Users<S, M> {
     is_public: Option<Predicate<M>>,
     views: Vec<(Arc<str>, View<S>)>,
@@ -40,7 +42,7 @@ impl<S, M> Clone for Users<S, M> {
     }
 }
 
-/// The user for whom a view runs.
+/// Gives a view function access to the user who requested it, and records whether the function used that access.
 pub struct Viewer<'a> {
     caller: &'a Caller,
     was_read: Cell<bool>,
@@ -54,7 +56,8 @@ impl<'a> Viewer<'a> {
         self.caller
     }
 
-    /// Returns the user to a runtime that calls [`caller`](Self::caller) afterwards if its view has read the user.
+    /// Returns the user without recording the access. A script runtime that uses this must call
+    /// [`caller`](Self::caller) afterwards if the view did read the user.
     #[doc(hidden)]
     #[must_use]
     pub fn peek(&self) -> &'a Caller {
@@ -62,11 +65,11 @@ impl<'a> Viewer<'a> {
     }
 }
 
-/// The reason that a view has no value.
+/// The reason that a view function returned no value for a user.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ViewError {
-    /// The view refused. The user gets the rejection.
+    /// The view function refused the request. The user gets the rejection.
     #[error("{0}")]
     Rejected(Reject),
     /// The view does not exist, got wrong arguments, or has a bug. The user learns only that it failed.
@@ -75,7 +78,7 @@ pub enum ViewError {
 }
 
 impl ViewError {
-    /// Creates a failure without a location.
+    /// Creates a `Failed` error without a source location.
     pub fn failed(message: impl Into<String>) -> ViewError {
         ViewError::Failed(Failure { message: message.into(), at: None })
     }
@@ -138,8 +141,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
         self
     }
 
-    /// Enables the leak check of the simulation. `disguise` returns a state in which everything that the user must not
-    /// know is changed at random. The user's views and rejections must be the same on both states.
+    /// Makes the simulation check that no secret leaks to a user. `disguise` returns a state in which everything that
+    /// the user must not know is changed at random. The user's views and rejections must be the same on both states.
     #[must_use]
     pub fn disguise(self, disguise: impl Fn(&S, &Caller, &mut Random) -> S + Send + Sync + 'static) -> Self {
         self.try_disguise(move |state, caller, random| Ok(disguise(state, caller, random)))
@@ -155,7 +158,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
         Users { disguise: Some(Arc::new(disguise)), ..self }
     }
 
-    /// Exempts methods from the leak check, because their rejections reveal a secret on purpose.
+    /// Exempts methods from the simulation's check for leaked secrets, because their rejections reveal one on purpose.
     #[must_use]
     pub fn revealing(self, is_revealing: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
         Users { is_revealing: Some(Arc::new(is_revealing)), ..self }
@@ -203,14 +206,15 @@ impl<S: 'static, M: 'static> Users<S, M> {
         ViewRun { value, is_shared: !viewer.was_read.get() }
     }
 
-    /// Applies [`disguise`](Self::disguise). Returns `None` if there is none.
+    /// Returns a copy of `state` in which everything that `caller` must not know is changed at random. Returns `None`
+    /// if no [`disguise`](Self::disguise) function was set.
     #[doc(hidden)]
     pub fn disguised(&self, state: &S, caller: &Caller, random: &mut Random) -> Option<Result<S, Failure>> {
         let disguise = self.disguise.as_ref()?;
         Some(panics::caught("disguise", || disguise(state, caller, random)).flatten())
     }
 
-    /// Returns whether a method is exempt from the leak check.
+    /// Returns whether a method is exempt from the simulation's check for leaked secrets.
     #[doc(hidden)]
     #[must_use]
     pub fn reveals(&self, method: &M) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Wall-clock times are stored in `at` as offsets from this value, which no elapsed time reaches.
 const WALL_CLOCK: Duration = Duration::from_secs(1 << 62);
 
-/// A call that the leader performs automatically once it is due.
+/// A timer: a method call that the leader makes automatically once it is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wake<M> {
     /// When the call is due, by the [elapsed time](crate::Context::elapsed) of the cluster. For the wall clock, see

@@ -10,8 +10,8 @@ use std::cell::Cell;
 /// the guarantee in `docs/internals/correctness.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
-    /// A store applies any batch regardless of its predecessor, while the engine occasionally refuses one, as it may.
-    /// An action is applied to a state that its method did not see (2).
+    /// A node applies any batch regardless of its predecessor, while Raft occasionally refuses to append one, as it
+    /// may. An action is then applied to a state that its method did not see (2).
     NoChainCheck,
     /// A snapshot omits the session table, so decided calls are decided again (4).
     SessionsLostInSnapshot,

@@ -10,7 +10,8 @@ use crate::base::codec::{CodecError, Reader, Writer};
 /// The maximum length of a caller's id, in bytes.
 const ID_BYTES_MAX: usize = 512;
 
-/// The maximum size of a caller's claims as JSON. They travel to the leader with every call.
+/// The maximum JSON size of a user's claims (facts from the login, such as a role). They travel to the leader with
+/// every call.
 const CLAIMS_BYTES_MAX: usize = 16 << 10;
 
 /// An authenticated user. A call without one comes from an operator or from the application itself.
@@ -23,11 +24,11 @@ pub struct Caller(Arc<Identity>);
 struct Identity {
     id: Box<str>,
     claims_json: Box<str>,
-    /// Parsed on first use. Scripts need only the text.
+    /// The parsed `claims_json`, computed on first use because script containers need only the text.
     claims: OnceLock<Map<String, Value>>,
 }
 
-/// An id or claims that cannot identify a caller.
+/// The error for a user id or claims that are invalid, for example too long.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CallerError(String);
@@ -99,13 +100,14 @@ impl fmt::Debug for Caller {
     }
 }
 
-/// The part of a user's call that travels to the leader but not into the log.
+/// The data about an end user that is sent to the leader with that user's call, but is not written to the log.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserCall {
     /// The user.
     pub caller: Caller,
-    /// For a [`PageCall`](crate::ids::PageCall): the page's lowest call number that still awaits an answer.
+    /// The lowest call number for which the user's browser tab still awaits an answer. `None` unless the request id is
+    /// a [`PageCall`](crate::ids::PageCall).
     pub oldest_open: Option<u64>,
 }
 

@@ -158,9 +158,9 @@ impl fmt::Display for RequestId {
 /// The request id of a call that its client has numbered: `client:`, 32 hex digits for the client, `:`, and 16 for the
 /// number.
 ///
-/// A client has one call in flight, and uses a higher number only once that call is decided. From
-/// [format level](crate::log::level) 3 on, a cluster remembers only a client's last call, and never performs one with a
-/// lower number. Below that level it is an ordinary id.
+/// A client has one call in flight, and uses a higher number only once that call is decided. From [format
+/// level](crate::log::level) 3 on, a cluster remembers only a client's last call, and never runs one with a lower
+/// number. Below that level it is an ordinary id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NumberedCall {
     /// A random client identifier. Concurrent calls need different ones.
@@ -171,18 +171,18 @@ pub struct NumberedCall {
 
 /// A request id of the form `page:` + 32 hex digits + `:` + 16 hex digits, for a call from a user's browser tab.
 ///
-/// The cluster remembers the page's last [`WINDOW`](Self::WINDOW) calls, and performs its calls only in order.
+/// The cluster remembers the tab's last [`WINDOW`](Self::WINDOW) calls, and runs its calls only in order.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageCall {
-    /// A hash of the user and the page, so that no user can produce another user's ids.
+    /// Identifies the browser tab. It is a hash that includes the user, so that no user can produce another user's ids.
     pub page: u128,
     /// The number of the call, from 1.
     pub number: u64,
 }
 
 impl PageCall {
-    /// The maximum number of unanswered calls of one page.
+    /// The maximum number of unanswered calls from one browser tab.
     pub const WINDOW: u64 = 16;
 }
 
@@ -192,13 +192,13 @@ impl fmt::Display for PageCall {
     }
 }
 
-/// The parsed request id of a [`NumberedCall`] or a [`PageCall`].
+/// A parsed request id of a client that numbers its calls ([`NumberedCall`]) or of a browser tab ([`PageCall`]).
 #[derive(Clone, Copy)]
 pub(crate) struct SeriesId<'a> {
-    /// The text that all ids of the same client or page start with.
+    /// The text that all ids of the same client or browser tab start with.
     pub(crate) prefix: &'a str,
     pub(crate) number: u64,
-    /// How many of the series' latest calls the cluster remembers.
+    /// How many of the most recent calls from this client or browser tab the cluster remembers.
     pub(crate) window: u64,
 }
 

@@ -34,7 +34,7 @@ pub enum Request<C: Container> {
     Open {
         /// The session.
         id: SessionId,
-        /// The elapsed time of the requesting node's store when it sent the request.
+        /// The cluster's elapsed time in the last batch that the requesting node had applied when it sent the request.
         as_of: Duration,
     },
     /// Runs a method.
@@ -47,7 +47,7 @@ pub enum Request<C: Container> {
         floor: CallNumber,
         /// The request id, if the user chose one.
         chosen: Option<Box<ChosenId>>,
-        /// The encoded method, if it should be kept in the log.
+        /// The encoded method and arguments to keep in the log for auditing; `None` if auditing is off.
         audit: Option<Audit>,
         /// The method.
         method: C::Method,
@@ -92,7 +92,7 @@ impl<C: Container> Request<C> {
 /// detects retries whose id may have expired: see [`Fork::batch_of_tries`].
 pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 
-/// The calls that come from users: see [`Fork::batch_of_users`].
+/// The end user behind each call that has one, by session and call number: see [`Fork::batch_of_users`].
 #[doc(hidden)]
 pub type UserCalls = BTreeMap<(SessionKey, CallNumber), UserCall>;
 
@@ -128,7 +128,7 @@ pub struct Fork<C: Container> {
     retention: Retention,
     damaged: bool,
     nesting: Nesting,
-    /// The extra metadata, such as the random key, to append to the next batch.
+    /// The extra metadata, such as the random key, to append to the next batch. `None` if there is none to append.
     addendum: Option<Addendum>,
     /// See [`next_wake`](Self::next_wake).
     pub(crate) next_wake: Result<Option<Wake<C::Method>>, Failure>,
@@ -170,8 +170,8 @@ impl<C: Container> Fork<C> {
         self.store = store;
     }
 
-    /// Starts with small batches to identify the call that nested the state too deeply, if there was one. Call this on
-    /// a fork that replaces a [damaged](Self::is_damaged) one.
+    /// Makes the next batches start with one call and then double in size, to isolate any call that nests the state too
+    /// deeply. Call this on a working copy that replaces a [damaged](Self::is_damaged) one.
     pub fn find_out(&mut self) {
         self.nesting.find_out();
     }
@@ -270,8 +270,8 @@ impl<C: Container> Fork<C> {
 
     /// Like [`batch_of_tries`](Self::batch_of_tries), with the callers of the calls that come from users.
     ///
-    /// Such a call fails unless the container lets users call its method. A call from a page becomes a void unless it
-    /// is that page's next one, or a repeat.
+    /// Such a call fails unless the container lets users call its method. A call from a browser tab is logged as `Void`
+    /// and never runs, unless it is that tab's next call or a retry.
     ///
     /// # Errors
     /// As [`batch`](Self::batch).
@@ -474,7 +474,8 @@ impl<C: Container> Fork<C> {
         admitted
     }
 
-    /// Checks that a user may call a method. The node that took the call may still run an earlier container.
+    /// Checks that an end user may call a method. The leader checks this itself, because the node that received the
+    /// call may still run an earlier version of the container.
     #[cold]
     fn admit_user(
         &self,
@@ -498,7 +499,7 @@ struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
     calls: Vec<Call<C::Method>>,
-    /// The caller of each entry of `calls`. Empty if the batch has no calls from users.
+    /// The end user behind each entry of `calls`, or `None` if it has none. Empty if the batch has no calls from users.
     callers: Vec<Option<Caller>>,
     /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,

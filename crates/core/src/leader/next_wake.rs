@@ -14,7 +14,8 @@ use crate::state::store::Halt;
 /// The furthest ahead that a timer may be set. A later time was probably meant for the wall clock.
 const WAKE_MAX: Duration = Duration::from_secs(20 * 366 * 24 * 3600);
 
-/// Returns a state's next timer, given the cluster's current `elapsed` time. Runs the container's code.
+/// Returns a state's next timer, or `None` if it requests none, given the cluster's current `elapsed` time. Runs the
+/// container's code.
 ///
 /// # Errors
 /// Fails if the container fails, or returns an elapsed time more than about 20 years ahead.

@@ -131,7 +131,8 @@ impl<C: Container> Store<C> {
         Err(Failure { message, at: None })
     }
 
-    /// Applies an upgrade batch. `made` is the resulting state, if already known.
+    /// Applies an upgrade batch: switches to the new code and migrates the state. `made` is the migrated state, if
+    /// already known. `is_trial` is true when the leader tests the upgrade before proposing it.
     pub(crate) fn go_on_by(
         &mut self,
         batch: &Batch<C>,

@@ -17,7 +17,7 @@ use crate::log::roster::Roster;
 use crate::log::shared_action::{SharedAction, Together};
 use crate::value::payload::Payload;
 
-/// The version of the batch layout. Layout 2 has no `NEXT` records.
+/// The version of the batch encoding. Version 2, which is still read, has no `NEXT` records.
 const LAYOUT: u8 = 3;
 
 /// The layout version of a batch whose last record is an [`Addendum`]. It is otherwise the same as `LAYOUT`.
@@ -178,8 +178,8 @@ impl<C: Container> Clone for Batch<C> {
 /// An error from decoding a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes do not follow the batch layout.
-    #[error("a batch is not in the layout of version {LAYOUT}: {0}")]
+    /// The bytes are not a validly encoded batch.
+    #[error("cannot decode a batch of log records (expected batch format version {LAYOUT}): {0}")]
     Layout(#[from] CodecError),
     /// A value in the batch does not match this container's types.
     #[error(

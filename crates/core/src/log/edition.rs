@@ -118,9 +118,9 @@ pub struct Edition {
     pub code: Digest,
     /// The version that the code declares.
     pub version: u32,
-    /// The index from which the edition applies; 0 for the initial edition.
+    /// The action index from which this code runs; 0 for the code that the cluster was founded with.
     pub index: Index,
-    /// The time of the upgrade in milliseconds since 1970; 0 for the initial edition.
+    /// The time of the upgrade in milliseconds since 1970; 0 for the code that the cluster was founded with.
     pub time_ms: u64,
     /// The author of the upgrade.
     pub by: Arc<str>,
@@ -136,7 +136,8 @@ pub struct Edition {
 pub(crate) struct Editions {
     /// The code versions, oldest first and ending with the current one. Empty until the first upgrade.
     pub(crate) ran: Arc<Vec<Edition>>,
-    /// The code that ran before the latest upgrade, kept for a rollback.
+    /// The code that ran before the latest upgrade, kept for a rollback. `None` before the first upgrade, or if that
+    /// code could not be stored.
     pub(crate) former: Option<Arc<[u8]>>,
 }
 

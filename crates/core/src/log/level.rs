@@ -20,7 +20,8 @@ pub const FORMAT_LEVEL: u8 = 3;
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
 
-/// The reason that a user is refused below level 3, where an earlier release would not know callers.
+/// The error message for an end user's call while the cluster's data format is below level 3. Such a cluster may have
+/// nodes of an earlier release, which does not support users.
 #[doc(hidden)]
 pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `conflux upgrade --format-level`";
 

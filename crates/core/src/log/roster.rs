@@ -23,8 +23,8 @@ pub struct Roster {
     seats: Option<BTreeSet<NodeName>>,
     /// The name of each removed node and the id of its data, oldest first.
     tombstones: Vec<(NodeName, Incarnation)>,
-    /// An upgrade or addendum that a `Record::Roster` transports instead of a roster; the other fields are then unused.
-    /// New `Record` variants for them would break programs that match on it.
+    /// A code upgrade or extra batch metadata that a `Record::Roster` transports instead of a membership; the other
+    /// fields are then unused. New `Record` variants for them would break programs that match on it.
     carried: Option<Box<Carried>>,
 }
 
@@ -141,7 +141,7 @@ impl Roster {
         if let Some(Carried::Addendum(addendum)) = self.carried.as_deref() { Some(addendum) } else { None }
     }
 
-    /// Returns the intended voters, or `None` if the roster was never changed and the founding members vote.
+    /// Returns the intended voters, or `None` if they were never changed and the founding members vote.
     #[must_use]
     pub fn seats(&self) -> Option<&BTreeSet<NodeName>> {
         self.seats.as_ref()
@@ -160,8 +160,8 @@ impl Roster {
         self.tombstones.iter().any(|(removed, _)| removed == name)
     }
 
-    /// Returns the roster after a change, which may leave it unchanged. `voters` are the current Raft voters; the first
-    /// change starts from them.
+    /// Returns the target membership after `change`, which may have no effect. `voters` are the current Raft voters;
+    /// the first change starts from them.
     ///
     /// # Errors
     /// Fails if there would be no voters or too many.

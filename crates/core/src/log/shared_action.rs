@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 /// assert_eq!(done.len(), 3);
 /// ```
 pub struct SharedAction<A> {
-    /// Set before any of the actions is dereferenced.
+    /// All actions of the batch. Set before any of them is dereferenced.
     all: Arc<OnceLock<Vec<A>>>,
     nth: u32,
 }

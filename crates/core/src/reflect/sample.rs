@@ -27,7 +27,7 @@ const DEEP: u32 = 8;
 /// An attempt that nests deeper than this is abandoned.
 const DEPTH_MAX: u32 = 64;
 
-/// After this many nested values, options and collections are generated empty.
+/// Once a value has this many nested parts, further options and collections are generated empty.
 const PARTS_MAX: usize = 512;
 
 /// The strings to generate. The list is short so that calls collide on the same keys.
@@ -77,7 +77,7 @@ struct Learnt {
     choices: BTreeMap<String, Names>,
     /// The value given to each field in this attempt, formatted as in an error.
     given: Vec<(String, String)>,
-    /// Whether some field has an alias.
+    /// Whether a duplicate-field error showed that some field has an alias, so that not all names may be supplied.
     has_aliases: bool,
 }
 

@@ -19,7 +19,8 @@ const NAME_SHOWN_CHARS: usize = 80;
 
 const NAMED_MAX: usize = 3;
 
-/// The kind of a type that cannot be probed, because its values live in another runtime or it rejects the probe.
+/// The `Type::kind` of a type whose structure serde cannot reveal, for example because its values live in a script
+/// engine.
 pub(crate) const UNKNOWN: &str = "unknown";
 
 pub(crate) const CONTAINER: &str = "container";

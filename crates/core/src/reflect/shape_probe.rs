@@ -113,7 +113,8 @@ type Step = usize;
 
 /// The description of the probed type, taken from the `Deserializer` method that it called.
 struct Found {
-    /// The visitor's type name, if the type can occur again. Used only to detect repeats.
+    /// The serde visitor's type name, used to recognize a type that was already visited. `None` for types that need no
+    /// such check, such as scalars.
     identity: Option<Name>,
     kind: &'static str,
     parts: Vec<(&'static str, Step)>,

@@ -14,13 +14,14 @@ use crate::state::store::{Changes, Committed};
 pub struct History<C: Container> {
     /// The oldest retained state and its index. The actions are kept in two segments, and the older one starts here.
     base: (Index, Arc<C::State>),
-    /// The start of the newer segment, which becomes `base` when the older one is dropped.
+    /// The index and state at which the newer of the two segments of actions starts; `None` while there is only one. It
+    /// becomes `base` when the older segment is dropped.
     middle: Option<(Index, Arc<C::State>)>,
     /// The batches applied since `base`.
     batches: VecDeque<Changes<C>>,
     actions_max: usize,
     bytes_max: usize,
-    /// The encoded size of the newer segment.
+    /// The encoded size of the batches since `middle`, or since `base` if `middle` is `None`.
     bytes: usize,
     /// The number of calls to `reset`.
     resets: u64,
@@ -112,7 +113,8 @@ impl<C: Container> History<C> {
         *self = History { resets, ..History::new(index, state, self.actions_max, self.bytes_max) };
     }
 
-    /// Returns the number of resets. Data obtained before the last reset may no longer be valid for its index.
+    /// Returns how often `reset` has cleared the history. A state or action obtained before the last reset may no
+    /// longer be valid for its index.
     #[must_use]
     pub fn resets(&self) -> u64 {
         self.resets

@@ -112,13 +112,13 @@ pub(crate) struct Run<C: Container> {
 
 #[derive(Debug)]
 enum Of<C: Container> {
-    /// A range of one batch's records. Outcomes are built on demand, because most calls arrive in runs and most
-    /// outcomes are never requested.
+    /// A range of one batch's records. Outcomes are built on demand, because a session's calls are usually adjacent and
+    /// most outcomes are never requested.
     Records {
         all: Arc<Vec<Record<C>>>,
         from: usize,
         count: usize,
-        /// The index before the first record.
+        /// The index of the last action before these records.
         index: Index,
     },
     /// A single outcome.

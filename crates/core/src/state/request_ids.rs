@@ -28,7 +28,7 @@ pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
     known == ANY_CALL || known == call
 }
 
-/// Returns the highest number among the ids of one series.
+/// Returns the highest call number among the ids that start with `prefix`, which identifies a client or browser tab.
 fn last_number<V>(ids: &BTreeMap<Arc<str>, V>, prefix: &str) -> Option<u64> {
     let end = format!("{prefix}g");
     let series = ids.range::<str, _>((Included(prefix), Excluded(&*end)));
@@ -54,7 +54,7 @@ pub(crate) struct ChosenIds<C: Container> {
     entries: BTreeMap<Arc<str>, Entry<C>>,
     /// The ids in decision order, each with the time of its decision.
     order: BTreeMap<u64, (Duration, Arc<str>)>,
-    /// The sizes of the outcomes above [`SMALL_BYTES_MAX`], and their sum.
+    /// The encoded size of each outcome above [`SMALL_BYTES_MAX`], by its key in `order`. `large_bytes` is their sum.
     large: BTreeMap<u64, usize>,
     large_bytes: usize,
     /// The elapsed time at which the newest expired id was decided, or an upper bound of it.
@@ -82,7 +82,7 @@ impl<C: Container> ChosenIds<C> {
         self.entries.len()
     }
 
-    /// Returns when the oldest id was decided.
+    /// Returns the cluster's elapsed time at which the oldest remembered call was decided, or `None` if there is none.
     pub(crate) fn oldest(&self) -> Option<Duration> {
         self.order.first_key_value().map(|(_, (decided, _))| *decided)
     }
@@ -112,12 +112,13 @@ impl<C: Container> ChosenIds<C> {
         SeriesId::parse(id).filter(|_| self.is_bounded)
     }
 
-    /// Returns whether `ids` has a higher number of the same series.
+    /// Returns whether `ids` has a call with a higher number from the same client or browser tab as `id`.
     fn has_later<V>(&self, ids: &BTreeMap<Arc<str>, V>, id: &str) -> bool {
         self.series(id).is_some_and(|id| last_number(ids, id.prefix).is_some_and(|last| last > id.number))
     }
 
-    /// Returns a remembered id of the same series that `id` pushes out of the series' window.
+    /// Returns a remembered id that inserting `id` evicts, if any. Only the most recent calls of each client or browser
+    /// tab are remembered.
     fn earlier(&self, id: &str) -> Option<&Arc<str>> {
         let SeriesId { prefix, number, window } = self.series(id)?;
         let mut earlier = self.entries.range::<str, _>((Included(prefix), Excluded(id)));
@@ -125,13 +126,13 @@ impl<C: Container> ChosenIds<C> {
         (number - its_number >= window).then_some(oldest)
     }
 
-    /// Returns the highest remembered number in the series of `id`.
+    /// Returns the highest remembered call number of the client or browser tab that `id` belongs to, if any.
     pub(crate) fn last_of_series(&self, id: &str) -> Option<u64> {
         last_number(&self.entries, self.series(id)?.prefix)
     }
 
-    /// Returns whether a page's new call is the next one in its order, once the ids in `added` are inserted. The page
-    /// has given up on every undecided call below `oldest_open`.
+    /// Returns whether `id` is the next call expected from its browser tab, once the ids in `added` are inserted. The
+    /// tab has given up on every undecided call with a number below `oldest_open`.
     pub(crate) fn is_next(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str, oldest_open: u64) -> bool {
         self.series(id).is_some_and(|id| {
             let last = last_number(added, id.prefix).or_else(|| last_number(&self.entries, id.prefix));

@@ -239,7 +239,7 @@ impl<C: Container> Sessions<C> {
         self.chosen.find(id).map(|(_, outcome)| outcome)
     }
 
-    /// Returns the number of a page's last decided call, if the cluster still remembers one.
+    /// Returns the number of the last decided call from the browser tab `page`, if the cluster still remembers one.
     #[doc(hidden)]
     #[must_use]
     pub fn last_of_page(&self, page: u128) -> Option<u64> {

@@ -32,7 +32,7 @@ use crate::state::store::{Code, GENERATION_MAX, Halt, Store};
 use crate::value::message_pack::Outline;
 use crate::value::payload::Payload;
 
-/// The version of the layout. Layout 3 has no list of expired sessions.
+/// The version of the snapshot encoding. Version 3, which is still read, has no list of expired sessions.
 const LAYOUT: u8 = 4;
 
 /// Layout 4 plus the container code that the cluster runs. Releases of conflux that predate upgrades reject it.
@@ -312,7 +312,7 @@ fn read(input: &mut dyn Read, length: u64) -> Result<Vec<u8>, RestoreError> {
     Ok(bytes)
 }
 
-/// Decodes a snapshot's layout, metadata and generation.
+/// Decodes a snapshot's header into its encoding version, its metadata and its `Store::generation`.
 fn origins(reader: &mut Reader<'_>) -> Result<(u8, Origins, u64), CodecError> {
     let layout = match reader.u8("the layout of a snapshot")? {
         layout @ 3..=WITH_CODE_AND_LEVEL => layout,

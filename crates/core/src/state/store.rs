@@ -23,8 +23,8 @@ use crate::value::payload::Payload;
 /// The maximum of `Store::generation`: the largest integer that is exact in every language, including JavaScript.
 pub const GENERATION_MAX: u64 = (1 << 53) - 1;
 
-/// The leader reduces one in this many committed batches again, although it has the resulting state, to expose
-/// nondeterministic reducers: see [`Store::apply_made`].
+/// The leader already has the state after each of its batches, but runs the reducer again for one batch in this many,
+/// to expose nondeterministic reducers: see [`Store::apply_made`].
 const REDUCED_AGAIN: u64 = 16;
 
 /// Specifies which code may have produced the batches and snapshots that a store accepts.
@@ -460,8 +460,8 @@ impl<C: Container> Store<C> {
         &self.settled
     }
 
-    /// Prepares the store of a restored or recovered cluster. It gets the highest format level, and the code that its
-    /// first leader starts with does not trigger an upgrade.
+    /// Prepares the store of a restored or recovered cluster. It switches to the newest log and snapshot formats, and
+    /// the code that its first leader starts with does not trigger an upgrade.
     #[must_use]
     pub fn for_new_cluster(mut self) -> Self {
         self.raise(FORMAT_LEVEL);
@@ -509,7 +509,7 @@ impl<C: Container> Store<C> {
         self.apply_by(batch, Code::Same, decided)
     }
 
-    /// Like `apply`, but appends only the outcomes of one session's calls to `decided`.
+    /// Like `apply`, but appends only the outcomes of `session`'s calls to `decided`. With `None`, it appends nothing.
     ///
     /// # Errors
     /// As [`apply`](Self::apply). On error, `decided` is unchanged.

@@ -22,7 +22,7 @@ pub const PATCH_BYTES_MAX: usize = 1 << 20;
 /// The longest run of inserted or removed items that is recognized between two other changes of an array.
 const RUN_MAX: usize = 64;
 
-/// A representation of JSON that can be compared.
+/// A representation of JSON, such as text or a parsed value, for which a JSON patch can be computed.
 pub trait Diff {
     /// Adds the operations that turn `self` into `after` to `patch`.
     ///
