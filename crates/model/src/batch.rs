@@ -39,7 +39,7 @@ pub enum Record<S = String> {
         /// The call's result.
         verdict: Verdict,
     },
-    /// A call was given up before it was decided, and never takes effect.
+    /// The caller abandoned a call before it was decided, and the call never takes effect.
     Void {
         /// Its session.
         session: S,

@@ -20,9 +20,9 @@ pub struct Bounds {
     /// How many of Raft's answers to proposals may be lost. The leader then does not know whether the batch will be
     /// appended.
     pub losses: u8,
-    /// How many calls may be given up at their deadline.
+    /// How many calls their callers may abandon because the deadline passed.
     pub give_ups: u8,
-    /// How often all sessions may expire.
+    /// How many times the leader may expire all sessions.
     pub sweeps: u8,
     /// How many snapshots may be taken. Each may be installed on another node or used for a restart.
     pub snapshots: u8,
@@ -34,7 +34,7 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// One leader, two batches in flight, and a Raft engine that refuses batches and loses answers.
+    /// One leader with two batches in flight. Raft may refuse to append a batch, or lose its answer to a proposal.
     pub const PIPELINE: Bounds = Bounds {
         nodes: 3,
         calls: [2, 1],
@@ -70,7 +70,7 @@ impl Bounds {
         ..Bounds::PIPELINE
     };
 
-    /// Two operators upgrade while the leader changes, and the engine refuses a batch.
+    /// Two operators request code upgrades while the leader changes, and Raft may refuse to append a batch.
     pub const UPGRADES: Bounds = Bounds { calls: [1, 0], terms: 2, losses: 0, upgrades: 2, ..Bounds::PIPELINE };
 
     /// An upgrade reaches nodes through snapshots, and survives a crash.

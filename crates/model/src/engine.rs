@@ -30,7 +30,8 @@ impl World {
         self.commit();
     }
 
-    /// Tells a node about `term`. A newer term ends its leadership and drops the batches queued in its engine.
+    /// Makes a node learn of `term`. A newer term ends its leadership and drops its batches that are not yet in the
+    /// log.
     pub(crate) fn follow(&mut self, node: usize, term: u8) {
         let node = &mut self.nodes[node];
         if node.term < term {

@@ -42,7 +42,7 @@ pub enum Outcome {
     /// The call was decided; `verdict` is never `Repeated` or `Conflict`. `place` is the number of actions up to and
     /// including this call.
     Judged { verdict: Verdict, place: u64 },
-    /// The call was given up, and never takes effect.
+    /// The caller abandoned the call, and it never takes effect.
     Void,
     /// The call's request id was already used for a different call.
     Conflict,

@@ -11,7 +11,7 @@ pub enum Mutant {
     ChainUnchecked,
     /// The id of a refused batch is given to the next one.
     RefusedIdReused,
-    /// A leader copies its state to run methods on at once, before its term's first entry is applied.
+    /// A new leader creates its working copy of the state before the first entry of its term is applied.
     ForkedEarly,
     /// The provisional (not yet committed) state omits the entries inherited from an earlier leader.
     TailForgotten,
@@ -23,9 +23,9 @@ pub enum Mutant {
     SessionsForgotten,
     /// Snapshots omit the id of the last applied batch.
     HeadForgotten,
-    /// A call that is given up is reported as never proposed, although it was already sent.
+    /// A call whose deadline passed is reported as never proposed, although it was already sent.
     NeverProposedToldLate,
-    /// A call that is given up is sent again under another number.
+    /// A call whose deadline passed is sent again under a new sequence number.
     RetriedAnew,
     /// A call is decided although an earlier call of its session is not.
     GapsTaken,

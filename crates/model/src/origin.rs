@@ -1,5 +1,5 @@
-//! The callers, here called origins. An origin numbers calls within a session, keeps them until the log has their
-//! outcomes, and gives them up at their deadlines.
+//! Models the callers (origins). An origin numbers the calls in its session and keeps each one pending until its
+//! outcome is in the log. If a call's deadline passes first, the origin stops waiting for it.
 
 use crate::batch::Verdict;
 use crate::ledger::Outcome;
@@ -17,7 +17,7 @@ impl World {
         self.network.get(&self.session(origin)).map_or(0, |asked| asked.calls.len() as u64)
     }
 
-    /// Returns whether there is a call to send, or a stale request to open the session must be renewed.
+    /// Returns whether caller `origin` has an unsent call, or must renew a stale request to open its session.
     pub(crate) fn can_send(&self, origin: usize) -> bool {
         let (line, node) = (&self.lines[origin], &self.nodes[origin]);
         let is_left = line.first + line.pending.len() as u64 > self.sent(origin) + 1;
@@ -42,7 +42,8 @@ impl World {
         }
     }
 
-    /// Gives up a call because its deadline has passed.
+    /// Makes caller `origin` stop waiting for its pending call at position `at`, because the call's deadline has
+    /// passed.
     pub(crate) fn give_up(&mut self, origin: usize, at: usize, mutant: Mutant) {
         self.spent.give_ups += 1;
         let (session, sent) = (self.session(origin), self.sent(origin));
@@ -61,7 +62,7 @@ impl World {
         self.told.push(AnsweredCall { call, answer: if is_known { Answer::Unknown } else { Answer::NeverProposed } });
     }
 
-    /// Delivers the outcome of a call of the current session from the log.
+    /// Reports the logged outcome of call `number` to caller `origin`, if that is its oldest pending call.
     pub(crate) fn resolve(&mut self, origin: usize, number: u64, outcome: Outcome, store: &Store) {
         let line = &mut self.lines[origin];
         if number != line.first || line.pending.is_empty() {
@@ -103,8 +104,8 @@ impl World {
         }
     }
 
-    /// Starts the next session. `undecided` means that this node saw every outcome of the old session, so all
-    /// pending calls carry over. Otherwise only unsent calls do.
+    /// Starts the caller's next session. If `undecided` is true, the node saw every outcome of the old session, so its
+    /// pending calls are known to be undecided and carry over. Otherwise only unsent calls do.
     fn renew(&mut self, origin: usize, undecided: bool) {
         let sent = self.sent(origin);
         let line = &mut self.lines[origin];

@@ -15,8 +15,8 @@ use crate::world::{Answer, AnsweredCall, Sent, Stage, Ticket, World};
 pub enum Request {
     /// Opens a session.
     Open(SessionId),
-    /// Decides the next `count` calls of a session, starting at number `first`. `void` means that the first call
-    /// was given up, and that message arrived before the call itself.
+    /// Decides the next `count` calls of a session, starting at number `first`. `void` means that the caller abandoned
+    /// the first call, and that this notice reached the leader before the call itself.
     Calls { session: SessionId, first: u64, count: u8, void: bool },
     /// Expires all sessions.
     Sweep,
@@ -143,7 +143,8 @@ impl World {
         }
     }
 
-    /// Reports outcomes of the given `kind` before the batch is applied. Used only by two mutants.
+    /// Reports a batch's outcomes of the given `kind` to their callers before the batch is applied. This is the
+    /// deliberate bug of `Mutant::RejectionToldEarly` and `Mutant::SuccessToldEarly`.
     pub(crate) fn tell_early(&mut self, made: &Made, kind: Verdict) {
         let mut place = made.batch.base;
         for (record, judged) in made.batch.records.iter().zip(&made.judged) {

@@ -31,10 +31,10 @@ pub struct SessionId {
 pub struct Made {
     /// The batch as stored in the log.
     pub batch: Batch<BatchId, SessionId>,
-    /// For each call or upgrade record, the call and the state that its method saw.
+    /// For each record, its call or upgrade and the state that it saw; `None` for other kinds of record.
     pub judged: Vec<Option<(Call, History)>>,
-    /// Cached hash of the other fields. A state contains a batch several times, and is hashed whenever it is
-    /// reached.
+    /// Cached hash of the other fields. A model state contains each batch several times, and the checker hashes every
+    /// state that it reaches.
     hash: u64,
 }
 
@@ -56,7 +56,7 @@ impl Hash for Made {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Decision {
     pub call: Call,
-    /// The call's result, or `None` if the call was given up.
+    /// The call's result, or `None` if the caller abandoned the call before it was decided.
     pub verdict: Option<Verdict>,
     /// The state that its method saw.
     pub seen: History,

@@ -129,7 +129,7 @@ pub enum Answer {
         /// The number of actions in the state that the method saw.
         place: u64,
     },
-    /// Its request id was used for another call.
+    /// The call's request id was already used for a different call.
     Conflict,
     /// The call is committed, but the answering node has not applied it yet.
     NotVisible {
@@ -143,7 +143,7 @@ pub enum Answer {
     Unknown,
 }
 
-/// A rule that a run broke.
+/// A protocol rule that a recorded run must obey.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// A batch id is never reused.
@@ -208,9 +208,9 @@ pub struct Seen {
     pub skipped: u64,
     /// Calls that were decided.
     pub decided: u64,
-    /// Decided calls that were given up, and so never take effect.
+    /// Calls that were logged as abandoned by their callers, and so never take effect.
     pub voids: u64,
-    /// Times that a node's store was replaced.
+    /// How many times a node's store was replaced, at a start or by a snapshot.
     pub restored: u64,
     /// Answers to callers.
     pub told: u64,

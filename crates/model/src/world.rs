@@ -58,15 +58,15 @@ pub enum Answer {
     Done { place: u64 },
     /// The method rejected the call. It saw the state `seen`, which has `place` actions.
     Rejected { place: u64, seen: History },
-    /// It has not taken effect and never will.
+    /// The call has not taken effect and never will.
     NeverProposed,
     /// The deadline passed. The outcome may still be reported later.
     Unknown,
-    /// The call was given up, and the log records that it never takes effect.
+    /// The caller abandoned the call, and the log records that it never takes effect.
     Void,
 }
 
-/// Counts of the events that are [bounded](Bounds).
+/// How many faults and other limited events have occurred so far. [`Bounds`] sets the maximum of each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Spent {
     pub refusals: u8,
@@ -134,7 +134,7 @@ impl World {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     pub term: u8,
-    /// `None` for the first entry of a term.
+    /// The entry's batch, or `None` for the blank entry that starts a term.
     pub batch: Option<Arc<Made>>,
 }
 
@@ -144,7 +144,7 @@ pub struct Line {
     pub session: u8,
     /// Whether this node's store has seen the session open.
     pub opened: bool,
-    /// The logical time of this node's store when it first asked to open the session.
+    /// The logical time of this node's store when it first asked to open the session; `None` until it has asked.
     pub asked: Option<u64>,
     /// The number of the first call that has no outcome here.
     pub first: u64,
@@ -164,7 +164,8 @@ pub struct Pending {
 /// The messages that a caller has sent for a session, at least once each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SessionMessages {
-    /// The logical time that the latest request to open the session carried. Leaders use it to refuse stale requests.
+    /// The logical time in the latest request to open the session, or `None` if none was sent. Leaders use it to refuse
+    /// stale requests.
     pub as_of: Option<u64>,
     /// Its calls, from number 1.
     pub calls: Vec<Sent>,
@@ -174,16 +175,16 @@ pub struct SessionMessages {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Sent {
     pub call: Call,
-    /// A request to run the call was sent.
+    /// Whether the caller has sent a request to run the call.
     pub run: bool,
-    /// A notice that the call was given up was sent.
+    /// Whether the caller has sent a notice that it abandoned the call.
     pub void: bool,
 }
 
 /// A leader's in-memory state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Leading {
-    /// The counter of the last batch. It never decreases.
+    /// Counts the batches that this leader has built in its term, to give each a unique id. It never decreases.
     pub counter: u8,
     /// The leader's working copy of the store, on which methods run ahead of the commit. `None` until it is created.
     pub fork: Option<Arc<Store>>,
