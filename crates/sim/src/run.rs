@@ -318,7 +318,8 @@ async fn recover<C: Container>(
     one_state(world).await
 }
 
-/// Lets the cluster idle, changes its leader, and checks its timers.
+/// Lets the cluster idle, transfers leadership, and checks that the cluster's clock keeps pace and its timers fire on
+/// time.
 async fn hand_over_quietly<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
     const IDLE: Duration = Duration::from_secs(4);
     let logged = || world.known().history.store().stamps().elapsed;

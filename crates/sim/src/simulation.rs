@@ -342,7 +342,7 @@ impl<C: Container> Simulation<C> {
         self.check_and_run(&whole.keep(kept), looked)
     }
 
-    /// Runs the seed's leak check and then, unless it finds a leak, the schedule.
+    /// Tests the container for leaks of data that users must not see and then, unless it finds one, runs the schedule.
     fn check_and_run(&self, schedule: &Schedule, looked: Looked) -> Result<Run, String> {
         let coverage = match leaks::check(&self.subject, schedule.seed, self.wanted.length)? {
             Ok(coverage) => coverage,

@@ -20,8 +20,8 @@ use crate::record::observations::Claim;
 use crate::subject::observed::{Observed, Tagged, Trail};
 use crate::trace::lane::Lane;
 
-/// For one call in this many, the caller takes the request id at the start and queries the outcome while the call is in
-/// flight.
+/// For one call in this many, the caller obtains the request id as soon as the call starts, and queries the outcome
+/// while the call is in flight.
 const NAMED: u64 = 16;
 
 /// For one in this many calls with a caller-chosen request id, the caller also sends the time of its first attempt.

@@ -14,7 +14,7 @@ use crate::cluster::World;
 use crate::subject::program::{BROKEN, EditionNumber, Program};
 use crate::trace::lane::Lane;
 
-/// Identifies this module's random number streams.
+/// The base id of the operator's random number streams, which keeps them separate from those of other tasks.
 const DRAWN_AS: u64 = 4_000_000;
 
 /// How long the operator waits for an answer.
@@ -91,8 +91,9 @@ impl<C: Container> Operator<C> {
         }
     }
 
-    /// Restarts one node with script `number`, overrides that deploy with an upgrade command, then restarts all nodes
-    /// with the script. The history checker verifies that these restarts never upgrade the cluster to it.
+    /// Restarts one node with script version `number`, supersedes that rollout with an explicit upgrade command, then
+    /// restarts all nodes with that script. The history checker verifies that the restarts never upgrade the cluster to
+    /// it.
     async fn overtake(&mut self, number: EditionNumber) {
         let world = self.world.clone();
         let files = Program::Script(number);
@@ -246,7 +247,8 @@ impl<C: Container> Operator<C> {
         self.world.check(checked);
     }
 
-    /// Requests an upgrade on a random node. Returns its index or the reason for refusal, or `None` without an answer.
+    /// Requests an upgrade on a random node. Returns the upgrade's history index or the reason for refusal, or `None`
+    /// if no answer arrives.
     async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, String>> {
         let (world, open) = (&self.world, self.world.open_nodes());
         let at = (!open.is_empty()).then(|| pick(&mut self.random, &open))?;

@@ -28,16 +28,18 @@ pub(crate) struct Given {
     /// Whether the caller sent the time of its first attempt, and the node cannot rule out that the request id has
     /// expired since.
     pub(crate) may_be_forgotten: bool,
-    /// Like `may_be_forgotten`, but for the leader, which knows less about expired ids if it started from a snapshot.
+    /// Like `may_be_forgotten`, but it is the leader that cannot rule out the expiry. A leader that started from a
+    /// snapshot knows less about expired request ids.
     pub(crate) may_be_doubted: bool,
-    /// Whether the session in which the node sent the call may have expired. For an unknown outcome, the node must also
-    /// have loaded a snapshot.
+    /// Whether the node's session (the numbered sequence of its calls) may have expired since it sent the call. If the
+    /// answer was "unknown", also requires that the node has loaded a snapshot.
     pub(crate) session_is_over: bool,
     /// Whether the caller's node had been closed, killed or stopped, or was expected to stop.
     pub(crate) node_ended: bool,
 }
 
-/// The immediate error from an overloaded node. A run never reaches the cluster's limit on caller-chosen ids.
+/// Part of the error with which an overloaded node refuses a call at once. The cluster's limit on caller-chosen request
+/// ids needs no such constant, because a run never reaches it.
 const NO_ROOM: &str = "this node is overloaded";
 
 /// The error for a request id that the leader did not accept.

@@ -12,7 +12,7 @@ pub(crate) struct Editions {
     /// The history index and the new code version of each committed upgrade.
     upgrades: Vec<(u64, EditionNumber)>,
     refused: BTreeSet<EditionNumber>,
-    /// Each code version and node name such that the node was once started with that version.
+    /// The pairs of code version and node name for which that node was ever started with that version.
     started: BTreeSet<(EditionNumber, String)>,
 }
 
@@ -39,8 +39,8 @@ impl Editions {
         hold!(Upgrades, missing.is_none(), "the cluster upgraded to edition {edition}, which voter {name} never had")
     }
 
-    /// Checks that an automatic upgrade did not switch to script files that an upgrade command had overridden.
-    /// `is_settled` is whether it did.
+    /// Checks that an automatic upgrade did not switch to script files that an upgrade command had superseded.
+    /// `is_settled` is `true` if the code version `edition` was superseded, which is the violation.
     pub(crate) fn unsettled(edition: EditionNumber, is_settled: bool) -> Checked {
         hold!(Upgrades, !is_settled, "restarts deployed edition {edition}, which a command had superseded")
     }

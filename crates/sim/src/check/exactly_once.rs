@@ -10,13 +10,13 @@ use crate::record::observations::{Claim, Fate, Try};
 pub(crate) struct ExactlyOnce {
     /// The history index of each call that took effect, by the simulation's call id.
     places: BTreeMap<u64, u64>,
-    /// For each node start, by its number: the last attempt made there that took effect, and its history index.
+    /// The last call attempt that took effect, and its history index, for each run of a node between two restarts.
     last: BTreeMap<u64, (usize, u64)>,
 }
 
 impl ExactlyOnce {
-    /// Records that call `tag` took effect at `index`, and checks that it did so once and in order. `order` holds the
-    /// numbers of its node start and its attempt, if it had only one attempt.
+    /// Records that the call with id `tag` took effect at `index`, and checks that it did so once and in order. `order`
+    /// identifies the node's run between two restarts and the attempt, or is `None` if the call was retried.
     pub(crate) fn took_effect(&mut self, tag: u64, index: u64, order: Option<(u64, usize)>) -> Checked {
         let first = *self.places.entry(tag).or_insert(index);
         hold!(ExactlyOnce, first == index, "call {tag} took effect at {first} and at {index}")?;

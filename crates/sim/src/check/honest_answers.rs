@@ -39,14 +39,14 @@ pub(crate) fn undecided(tag: u64, decided: bool) -> Checked {
     hold!(HonestRejections, !decided, "call {tag} was decided, but a later query reported it as undecided")
 }
 
-/// Checks that call `tag` does not get an outcome after a query reported it as forgotten, because its caller may have
-/// repeated it since. `over` is whether a query did.
+/// Checks that the call with id `tag` does not get an outcome after a query reported it as forgotten, because its
+/// caller may have repeated it since. `over` is `true` if a query reported that.
 pub(crate) fn stays_over(tag: u64, over: bool) -> Checked {
     hold!(ExactlyOnce, !over, "call {tag} was decided after a query had reported it as forgotten")
 }
 
-/// Checks a query that reported call `tag` as forgotten. `may_be` is whether that is allowed: the call was decided or
-/// its session has ended. A node can never know this for a caller-chosen id.
+/// Checks a query that reported the call with id `tag` as forgotten. `may_be` is whether that answer is allowed: the
+/// call was decided or its session has ended. It is never allowed for a caller-chosen request id.
 pub(crate) fn forgotten(tag: u64, may_be: bool) -> Checked {
     hold!(HonestRejections, may_be, "a query reported call {tag} as forgotten, but it may still be decided")
 }

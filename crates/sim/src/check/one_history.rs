@@ -31,7 +31,8 @@ pub(crate) fn one_by_one(one: Trail, other: Trail) -> Checked {
     hold!(OneHistory, one == other, "reduced one by one, actions lead to {one}, and as a batch to {other}")
 }
 
-/// Checks that a node with a different container version loaded nothing from this version's data, so `index` is 0.
+/// Checks that a node started with a different container version did not load the existing data: its history `index`
+/// must be 0.
 pub(crate) fn of_another_version(name: &str, index: u64) -> Checked {
     hold!(OneHistory, index == 0, "{name}, of another version, loaded this version's data and reached index {index}")
 }

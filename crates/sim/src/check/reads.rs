@@ -16,7 +16,7 @@ pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> C
     hold!(OneHistory, *known == state, "{name} shows {state} at {index}, but the committed state is {known}")
 }
 
-/// Checks that a node's index has not decreased.
+/// Checks that the history index of a node's visible state has not decreased.
 pub(crate) fn went_on(name: &str, before: u64, now: u64) -> Checked {
     hold!(Reads, before <= now, "{name} showed {before}, and then {now}")
 }

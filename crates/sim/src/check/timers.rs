@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::violation::{Checked, hold};
 
-/// The allowance for the delays of messages and disks.
+/// The lateness that the timer checks tolerate, to allow for message and disk delays.
 const SLACK: Duration = Duration::from_secs(1);
 
 /// Checks that the cluster's `elapsed` clock, which advanced by `counted`, kept up with `served`, the time for which

@@ -18,7 +18,7 @@ pub(crate) struct DiskWatch<C: Container> {
     pub(crate) world: Weak<World<C>>,
     pub(crate) node: usize,
     pub(crate) disk: DiskNumber,
-    /// The number of the node start that uses the disk. Starts are numbered across all nodes.
+    /// Identifies the run of the node, between two restarts, that uses this disk. Unique across all nodes.
     pub(crate) opening: u64,
 }
 

@@ -41,7 +41,8 @@ pub(crate) struct History<C: Container> {
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
     pub(crate) editions: Editions,
-    /// The script files to which a restart must not upgrade the cluster, as of before the last batch.
+    /// The script files that node restarts must not upgrade the cluster to, as recorded before the last batch was
+    /// applied.
     settled: SettledFiles,
     /// The log entry that contains the last upgrade.
     pub(crate) upgraded_by: Option<EntryId>,

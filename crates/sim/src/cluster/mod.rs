@@ -62,7 +62,7 @@ pub(crate) struct Known<C: Container> {
     pub(crate) tries: Vec<Try>,
     /// For each call id, the position of its only attempt in `tries`, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
-    /// For each call, the highest index reported before its first attempt.
+    /// For each call id, the highest history index that any caller had seen before the call's first attempt.
     told_before: BTreeMap<u64, u64>,
     /// The entries that leaders proposed, each with its proposer.
     #[cfg(test)]
@@ -83,13 +83,14 @@ pub(crate) struct Known<C: Container> {
     pub(crate) weather: Weather,
     /// The number of filler bytes for the next call, set by the `HugeCall` fault.
     pub(crate) huge: Option<u32>,
-    /// Whether the guest slot, for a node that joins and leaves, is in use.
+    /// Whether a fault is using the extra node that temporarily joins the cluster.
     pub(crate) guest: bool,
     /// The program that the operator deployed last.
     pub(crate) deployed: Program,
     pub(super) openings: u64,
     leaders: BTreeMap<usize, u64>,
-    /// The session number last seen in the request ids of each node start. A change means that a session expired.
+    /// The session number last seen in request ids, for each run of a node between two restarts. A change means that a
+    /// session expired.
     sessions: BTreeMap<u64, u64>,
 }
 
@@ -321,8 +322,8 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Records the session in a request id from the node start numbered `opening`. If it differs from the last one,
-    /// counts an expired session.
+    /// Records the session number in a request id, and counts an expired session if the number changed. `opening`
+    /// identifies the run of the node, between two restarts, that issued the id.
     pub(crate) fn has_session(&self, opening: u64, id: &RequestId) {
         let RequestId::Call(session, _) = id else { return };
         let mut known = self.known();
@@ -412,7 +413,8 @@ impl<C: Container> World<C> {
         }
     }
 
-    /// Describes how a node's state differs from another node's at the same index, or from the committed state.
+    /// Describes how a node's state differs from another node's or from the committed state. Returns `None` if no
+    /// different state is found at the same index.
     fn difference(&self, node: usize, opened: &Node<Observed<C>>) -> Option<String> {
         let own = opened.state();
         let others = self.open_nodes().into_iter().filter(|other| *other != node);
@@ -469,7 +471,8 @@ impl<C: Container> Known<C> {
         self.raft.cast(from, self.logs.shelves[slot.disk.number].member.as_ref(), vote)
     }
 
-    /// Returns the numbers of the node start and the attempt of call `tag`, if it has only one attempt.
+    /// For the call with id `tag`, returns which run of a node it was made on and the number of the attempt. Returns
+    /// `None` unless the call was attempted exactly once.
     fn order(tried: &BTreeMap<u64, Option<usize>>, tries: &[Try], tag: u64) -> Option<(u64, usize)> {
         let number = tried.get(&tag).copied().flatten()?;
         Some((tries[number].opening, number))

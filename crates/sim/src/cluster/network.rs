@@ -17,7 +17,8 @@ pub(crate) enum Between {
     Cut(&'static str, &'static str),
     /// Messages from the first node to the second are delayed by this much.
     Slow(&'static str, &'static str, Duration),
-    /// Random faults on all messages. If several are active, the worst of each rate applies.
+    /// Random loss, duplication, corruption or delay on all links. If several are active, the worst of each rate
+    /// applies.
     Rain(Faults),
 }
 

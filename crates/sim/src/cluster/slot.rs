@@ -35,7 +35,7 @@ pub(crate) struct Slot<C: Container> {
     pub(crate) program: Program,
     /// Whether a fault demoted or removed the node, or tried to, so that it must be added as a voter again.
     pub(crate) unseated: bool,
-    /// The last index observed on the node.
+    /// The history index of the state that the node last showed.
     pub(crate) index: u64,
 }
 

@@ -1,4 +1,5 @@
-//! A history of calls and timers on one container, without a cluster.
+//! Runs a sequence of calls and timers directly on one container, without a cluster, to produce the states that are
+//! tested for leaks.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 pub(super) enum Step<M> {
     /// Waits for `pause`, then makes a call. An operator has no `caller`.
     Call { caller: Option<Caller>, method: M, pause: Duration, seed: u64 },
-    /// Waits until the state's timer is due, then performs it. Does nothing if there is no timer.
+    /// Waits until the state's timer is due, then calls the timer's method. Does nothing if there is no timer.
     Timer { seed: u64 },
 }
 
@@ -28,7 +29,7 @@ pub(super) enum Step<M> {
 pub(super) struct History<'a, C: Container> {
     pub(super) container: &'a C,
     pub(super) state: C::State,
-    /// The steps so far, as input for `conflux dev`.
+    /// The steps so far, as commands for the `conflux dev` prompt, so that a report can show how to reproduce a leak.
     pub(super) lines: Vec<String>,
     index: Index,
     number: CallNumber,
@@ -81,7 +82,8 @@ impl<'a, C: Container> History<'a, C> {
         None
     }
 
-    /// Decides a call as the history's next one, but on `state`. After a failure, `state` may be damaged.
+    /// Runs a call on `state` instead of the history's own state, with the index and clocks that the history's next
+    /// call would get. After a failure, `state` may be partly changed.
     pub(super) fn decide(
         &self,
         state: &mut C::State,
@@ -112,7 +114,8 @@ pub(super) fn call_line<C: Container>(container: &C, caller: Option<&Caller>, me
     words.join(" ")
 }
 
-/// The inverse of [`Container::method`]. A method that cannot be called by name is returned as a single argument.
+/// Splits a call into its method name and arguments, the inverse of [`Container::method`]. If the name cannot be
+/// determined, returns `None` and the whole call as a single argument.
 pub(super) fn name_and_arguments<C: Container>(container: &C, method: &C::Method) -> (Option<String>, Vec<Value>) {
     let json = method.to_json().unwrap_or_else(|error| format!("a call that is not JSON: {error}").into());
     // The form of a script's calls.

@@ -36,16 +36,18 @@ const SKIP_PERCENT: u64 = 10;
 /// The maximum number of timers between two calls, because a timer may be due forever.
 const TIMERS_MAX: usize = 3;
 
-/// The number of recent calls from which probes are drawn.
+/// The number of recent calls that are candidates for probes: requests that are run on both the real and the disguised
+/// state to compare their answers.
 const RECENT_CALLS: usize = 8;
 
-/// The number of new calls from which probes are drawn.
+/// The number of newly generated calls that are added to the candidates for probes.
 const NEW_CALLS: usize = 4;
 
-/// The number of disguises for each state and user.
+/// The number of disguises (copies of the state with a user's hidden data altered) to try for each state and user.
 const DISGUISES: usize = 3;
 
-/// The number of disguises for each shortened history. A disguise may leave a secret unchanged by chance.
+/// The number of disguised states to try for each shortened history while shrinking a leak. One is not enough, because
+/// it may leave the secret unchanged by chance.
 const DISGUISES_WHILE_SHRINKING: u64 = 16;
 
 /// The maximum number of shortened histories that are tried.
@@ -78,12 +80,12 @@ struct Check<'a, C: Container> {
     rules: Rules<C>,
 }
 
-/// A leak or a failure of `disguise`.
+/// A leak that was found, or a failure of the container's `disguise` function.
 struct Finding<M> {
     user: Caller,
-    /// The seed of the disguise.
+    /// The random seed with which `disguise` was called.
     seed: u64,
-    /// `None` if `disguise` failed.
+    /// The view or call that exposed the leak, or `None` if `disguise` itself failed.
     probe: Option<Probe<M>>,
     report: String,
 }
@@ -95,7 +97,7 @@ enum Stop<M> {
     Early(String),
 }
 
-/// Probes with their answers on the real state.
+/// The views and calls used to look for leaks, each with its answer on the real state.
 type Answered<'a, M> = [(&'a Probe<M>, Answer)];
 
 impl<C: Container> Check<'_, C> {
@@ -159,7 +161,8 @@ impl<C: Container> Check<'_, C> {
         call.map_err(|wrong| Stop::Early(format!("no call could be generated: {}", wrong.what)))
     }
 
-    /// Ends the search after a fatal failure, such as an endless loop, which would be just as slow in every later step.
+    /// Returns an error that ends the search if `failure` is fatal, such as an endless loop, which would slow down
+    /// every later step too. Other failures are ignored.
     fn tolerate(&self, failure: &Failure, line: impl FnOnce() -> String) -> Result<(), Stop<C::Method>> {
         // A failure without a location is not in the container's code: a view got arguments of the wrong type.
         if failure.at.is_some() && self.subject.is_fatal(failure) {
@@ -168,7 +171,8 @@ impl<C: Container> Check<'_, C> {
         Ok(())
     }
 
-    /// Compares the history's state with several disguises for each user.
+    /// Checks for each user that views and calls give the same answers on the current state as on several disguises:
+    /// copies in which the data hidden from that user is altered.
     fn examine(
         &self,
         history: &History<'_, C>,
@@ -211,7 +215,8 @@ impl<C: Container> Check<'_, C> {
         Ok(())
     }
 
-    /// Runs the probes on one disguise of the history's state. Returns whether the disguise differs from that state.
+    /// Disguises the current state once, and fails if a view or call answers differently than on the real state.
+    /// Otherwise returns whether disguising changed the state.
     fn compare(
         &self,
         history: &History<'_, C>,
@@ -242,7 +247,8 @@ impl<C: Container> Check<'_, C> {
         Ok(true)
     }
 
-    /// Removes steps as long as the same user and probe still find a difference. Returns the report of the last find.
+    /// Removes steps from the history as long as the same user still sees a leak through the same view or call. Returns
+    /// the report for the shortest such history.
     fn shrink(&self, steps: &[Step<C::Method>], finding: Finding<C::Method>) -> String {
         let Finding { user, seed, probe, mut report } = finding;
         let mut tries = 0;

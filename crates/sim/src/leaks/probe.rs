@@ -10,7 +10,7 @@ use crate::base::random::pick;
 use crate::leaks::history::{History, call_line, name_and_arguments};
 use crate::subject::users::Rules;
 
-/// The number of calls among the probes of one state.
+/// The maximum number of method calls that are tried on each state to look for leaks.
 const CALLS: usize = 6;
 
 /// The maximum number of characters shown of an answer.
@@ -22,7 +22,7 @@ pub(super) enum Probe<M> {
     Call { method: M, seed: u64 },
 }
 
-/// The result of a probe.
+/// The answer that a user gets from a view or call that is run to look for leaks.
 #[derive(PartialEq, Eq)]
 pub(super) enum Answer {
     /// A view's value as JSON.
@@ -34,7 +34,8 @@ pub(super) enum Answer {
     Failed(Failure),
 }
 
-/// Draws the probes of one state. `calls` are the candidates for calls, and the source of the views' arguments.
+/// Picks random views and calls with which to test one state for leaks. The calls are taken from `calls`, which also
+/// supplies arguments for the views.
 pub(super) fn draw<C: Container>(
     container: &C,
     rules: &Rules<C>,
@@ -71,7 +72,8 @@ pub(super) fn draw<C: Container>(
 }
 
 impl<M: Payload + Clone> Probe<M> {
-    /// Runs the probe on `state`, in the context that follows `history`. Changes neither.
+    /// Runs this view or call as `user` on `state`, with the index and clocks at the end of `history`. Changes neither
+    /// `state` nor `history`.
     pub(super) fn answer<C: Container<Method = M>>(
         &self,
         rules: &Rules<C>,

@@ -10,7 +10,7 @@ use crate::leaks::probe::{Answer, Probe};
 /// The maximum number of differing paths that are listed.
 const PATHS_MAX: usize = 5;
 
-/// A probe that has different answers on the state of a history and on its disguise.
+/// A view or call that answered differently on the real state and on a copy with the user's hidden data altered.
 pub(super) struct Leak<'a, C: Container> {
     pub(super) history: &'a History<'a, C>,
     pub(super) disguised: &'a C::State,
@@ -18,7 +18,7 @@ pub(super) struct Leak<'a, C: Container> {
     pub(super) probe: &'a Probe<C::Method>,
     /// The answers on the real and on the disguised state.
     pub(super) answers: [&'a Answer; 2],
-    /// Whether the probe gave the same answer when it ran on the real state again.
+    /// Whether the view or call gave the same answer when it ran on the real state again.
     pub(super) is_repeatable: bool,
 }
 

@@ -101,8 +101,8 @@ kinds! {
 }
 
 impl FaultKind {
-    /// Returns the minimum number of nodes for this fault. A node that [joins](FaultKind::Join) counts too, except for
-    /// faults that [destroy a disk](Self::takes_memory).
+    /// Returns the minimum number of nodes for this fault. A node that temporarily [joins](FaultKind::Join) counts
+    /// toward that minimum, except for faults that [destroy a disk](Self::takes_memory).
     #[must_use]
     pub fn nodes_min(self) -> usize {
         match self {
@@ -150,7 +150,7 @@ impl FromStr for FaultKind {
     }
 }
 
-/// Returns the words for what survives a crash on a disk, for trace lines.
+/// Describes, for a trace line, which of a disk's writes survive a crash.
 pub(crate) fn kept(keep: Keep) -> &'static str {
     match keep {
         Keep::Everything => "everything",

@@ -42,7 +42,7 @@ pub struct Settings {
     pub in_memory: bool,
     /// How long a disk takes for a write and its sync.
     pub disk_latency: Duration,
-    /// The log compaction thresholds: batches and bytes.
+    /// The number of batches and the number of bytes above which the log is compacted into a snapshot.
     pub compaction: (usize, usize),
     /// How many recent actions a node keeps for subscribers that fall behind.
     pub history: usize,
@@ -62,7 +62,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The number of nodes whose disks may be gone at once.
+    /// Returns the largest minority of the nodes, which is how many may lose their disks at once.
     pub(crate) fn minority(&self) -> usize {
         (self.nodes - 1) / 2
     }

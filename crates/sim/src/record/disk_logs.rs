@@ -168,7 +168,7 @@ pub(crate) struct Shelf {
     pub(crate) waiting: VecDeque<Noted>,
     /// For each term, the index of its last entry that became durable before any vote for a later term.
     pub(crate) held_in_term: BTreeMap<u64, u64>,
-    /// The number of the node start that last opened this disk.
+    /// Identifies the run of a node, between two restarts, that last opened this disk.
     pub(crate) opening: u64,
     /// The number of submitted changes.
     pub(crate) handed: u64,

@@ -11,7 +11,8 @@ pub(crate) struct Try {
     /// Identifies the call within the run. All attempts of a call share it.
     pub(crate) tag: u64,
     pub(crate) node: usize,
-    /// The number of the node start during which the attempt was made. Starts are numbered across all nodes.
+    /// Identifies the run of the node, between two restarts, during which the attempt was made. Unique across all
+    /// nodes.
     pub(crate) opening: u64,
     pub(crate) chosen: Option<String>,
     /// When the attempt was started and answered, in microseconds.
@@ -88,7 +89,7 @@ impl Claim {
         }
     }
 
-    /// Returns the id with which to query the outcome, if the outcome is still open.
+    /// Returns the request id with which to query the call's outcome, or `None` if this answer leaves nothing to query.
     pub(crate) fn question(&self) -> Option<RequestId> {
         match self {
             Claim::Unknown { id } | Claim::NotVisible { id, .. } | Claim::Closed { id: Some(id) } => Some(id.clone()),

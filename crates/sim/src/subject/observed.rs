@@ -179,7 +179,8 @@ pub(crate) struct Observed<C: Container> {
     pub(crate) version_ahead: u32,
     /// The number of filler bytes in snapshots.
     pub(crate) ballast: usize,
-    /// Whether a leader adopts the state it computed once that is committed, instead of reducing again.
+    /// Whether a leader reuses the state that it computed before the commit, instead of running the reducer again after
+    /// it.
     pub(crate) copies_at_once: bool,
     /// The calls that leaders have decided.
     pub(crate) decided: Arc<Calls<C>>,

@@ -12,8 +12,8 @@ pub(crate) const BROKEN: EditionNumber = EditionNumber::MAX;
 /// XORed into the first script's code digest, to simulate the different digest that the previous release computed.
 const RELEASED_CODE: u128 = 1 << 64;
 
-/// The step between the container versions of successive Rust programs. It leaves the versions in between to the
-/// `OtherVersion` fault, so that no cluster runs them.
+/// The gap between the container versions of successive Rust programs. No cluster runs the versions in between, so the
+/// `OtherVersion` fault can use them as incompatible ones.
 const VERSION_STEP: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +25,8 @@ pub(crate) enum Program {
     /// A script with this version number. The node runs the script stored in the cluster's history, even if that is
     /// another one.
     Script(EditionNumber),
-    /// A Rust program with the versions from `first` to `last`. With two versions, it behaves like
-    /// [`After`](conflux::After).
+    /// A Rust program that contains the code versions from `first` to `last`, and currently executes version `runs`.
+    /// With two versions, it behaves like [`After`](conflux::After).
     Rust { first: EditionNumber, last: EditionNumber, runs: EditionNumber },
 }
 
@@ -46,7 +46,7 @@ impl Program {
         Program::Rust { first, last, runs: last }
     }
 
-    /// Returns the program for the checkers, which can replay any history of a cluster that was founded with this one.
+    /// Returns the program with which the checkers can replay any history of a cluster that was founded with `self`.
     pub(crate) fn of_checker(self) -> Program {
         match self {
             Program::Released => Program::Script(0),
@@ -79,7 +79,8 @@ impl Program {
         }
     }
 
-    /// Returns the value that is XORed into the container's code digest.
+    /// Returns the value that is XORed into the container's code digest, so that each script version has its own
+    /// digest.
     pub(crate) fn code(self) -> u128 {
         match self {
             Program::Released => RELEASED_CODE,

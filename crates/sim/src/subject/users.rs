@@ -4,10 +4,10 @@ use conflux::{Caller, Container, Random, Users};
 
 use crate::base::random::{chance, pick};
 
-/// A container's rules for users.
+/// A container's access rules for end users: the methods they may call and the views they may read.
 pub(crate) type Rules<C> = Users<<C as Container>::State, <C as Container>::Method>;
 
-/// The percentage of the calls of public methods that an operator makes.
+/// The percentage of calls to public methods that are made by an operator instead of an end user.
 const OPERATOR_PERCENT: u64 = 10;
 
 /// The users of a simulation. By default they are `u1`, `u2` and `u3`, without claims.

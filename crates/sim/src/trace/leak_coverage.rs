@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::display::counted;
 
-/// The work that the leak check did in one or more seeds.
+/// Statistics, over one or more seeds, of the check that views and calls do not leak hidden data to users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeakCoverage {
     /// Whether the check ran.
@@ -13,15 +13,15 @@ pub(crate) struct LeakCoverage {
     pub(crate) lacks_disguise: bool,
     /// The number of disguised states that differed from the real state.
     pub(crate) states: usize,
-    /// The number of view results that were compared, without failures.
+    /// The number of view results that were compared, excluding views that failed.
     pub(crate) views: usize,
-    /// The number of call outcomes that were compared, without failures.
+    /// The number of call outcomes that were compared, excluding calls that failed.
     pub(crate) calls: usize,
     /// The views that returned a value at least once.
     pub(crate) answered: BTreeSet<String>,
     /// The first rejection or failure of each view.
     pub(crate) errors: BTreeMap<String, String>,
-    /// The reason that a history ended early, if one did.
+    /// Why the check stopped before the end of its sequence of calls, or `None` if it never did.
     pub(crate) ended_early: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl LeakCoverage {
         }
     }
 
-    /// Returns why the check as a whole proves nothing, if that is so.
+    /// Returns why the leak check proves nothing, or `None` if it was conclusive or did not run.
     pub(crate) fn why_inconclusive(&self) -> Option<String> {
         if let Some(why) = &self.ended_early {
             Some(format!("the leak check ended early: {why}"))
@@ -56,7 +56,7 @@ impl LeakCoverage {
         }
     }
 
-    /// Returns one line for each gap in the check.
+    /// Returns one warning line for each thing that the leak check could not test.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut lines: Vec<_> = self.why_inconclusive().into_iter().map(|why| format!("WARNING: {why}")).collect();
         for (view, error) in self.errors.iter().filter(|(view, _)| !self.answered.contains(*view)) {

@@ -15,7 +15,8 @@ const WIDTH_MAX: u64 = 1_000;
 /// The process id of all events. Viewers show processes and threads: a run is one process, and each lane a thread.
 const PROCESS: usize = 1;
 
-/// The key that matches the start of an arrow to its end.
+/// Identifies an arrow that the trace viewer draws between two related events, so that its start and end can be
+/// matched.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Arrow {
     /// A call attempt, by its number.

@@ -152,7 +152,7 @@ pub(super) async fn fresh<C: Container>(world: &Arc<World<C>>, node: usize, keep
     world.open(node).await;
 }
 
-/// Replaces the disk of a stopped node. Also clears the node's permitted reasons to fail, which applied to the old
+/// Replaces the disk of a stopped node. Also clears the node's list of expected failures, which applied to the old
 /// disk.
 pub(super) fn put_in<C: Container>(world: &World<C>, node: usize, disk: SlotDisk) {
     world.count_losses(node);

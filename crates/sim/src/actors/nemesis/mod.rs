@@ -145,7 +145,8 @@ async fn reset<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     world.channel.fault_counts().reset > before.reset
 }
 
-/// Makes the next call huge. Returns `false`: the fault is counted when that call is decided.
+/// Has the next method call padded to a very large size. Returns `false` (no effect yet), because the fault is counted
+/// when the leader runs that call.
 fn make_huge<C: Container>(world: &World<C>, fault: &Fault) -> bool {
     announce(world, fault);
     world.known().huge = Some(HUGE << (1 + Random::new(fault.seed).below(6)));

@@ -17,7 +17,7 @@ pub(crate) fn announce<C: Container>(world: &World<C>, fault: &Fault) {
     world.trace.begin_span(fault.seed, fault.kind.name(), format_args!("{fault}"));
 }
 
-/// Returns the slot of the guest: the extra node that joins and leaves.
+/// Returns the node number of the extra node that temporarily joins the cluster.
 pub(crate) fn guest<C: Container>(world: &World<C>) -> usize {
     world.schedule.settings.nodes
 }
@@ -74,7 +74,7 @@ pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life:
     true
 }
 
-/// Reserves the slot of the extra node that joins and leaves. Returns `false` if it is in use.
+/// Reserves the extra node that temporarily joins the cluster. Returns `false` if another fault is using it.
 pub(crate) fn take_guest<C: Container>(world: &World<C>) -> bool {
     let mut known = world.known();
     let free = !std::mem::replace(&mut known.guest, true);
