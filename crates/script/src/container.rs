@@ -42,7 +42,8 @@ pub struct ScriptContainer {
     check: Option<Check>,
     /// The script's files, serialized for the cluster's log and snapshots. `None` unless upgrades are enabled.
     edition: Option<Arc<[u8]>>,
-    /// Its closures only lock a heap that survives panics, like `engine`.
+    /// The script's views and access rules for end users. Unwind-safe because its closures only lock a JavaScript heap,
+    /// which stays usable after a panic.
     users: AssertUnwindSafe<Users<ScriptState, Method>>,
 }
 

@@ -1,4 +1,4 @@
-//! The views and public methods of a script, as the rules that a node applies to users.
+//! Exposes a script to end users: which methods they may call, and the views that compute what each user may see.
 
 use std::sync::{Arc, OnceLock};
 
@@ -22,7 +22,7 @@ struct ViewHeap {
     engine: OnceLock<Engine>,
 }
 
-/// Returns the rules that the script's exports describe.
+/// Builds the access rules for end users from the script's exports: its public methods, views and `disguise`.
 pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Options) -> Users<ScriptState, Method> {
     let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
     let heap = Arc::new(ViewHeap { sources: sources.clone(), options: options.clone(), engine: OnceLock::new() });
@@ -39,7 +39,8 @@ pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Optio
 }
 
 impl ViewHeap {
-    /// A failure is not remembered: loading can exceed its time limit on a busy machine.
+    /// Returns the heap for views, loading it on first use. A failed load is retried next time, because loading can
+    /// exceed its time limit on a busy machine.
     fn engine(&self) -> Result<&Engine, Failure> {
         if let Some(engine) = self.engine.get() {
             return Ok(engine);

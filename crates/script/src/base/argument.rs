@@ -5,8 +5,8 @@ use serde_json::{Number, Value};
 
 use crate::base::json::{DEPTH_MAX, WHOLE_MAX, advice};
 
-/// The magnitudes at which a float may have been written as an integer. A [`Value`] stores integers from the start of
-/// this range as floats, and JavaScript prints numbers below its end without an exponent.
+/// The range of magnitudes in which a float may originally have been an integer literal. A [`Value`] stores integers
+/// this large as floats, and JavaScript prints them without an exponent.
 const WRITTEN_IN_DIGITS: std::ops::Range<f64> = 18_446_744_073_709_551_616.0..1e21;
 
 /// Rejects arguments that would not reach the method unchanged.

@@ -45,7 +45,7 @@ const FILES: &str = "a container cannot read files; pass what is needed as argum
 const FROZEN: &str = "actions, globals and `this` are frozen, and only reduce can change the state: a method returns an action \
                       that says what to change; what is to be kept goes into the state";
 
-/// Returns the names to delete from the global object.
+/// Returns the names of the browser and Node.js globals that scripts must not see, to delete from the global object.
 pub(crate) fn absent() -> impl Iterator<Item = &'static str> {
     ABSENT.iter().map(|(name, _)| *name)
 }

@@ -235,7 +235,7 @@ impl Maker for Nothing {
 /// `Number.MAX_SAFE_INTEGER`: the largest integer that JavaScript distinguishes from its neighbours.
 pub(crate) const WHOLE_MAX: u64 = (1 << 53) - 1;
 
-/// Returns the advice for an integer that is too large.
+/// Returns the error hint for an integer too large for JavaScript: write it as a string.
 pub(crate) fn advice() -> String {
     format!("JavaScript changes whole numbers beyond {WHOLE_MAX}, so write it in quotes")
 }

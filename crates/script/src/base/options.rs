@@ -6,8 +6,8 @@ use std::time::Duration;
 /// actions are applied without them, because nodes behave differently near a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Time limit for one call, including its reducer. Defaults to 500 ms. A batch takes at most a quarter longer,
-    /// and leaves its remaining calls to the next batch.
+    /// Time limit for one call, including its reducer. Defaults to 500 ms. A batch of calls runs for at most 1.25 times
+    /// this limit, and leaves its remaining calls to the next batch.
     pub method_time: Duration,
     /// Time limit for loading the script. Defaults to 5 s.
     pub load_time: Duration,

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 /// Number of initial calls that are always checked, whatever the cost.
 const FIRST: usize = 64;
 
-/// Cap on unused budget, so that a node that was idle does not fall behind by spending it.
+/// Maximum unused time that the budget saves up, so that a node that was idle does not later spend so long on checks
+/// that it falls behind.
 const KEPT_MAX: Duration = Duration::from_millis(500);
 
 /// A budget that earns `1 / part` of the elapsed time and is spent on checking.
@@ -22,7 +23,7 @@ pub(crate) struct Allowance {
 struct Account {
     calls: usize,
     kept: Duration,
-    /// Time that was spent but not yet earned.
+    /// Checking time that was spent beyond the budget, and must be earned back before the next check.
     owed: Duration,
     at: Instant,
 }

@@ -55,8 +55,8 @@ const PART: usize = 64;
 /// the node's. They are taken in reverse from the end of the batch.
 const PRIMING: usize = 8;
 
-/// Factor on the fresh heap's memory and stack limits, so that it does not hit a limit that the node's heap
-/// narrowly avoided.
+/// Multiplies the memory and stack limits of the heap that reruns calls, so that it does not hit a limit that the
+/// node's own heap narrowly avoided.
 const SLACK: usize = 2;
 
 /// Maximum number of reports kept until they are collected.
@@ -228,7 +228,8 @@ impl Check {
         }
     }
 
-    /// Returns the invariant's violation message, unless it is the same as last time.
+    /// Checks the invariant on `state` and returns a new violation's message. Returns `None` if the invariant holds, is
+    /// disabled, or gave the same message last time.
     fn news(&self, engine: &Engine, state: &Tree) -> Option<String> {
         if self.is_invariant_off() {
             return None;
@@ -248,8 +249,8 @@ impl Check {
         self.is_invariant_off.load(Ordering::Relaxed)
     }
 
-    /// Returns how many of a batch's first actions should be applied separately and checked, or 0 if the time budget is
-    /// used up.
+    /// Returns how many actions at the start of a batch to check for nondeterminism, or 0 if the time budget is used
+    /// up.
     pub(crate) fn part(&self, actions: usize) -> usize {
         let part = actions.min(PART);
         match self.applying.permits(part) || self.suspects() {
@@ -364,7 +365,8 @@ impl Clock {
         self.pace.alone.saturating_sub(self.started.elapsed())
     }
 
-    /// Returns the time limits for the run whose results count. The first call of a batch gets its full time.
+    /// Returns the time limits for the real run of the calls, as opposed to a rerun for comparison. The first call of a
+    /// batch gets its full time.
     fn pace(&self) -> Pace {
         Pace { together: self.left_together(), alone: self.pace.alone }
     }

@@ -4,7 +4,8 @@
 use crate::draft::access::Lent;
 use crate::draft::ffi::OwnedValue;
 
-/// Records which views a shallow copy was made from: at most one for an object, or one per range of items for a list.
+/// Records which parts of the state a shallow copy was made from: at most one source for an object, or one per range of
+/// items for a list.
 #[derive(Clone, Default)]
 pub(super) struct Origins(Vec<Piece>);
 

@@ -71,7 +71,7 @@ impl Classes {
         }
     }
 
-    /// Returns the view behind `value`, if `value` is an instance of these classes.
+    /// Returns the Rust data behind `value`, or `None` if `value` is not a JavaScript object backed by the state.
     pub(super) fn view(self, value: &OwnedValue) -> Option<&View> {
         let mut class = 0;
         // SAFETY: the view lives as long as the value, and is only changed through shared references.

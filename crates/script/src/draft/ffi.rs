@@ -420,8 +420,8 @@ impl<'a> Engine<'a> {
         Thrown
     }
 
-    /// Returns whether the engine encodes index atoms as `with_key` assumes. The encoding is internal to the
-    /// engine, so each heap checks it once.
+    /// Returns whether QuickJS encodes array indexes in atoms (interned property names) as `with_key` assumes. The
+    /// encoding is internal to QuickJS, so each heap checks it once.
     pub(super) fn checks_numbers(self) -> bool {
         // SAFETY: index atoms are not reference-counted.
         let atom = |number| unsafe { qjs::JS_NewAtomUInt32(self.raw(), number) };

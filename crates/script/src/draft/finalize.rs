@@ -43,7 +43,8 @@ enum Change {
 
 type Changes = Vec<(Atom, Change)>;
 
-/// A snapshot of a view's changes. Reading a value can run script code, which may change the view further.
+/// A copy of the changes that the script has made so far to one object or list. Copied because reading a value can run
+/// script code, which may make further changes.
 struct Changed {
     tree: Tree,
     /// Whether keys were added or removed.
@@ -249,7 +250,7 @@ impl<'a> Settling<'a> {
         names.try_fold(true, |is_plain, name| Ok(is_plain && self.engine.is_plain(object, name)?))
     }
 
-    /// Collects the changes to a view since it was created.
+    /// Collects the script's changes to the object or list `view`.
     fn changes(&mut self, view: &View, depth: usize) -> Result<Changed, Refused> {
         view.holds(self.engine)?;
         view.gather(self.engine)?;
@@ -318,7 +319,7 @@ impl<'a> Settling<'a> {
     }
 }
 
-/// Applies a view's changes to its tree.
+/// Applies the script's changes to one object or list of the state.
 fn apply(engine: Engine<'_>, tree: &mut Tree, changes: Changes) -> Result<(), Thrown> {
     for (name, change) in changes {
         engine.with_key(&name, |key| match change {

@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 64;
 /// with that number.
 const SHAPE_MAX: usize = 32;
 
-/// Property flags, as set by an assignment and as in a frozen object.
+/// Property flags: `WRITABLE` for an ordinary assigned property, and `FROZEN` for a property of a frozen object.
 const WRITABLE: u32 = qjs::JS_PROP_C_W_E;
 const FROZEN: u32 = qjs::JS_PROP_ENUMERABLE;
 
@@ -57,8 +57,8 @@ impl Known {
 }
 
 impl Names {
-    /// Parses a JSON array of arguments. On `None`, the engine's parser may still succeed, as with duplicate keys
-    /// or very deep nesting. An engine error is left as the pending exception.
+    /// Parses a JSON array of arguments. Returns `None` if the caller should fall back to QuickJS's own parser, as for
+    /// duplicate keys or very deep nesting. A QuickJS error is left as the pending exception.
     pub(super) fn arguments(&self, engine: Engine<'_>, text: &str) -> Option<Vec<OwnedValue>> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let maker = &mut Values { engine, known: &mut known, flags: WRITABLE };
@@ -66,7 +66,7 @@ impl Names {
         serde_json::Deserializer::from_str(text).deserialize_seq(arguments).ok()
     }
 
-    /// Parses an action and freezes it.
+    /// Parses an action and freezes it. Returns `None` if the caller should fall back to QuickJS's own parser.
     pub(super) fn action(&self, engine: Engine<'_>, text: &str) -> Option<OwnedValue> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let maker = &mut Values { engine, known: &mut known, flags: FROZEN };
@@ -152,7 +152,7 @@ impl Maker for Values<'_, '_> {
     }
 }
 
-/// The details are in the pending exception.
+/// Converts to a generic error message. The details stay in QuickJS's pending exception.
 impl From<Thrown> for &'static str {
     fn from(_: Thrown) -> Self {
         "an exception is pending"

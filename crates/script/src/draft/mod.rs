@@ -39,7 +39,7 @@ use crate::world::memory::Memory;
 use crate::world::watchdog::Watch;
 
 impl Drafts {
-    /// Registers the view classes with the engine.
+    /// Registers with QuickJS the object and list classes through which a script sees its state.
     pub(crate) fn install(
         ctx: &Ctx<'_>,
         (memory, watch): (&Arc<Memory>, &Arc<Watch>),
@@ -122,7 +122,7 @@ impl Drafts {
         self.changed.store(0, Relaxed);
     }
 
-    /// Returns whether `value` is a native array or a view of a list.
+    /// Returns whether `value` is a native array or a list backed by the state.
     pub(crate) fn is_array(&self, value: &Value<'_>) -> bool {
         let engine = Engine::of(value.ctx());
         let held = engine.hold_value(value);
@@ -141,7 +141,7 @@ impl Drafts {
         Ok(engine.value(value.ctx(), copy))
     }
 
-    /// Copies a range of a list view into a new list.
+    /// Copies the items `from..to` of a tree-backed list into a new list.
     pub(crate) fn slice<'js>(&self, list: &Value<'js>, from: usize, to: usize) -> rquickjs::Result<Value<'js>> {
         let engine = Engine::of(list.ctx());
         let held = engine.hold_value(list);
@@ -150,8 +150,8 @@ impl Drafts {
         Ok(engine.value(list.ctx(), part?))
     }
 
-    /// Appends the items of the list view `other` to the list copy `copy`. Returns `false` if either is something
-    /// else.
+    /// Appends the items of the tree-backed list `other` to `copy`, a shallow copy of such a list. Returns `false` if
+    /// either is another kind of value.
     pub(crate) fn append<'js>(&self, copy: &Value<'js>, other: &Value<'js>) -> rquickjs::Result<bool> {
         let engine = Engine::of(copy.ctx());
         let (copy, other) = (engine.hold_value(copy), engine.hold_value(other));
@@ -164,7 +164,7 @@ impl Drafts {
         }
     }
 
-    /// Replaces `removed` items of a list view, starting at `at`, with `items`.
+    /// Replaces `removed` items of a tree-backed list, starting at `at`, with `items`.
     pub(crate) fn replace<'js>(
         &self,
         list: &Value<'js>,
@@ -179,7 +179,7 @@ impl Drafts {
         Ok(view.replace(engine, at, removed, &items)?)
     }
 
-    /// Returns a read-only view of a draft as it was before the action.
+    /// Given a part of a reducer's writable state, returns its value from before the current action, read-only.
     pub(crate) fn original<'js>(self: &Arc<Self>, draft: Value<'js>) -> rquickjs::Result<Value<'js>> {
         let held = Engine::of(draft.ctx()).hold_value(&draft);
         let Some(view) = self.view(&held) else { return Ok(draft) };
@@ -225,21 +225,21 @@ impl Drafts {
         self.view(&held).map(|view| view.seal(tree.clone())).is_some()
     }
 
-    /// Enables the checks for getters and non-enumerable properties.
+    /// Makes later conversions of script values check every property for getters and non-enumerability.
     pub(crate) fn look_closely(&self) {
         self.closely.store(true, Relaxed);
     }
 
-    /// Answers `Object.isFrozen` in constant time for a tree-backed value, while the state poses as frozen for Immer.
-    /// Returns `None` otherwise.
+    /// Answers `Object.isFrozen` in constant time. Returns `None` unless `value` is tree-backed and the state is
+    /// currently presented to the Immer library as frozen.
     pub(crate) fn is_frozen(&self, value: &Value<'_>) -> Option<bool> {
         let held = Engine::of(value.ctx()).hold_value(value);
         let view = self.view(&held).filter(|_| self.immer.sees_frozen_state())?;
         Some(view.lent() != Lent::Copy || view.inner.borrow().is_frozen)
     }
 
-    /// Implements `Object.freeze` in constant time for a tree-backed copy, while the state poses as frozen for Immer.
-    /// Returns whether it froze `value`.
+    /// Implements `Object.freeze` in constant time for a tree-backed copy, while the state is presented to the Immer
+    /// library as frozen. Returns whether it froze `value`.
     pub(crate) fn freeze(&self, value: &Value<'_>) -> bool {
         let engine = Engine::of(value.ctx());
         let held = engine.hold_value(value);
@@ -266,7 +266,8 @@ impl Drafts {
         self.classes.view(value)
     }
 
-    /// Looks up the special properties that a view provides in addition to those of its tree.
+    /// Looks up a property that a tree-backed value provides in addition to its data, such as a list's `toJSON`.
+    /// Returns `None` if `name` is not such a property.
     fn special(
         &self,
         engine: Engine<'_>,

@@ -1,5 +1,5 @@
-//! The JavaScript values that overlay a view's tree, by property name: values that the script wrote, and the cached
-//! views of nested objects.
+//! JavaScript values that take precedence over the stored contents of one object or list of the state: values that the
+//! script wrote, and cached wrappers (views) of nested objects.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,18 @@ use rquickjs::qjs::JSAtom;
 
 use crate::draft::ffi::{Atom, Engine, OwnedValue};
 
-/// A JavaScript value that overlays one property or item of a view's tree.
+/// A JavaScript value that takes precedence over one stored property or list item of the state.
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) name: Atom,
     pub(super) value: OwnedValue,
-    /// Whether the script wrote the value. Otherwise it is the view of the tree's value under this name.
+    /// Whether the script wrote the value. Otherwise it is a cached wrapper of the nested object or list stored under
+    /// this name.
     pub(super) is_written: bool,
 }
 
-/// The JavaScript values that overlay a view's tree. A splice renumbers only the side with fewer items, so a long queue
-/// stays cheap.
+/// The written and cached JavaScript values of one object or list of the state. A splice renumbers only the side with
+/// fewer items, so a long queue stays cheap.
 #[derive(Clone, Default)]
 pub(super) struct Values {
     /// The entries, keyed by their name's atom id plus the offset `moved`, which lets a splice renumber many at once.

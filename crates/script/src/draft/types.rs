@@ -50,7 +50,7 @@ pub(crate) struct Symbols {
     /// The name `toJSON`. Tree-backed lists need that method, because `JSON.stringify` treats only native arrays as
     /// arrays.
     pub(super) to_json: u32,
-    /// Array methods that natively visit every item, but are a single operation on a tree.
+    /// Atom ids of the array methods that tree-backed lists override, because the native versions visit every item.
     pub(super) methods: [u32; METHODS.len()],
 }
 
@@ -103,7 +103,8 @@ pub(super) struct Inner {
     /// Whether this is a shallow copy of another view. Every value in it that `origins` does not cover was written by
     /// the script.
     pub(crate) is_copied: bool,
-    /// The changes that copies of this view need to know about. `None` until the first copy is made.
+    /// The changes to this object or list since it was first copied, which its copies need to find the items they share
+    /// with it. `None` until the first copy is made.
     pub(crate) since: Option<Since>,
     pub(super) is_frozen: bool,
     /// The key that was last read from the tree. It is often written next.

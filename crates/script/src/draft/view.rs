@@ -67,7 +67,7 @@ impl View {
         self.lent.get()
     }
 
-    /// Makes this a read-only view of `tree`.
+    /// Replaces the contents of this object or list with `tree`, and makes it read-only.
     pub(super) fn seal(&self, tree: Tree) {
         self.lent.set(Lent::Read);
         let before = {
@@ -105,7 +105,7 @@ impl View {
         Ok(inner.values.has(name) || inner.find(engine, name)?.is_some() || (inner.tree.is_list() && name.is_length()))
     }
 
-    /// Counts a read, to detect iteration over a large value.
+    /// Counts a property read, to detect a reducer that iterates over a large value and warn about copying.
     fn was_read(&self, engine: Engine<'_>) {
         if !self.drafts.advice.is_watched() {
             return;
@@ -304,7 +304,7 @@ impl View {
     }
 
     /// Extends a list to `length` items with `undefined`, as native `splice` and `unshift` do before they fill the gap.
-    /// The state cannot hold what is left unfilled.
+    /// An item that stays `undefined` makes the state invalid.
     fn grow(&self, engine: Engine<'_>, length: usize) -> Result<(), Thrown> {
         let present = self.inner.borrow().tree.len();
         let gap = length.saturating_sub(present);

@@ -26,7 +26,7 @@ pub(crate) type ScriptDecision = Decision<Action, Reject>;
 #[derive(Default)]
 pub(crate) struct Outcomes {
     pub(crate) decisions: Vec<ScriptDecision>,
-    /// Total length of the results as text, in bytes, which limits the size of a batch.
+    /// Total length of the results as text, in bytes. Used to cap the size of a batch.
     pub(crate) written: usize,
 }
 
@@ -214,7 +214,8 @@ impl<'js, 'a> Running<'js, 'a> {
         if why.is_uncatchable_error() { Err(self.ctx.throw(why)) } else { Ok(()) }
     }
 
-    /// Returns the action, or a failure if it is too long, and the length of the decision's text.
+    /// Turns a method's action JSON into a decision, which is a failure if the JSON exceeds `length_max` UTF-16 code
+    /// units. Also returns the length in bytes of the JSON or the failure message.
     fn of_length(&self, method: usize, json: &str, length_max: usize) -> (ScriptDecision, usize) {
         let length = || json.encode_utf16().count();
         if json.len() <= length_max || length() <= length_max {
@@ -284,7 +285,8 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok((draft, said))
     }
 
-    /// Adopts the state that a function produced. If the function failed, restores the previous state.
+    /// Stores the state that the script's function `name` produced. If the function failed, restores the previous
+    /// state.
     fn settle(
         &mut self,
         name: &str,

@@ -35,12 +35,13 @@ pub(crate) struct Script {
     pub(crate) has_sampler: bool,
     /// How many of `methods` are public. The internal ones follow them.
     pub(crate) public_count: usize,
-    /// The names of the views, and where each begins.
+    /// The names of the script's views: functions that compute the part of the state that one user may see.
     pub(crate) views: Vec<String>,
     pub(crate) view_places: Vec<Option<String>>,
-    /// Whether the script exports `disguise`.
+    /// Whether the script exports `disguise`, which alters the parts of a state that a user must not see, to test for
+    /// leaks.
     pub(crate) has_disguise: bool,
-    /// The methods that the leak check skips.
+    /// The methods that may reveal secrets on purpose, and that the simulation therefore does not test for leaks.
     pub(crate) revealing: Vec<String>,
 }
 
@@ -113,7 +114,7 @@ pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Func
     world(ctx)?.get(name)
 }
 
-/// Returns whether a call failed by exceeding its time or memory limit. Either kind of failure is slow to reach.
+/// Returns whether a call failed by exceeding its time or memory limit. Such calls are slow to repeat.
 #[must_use]
 pub fn went_over_a_limit(failure: &Failure) -> bool {
     let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|said| failure.message.contains(said));

@@ -43,8 +43,8 @@ pub(crate) enum Ended {
     Whole(Outcomes),
     /// A call was stopped. The state is as the earlier calls left it.
     Short { outcomes: Outcomes, cut: Cut, turn: Turn },
-    /// One of the calls hit a limit and continued, and it is not known which. No result can be trusted, so the state
-    /// was reset to before the calls. Never returned for a single call.
+    /// One of the calls hit a resource limit but kept running, and it is not known which. No result can be trusted, so
+    /// the state was reset to before the calls. Never returned for a single call.
     Unsure,
 }
 
@@ -215,7 +215,8 @@ impl Heap {
         self.ask(|ctx| function(ctx, "invent")?.call(()))
     }
 
-    /// Calls the script's `nth` view. Returns the text that `runView` in `users.js` describes.
+    /// Calls the script's `nth` view for `caller`. Returns `1` or `0` for whether the view read the caller's identity,
+    /// followed by `V` plus the value as JSON, or by an encoded rejection or failure.
     pub(crate) fn view(&mut self, nth: usize, state: &Tree, caller: &Caller, arguments: &str) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(|ctx| {
@@ -229,7 +230,8 @@ impl Heap {
         })
     }
 
-    /// Calls the script's `disguise` on the JSON of a state. Returns a tag letter followed by JSON.
+    /// Calls the script's `disguise`, which alters the parts of a state that `caller` must not see. Returns `S` plus
+    /// the new state as JSON, or `F` plus a failure as JSON.
     pub(crate) fn disguise(&mut self, state: &str, caller: &Caller) -> Result<String, Cut> {
         self.ask(|ctx| function(ctx, "runDisguise")?.call((state, caller.id(), caller.claims_json())))
     }

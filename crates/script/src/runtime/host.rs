@@ -52,7 +52,7 @@ impl Chance {
         self.drawing().streams = streams;
     }
 
-    /// Records which kind of function runs next, for the `nth` call or action, and resets the stream.
+    /// Records which kind of function runs next, for the `nth` call or action, and resets the random number generator.
     pub(crate) fn begin(&self, turn: Turn, nth: usize) {
         let mut drawing = self.drawing();
         (drawing.turn, drawing.nth, drawing.stream) = (turn, nth, None);
@@ -73,7 +73,7 @@ impl Chance {
 }
 
 impl Streams {
-    /// Returns the stream for a call's method or reducer.
+    /// Returns the random number generator for the method or reducer of the batch's `nth` call.
     fn seed(&self, turn: Turn, nth: usize) -> Random {
         // A stream depends only on the batch and the call's position in it, not on the origin or the index.
         let nobody = Origin {

@@ -163,7 +163,7 @@ fn evaluate_module<'js>(ctx: &Ctx<'js>, sources: &Sources, text: &str) -> rquick
     }
 }
 
-/// Returns the message for a file that caught a limit's error while loading.
+/// Returns the error message for a script that exceeded a resource limit while loading, but caught the exception.
 pub(crate) fn went_on(limit: Limit, options: &Options) -> String {
     format!("while it loaded, it {}", over(limit, options, options.load_time))
 }

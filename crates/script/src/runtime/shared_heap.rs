@@ -33,7 +33,8 @@ pub(crate) struct Judged {
 pub(crate) struct Pace {
     /// The limit for all calls together.
     pub(crate) together: Duration,
-    /// The limit for a call that runs alone, as the only one or as a retry after it was stopped with others.
+    /// The limit for a call that runs by itself: either it is the only call, or it is being retried after the shared
+    /// limit stopped it.
     pub(crate) alone: Duration,
 }
 

@@ -30,8 +30,8 @@ pub(crate) struct Sources {
     texts: Mutex<BTreeMap<String, Text>>,
     /// The files with their spread syntax rewritten into function calls, which QuickJS runs instead of the originals.
     pub(crate) rewritten: Arc<spread::Texts>,
-    /// Whether the files run under the script semantics of earlier releases, never [`IMMER_RULES`]. Set for a cluster
-    /// history that such a release began.
+    /// Whether the files run under the script semantics of earlier releases, never [`IMMER_RULES`]. Set if the
+    /// cluster's history was begun by such a release.
     keeps_earlier_rules: bool,
     lines: OnceLock<Option<LineTable>>,
 }
@@ -41,7 +41,8 @@ pub(crate) struct Sources {
 struct Edition<T: Ord> {
     entry: T,
     files: BTreeMap<T, T>,
-    /// The version of the script semantics. Omitted for [`RULES`], to match releases that had no other version.
+    /// The version of the script semantics. Omitted if it is [`RULES`], so that the encoding matches that of earlier
+    /// releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules: Option<u32>,
 }

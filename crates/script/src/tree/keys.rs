@@ -23,8 +23,8 @@ impl<'a> Name<'a> {
         self.text
     }
 
-    /// Returns the name as an array index, if JavaScript treats it as one. Such names come first, in ascending
-    /// order.
+    /// Returns the name as an array index, if JavaScript treats it as one. JavaScript lists such properties first, in
+    /// ascending order.
     pub(super) fn index(self) -> Option<u32> {
         array_index(self.text)
     }

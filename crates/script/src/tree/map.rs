@@ -22,7 +22,7 @@ const BRANCH_ROOM: usize = 17;
 pub(crate) struct Map<V> {
     root: Node<V>,
     length: usize,
-    /// The insertion order for the next new name.
+    /// The sequence number for the next added property, which records insertion order.
     next: u32,
 }
 
@@ -177,8 +177,8 @@ impl<V: Clone + Default> Map<V> {
         }
     }
 
-    /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None`
-    /// unless `after` results from changing, removing and appending properties.
+    /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None` if
+    /// `after` cannot be reached by only changing, removing and appending properties, as when keys were reordered.
     pub(super) fn changes<'a>(&'a self, after: &'a Map<V>) -> Option<Vec<(Name<'a>, Change<'a, V>)>> {
         let [old, mut new] = unshared([&self.root, &after.root]).map(|leaves| {
             let mut properties = BTreeMap::new();

@@ -200,8 +200,8 @@ impl Tree {
         }
     }
 
-    /// Returns whether the tree nests more than `levels` deep, or `is_enough` returns `true`. `is_enough` is called
-    /// with the length of each object and list. A shared part is visited once for each occurrence.
+    /// Returns whether the tree nests more than `levels` deep. Calls `is_enough` with the length of each object and
+    /// list, and returns `true` early if it does. A shared part is visited once for each occurrence.
     pub(crate) fn is_deeper_than(&self, levels: usize, is_enough: &mut dyn FnMut(usize) -> bool) -> bool {
         if !self.is_object() && !self.is_list() {
             return false;

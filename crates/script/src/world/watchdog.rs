@@ -12,8 +12,8 @@ use crate::world::memory::Memory;
 /// How long applying one batch may take before a warning is logged.
 const APPLY_REPORT: Duration = Duration::from_secs(5);
 
-/// After this time, and again each time its duration doubles, running code notifies the node's runtime that it is
-/// blocking the thread.
+/// Running code notifies the node's async runtime that it is blocking the thread after this long, and again each time
+/// its running time doubles.
 const LONG: Duration = Duration::from_millis(1);
 
 /// The time charged per interrupt check when steps are counted. The fastest steps take about this long, so counting

@@ -247,7 +247,8 @@ impl Finder<'_> {
         Some(())
     }
 
-    /// Rewrites `initialState = ...` if the value is an object, an array or a call.
+    /// Wraps the value in `initialState = ...` in a call that stores a large state only once. Applies only if the value
+    /// is an object, an array or a call.
     fn initial(&mut self, declarator: Node<'_>) -> Option<()> {
         let (name, value) = (declarator.child_by_field_name("name")?, declarator.child_by_field_name("value")?);
         let is_new = matches!(value.kind(), "object" | "array" | "call_expression");
@@ -363,7 +364,8 @@ impl Finder<'_> {
         }
     }
 
-    /// Replaces `place` with the starts of the nested `calls`, the last one outermost, followed by `then`.
+    /// Replaces the byte range `place` with the opening text of nested calls, followed by `then`. For `calls` of `f`
+    /// and `g`, that is `g(f(`, with each name qualified by `GLOBAL`.
     fn open(&mut self, place: std::ops::Range<usize>, calls: &[&str], then: &str) {
         let before = self.text[..place.start].chars().next_back();
         let mut with = String::new();

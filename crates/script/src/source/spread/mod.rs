@@ -75,8 +75,8 @@ fn rewrite(text: &str, is_quiet: bool) -> Option<Edited> {
     (!edits.is_empty()).then(|| Edited::new(text, edits))
 }
 
-/// Returns whether the program is quiet: reading a property, copying an object or converting it to a string never
-/// runs script code.
+/// Returns whether the source rules out that reading a property, copying an object or converting it to a string runs
+/// script code.
 fn is_quiet(text: &str) -> bool {
     const WORDS: [&str; 10] =
         ["Proxy", "defineProp", "__define", "create", "valueOf", "toString", "toPrimitive", "iterator", "yield", "\\u"];
