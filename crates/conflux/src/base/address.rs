@@ -204,8 +204,8 @@ fn is_number(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The error for an authority with several colons and no brackets. It suggests the last part as the port if the rest is
-/// an IPv6 address.
+/// Builds the error for an address with several colons and no brackets. If the text before the last colon is an IPv6
+/// address, the error suggests treating the rest as the port.
 fn in_brackets(text: &str) -> AddressError {
     let is_address = |host: &str| host.parse::<Ipv6Addr>().is_ok();
     match text.rsplit_once(':') {

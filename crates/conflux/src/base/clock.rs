@@ -43,8 +43,8 @@ fn about(time: Duration) -> String {
     }
 }
 
-/// Sets `notice` while this node leads and the latest timestamp in the log is at least `AHEAD_MIN` ahead of its clock,
-/// and clears it otherwise. Logs each change.
+/// Warns through `notice` while this node leads and the log's latest timestamp is `ahead` of its clock by at least
+/// `AHEAD_MIN`. Clears the warning otherwise, and logs each change.
 pub(crate) fn look(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
     let news = notice.say_while(leads && ahead >= AHEAD_MIN, || {
         format!(

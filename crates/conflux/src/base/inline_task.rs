@@ -1,4 +1,4 @@
-//! A task that is polled inline by its waker, instead of being scheduled by the runtime.
+//! A task that runs directly inside its waker's `wake` call, instead of being scheduled by the runtime.
 //!
 //! This suits tasks that only pass something on, for which a wake-up through the runtime, possibly on another thread,
 //! costs more than the work. Such a task must never wait for a lock that the waking code may hold, wait for a timer, or

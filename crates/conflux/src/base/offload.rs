@@ -20,8 +20,8 @@ const SHORT: Duration = Duration::from_millis(2);
 #[derive(Default)]
 pub(crate) struct Offload {
     was_long: AtomicBool,
-    /// Whether the caller is a runtime task. While a node opens, the caller may be anything, including a `LocalSet`,
-    /// whose tasks cannot move to another thread.
+    /// Whether all callers are known to be Tokio tasks, which allows `block_in_place`. While a node opens, the caller
+    /// may be anything, including a `LocalSet`, whose tasks cannot move to another thread.
     in_tasks: AtomicBool,
 }
 

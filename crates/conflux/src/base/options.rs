@@ -115,7 +115,8 @@ impl Timing {
         self.election_timeout_max * 2
     }
 
-    /// The engine's heartbeat timeout, vote timeout and lease, in milliseconds. Each must be less than the next.
+    /// Returns openraft's heartbeat timeout, vote timeout and leader lease, in milliseconds. Each must be less than the
+    /// next.
     pub(crate) fn engine_limits_ms(&self) -> (u64, u64, u64) {
         let lease = (self.lease().as_millis() as u64).max(3);
         (lease - 2, lease - 1, lease)

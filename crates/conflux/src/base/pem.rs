@@ -17,11 +17,11 @@ use crate::base::crypto::provider;
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 
-/// [`BEGIN`] in a file that was base64-encoded again, as Kubernetes secrets are.
+/// How [`BEGIN`] appears in a PEM file that was base64-encoded as a whole, as Kubernetes secrets are.
 const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
 
-/// Descriptions of known section labels, for error messages. Labels from a file are never shown: one that lost its
-/// closing dashes would run on into the key.
+/// Descriptions of known PEM section labels, for error messages. A label read from a file is never shown, because it
+/// would include key material if its closing dashes were missing.
 const KINDS: [(&str, &str); 13] = [
     ("CERTIFICATE", "a certificate"),
     ("X509 CERTIFICATE", "a certificate"),

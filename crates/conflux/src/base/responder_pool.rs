@@ -7,14 +7,14 @@ use std::task::{Context, Poll, ready};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use futures_util::{FutureExt, future};
 
-/// The maximum number of answers in progress. Peers wait for their answers and have a few dozen pending each, so only a
-/// stalled disk or a peer that does not wait reaches this limit.
+/// The maximum number of requests handled at once. A peer normally has a few dozen pending, so only a stalled disk or a
+/// peer that does not wait for answers reaches this limit.
 const ANSWERS_MAX: usize = 4096;
 
 /// The maximum total size of the messages being answered. A single message may be larger.
 const BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// The number of idle responders kept for reuse: about as many as are busy at once under light load.
+/// The number of idle request handlers kept for reuse: about as many as are busy at once under light load.
 const SPARE_MAX: usize = 32;
 
 /// Answers messages one at a time, reusing one allocation.
@@ -25,7 +25,7 @@ pub(crate) trait Responder<M>: Send {
     /// Starts answering a message. The previous answer must be complete.
     fn begin(&mut self, message: M);
 
-    /// Drives the answer, and returns `Ready` once it is complete.
+    /// Polls the handling of the current message, and returns `Ready` once it is complete.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()>;
 }
 

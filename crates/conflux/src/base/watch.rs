@@ -31,8 +31,8 @@ struct Shared<T> {
 struct Waiters {
     /// The counter for receiver ids, which determine the wake order.
     next: u64,
-    /// Sorted by receiver id. Insertion is cheap: there are few waiters, or they register again in the order in which
-    /// they were woken.
+    /// The waiting receivers' wakers, sorted by receiver id. Insertion is cheap: there are few waiters, or they
+    /// register again in the order in which they were woken.
     wakers: Vec<(u64, Waker)>,
 }
 

@@ -26,7 +26,7 @@ pub struct Faults {
     /// The probability, 0 to 1, that one bit of a message is flipped. This violates the channel contract, and the
     /// receiver must detect it.
     pub corrupt: f64,
-    /// The delay of a message, drawn uniformly from this range. An empty range means a fixed delay of its start.
+    /// The delay of a message, drawn uniformly from this range. If the range is empty, the delay is always `start`.
     pub delay: Range<Duration>,
 }
 
@@ -126,7 +126,8 @@ struct Link {
 pub(super) struct Flight {
     pub(super) from: Name,
     pub(super) to: Name,
-    /// The id that `to` got when it attached to the channel. If it attaches again, it does not receive this message.
+    /// The id that the recipient got when it attached to the channel. If it has detached and attached again since, it
+    /// does not receive this message.
     pub(super) attachment: u64,
     pub(super) frame: Bytes,
 }

@@ -61,7 +61,7 @@ impl Budget {
     }
 }
 
-/// The receiving half of an [`Attachment`](super::Attachment).
+/// A node's bounded queue of incoming messages: the receiving half of an [`Attachment`](super::Attachment).
 #[derive(Debug)]
 pub struct Inbox {
     queue: Arc<Queue>,

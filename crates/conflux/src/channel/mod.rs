@@ -100,7 +100,7 @@ pub trait Port: Send + Sync + 'static {
     /// Sends a frame to every other attached node.
     fn broadcast(&self, frame: Bytes);
 
-    /// Whether that node is currently reachable, as far as the channel knows. Returns `true` if it has no way to know.
+    /// Returns whether the given node is currently reachable, or `true` if the channel has no way to know.
     fn reaches(&self, _to: &Name) -> bool {
         true
     }
@@ -126,7 +126,7 @@ pub trait Port: Send + Sync + 'static {
 pub struct Trouble {
     /// The unreachable node, or `None` if the whole channel is affected.
     pub peer: Option<Name>,
-    /// The address and the cause.
+    /// The network address that was tried, and why frames do not get through.
     pub why: String,
 }
 

@@ -33,7 +33,7 @@ struct OutboxQueue<N> {
     notes: VecDeque<N>,
     /// One queue for each recipient that has frames waiting, in round-robin order.
     lanes: VecDeque<Lane>,
-    /// Broadcast frames, with their sequence numbers.
+    /// The queued broadcast frames, each with a sequence number that orders it among the frames for single recipients.
     for_all: VecDeque<(u64, Bytes)>,
     /// The number of queued frames, and their total length (at most `bytes_max`).
     frames: usize,
@@ -44,7 +44,7 @@ struct OutboxQueue<N> {
     lost: u64,
 }
 
-/// The frames for one recipient, with their outbox-wide sequence numbers.
+/// The queued frames for one recipient, each with a sequence number that orders it among all queued frames.
 struct Lane {
     to: Name,
     frames: VecDeque<(u64, Bytes)>,
@@ -117,8 +117,8 @@ impl<N> Outbox<N> {
         }
     }
 
-    /// Passes all control messages, then about `BATCH_BYTES` of frames at most, to `send`. Call `landed` on the result
-    /// once they are written.
+    /// Passes all queued control messages to `send`, followed by up to about `BATCH_BYTES` of frames. Call `landed` on
+    /// the result once they are written, or the frames count as lost.
     pub(super) fn take(&self, mut send: impl FnMut(Next<N>)) -> Flight<'_, N> {
         let mut waiting = lock(&self.waiting);
         for note in waiting.notes.drain(..) {

@@ -52,9 +52,9 @@ impl FileDisk {
         FileDisk::on(Arc::new(RealFiles), path.into(), Pace::Thread)
     }
 
-    /// Creates a disk on simulated files, without a writer thread. Each group of changes is synced `latency` after its
-    /// first change was queued. It is written earlier, so that a power failure can occur between the write and the
-    /// sync.
+    /// Creates a disk on simulated files, without a writer thread. Queued changes are synced together, `latency` after
+    /// the first of them was queued. They are written earlier, so that a power failure can occur between the write and
+    /// the sync.
     pub fn simulated(files: SimulatedFiles, path: impl Into<PathBuf>, latency: Duration) -> Self {
         let pace = Pace::Task(Arc::new(AtomicU64::new(latency.as_micros() as u64)));
         FileDisk::on(Arc::new(files), path.into(), pace)
@@ -247,7 +247,7 @@ impl Disk for FileDisk {
     }
 }
 
-/// Returns `directory` and its ancestors as far as they do not exist, deepest first.
+/// Returns those of `directory` and its ancestors that do not exist yet, deepest first.
 fn missing<'a>(files: &dyn Files, directory: &'a Path) -> Vec<&'a Path> {
     let is_missing = |directory: &&Path| {
         !directory.as_os_str().is_empty()
@@ -273,7 +273,7 @@ fn sync_names(files: &dyn Files, directory: &Path, made: &[&Path]) -> Result<(),
     Ok(())
 }
 
-/// Returns whether `name` may appear in a data directory or in a directory that counts as empty.
+/// Returns whether a file called `name` is expected in a data directory, or can be ignored in an otherwise empty one.
 fn is_ours(name: &str) -> bool {
     // `lost+found` exists at the root of a file system, and a node often gets a whole file system.
     [LOCK, "lost+found"].contains(&name) || is_temporary(name) || is_data(name)
@@ -294,7 +294,8 @@ struct FileJournal {
     writer: Arc<Writer>,
     thread: Mutex<Option<JoinHandle<()>>>,
     exclusive: Mutex<Option<Exclusive>>,
-    /// The new location of a moved directory. It is recorded only after the node has stored its new identity.
+    /// If the directory was moved here, its new location. This is written to the directory only after the node has
+    /// stored its new member identity.
     arrival: Mutex<Option<DiskIdentity>>,
 }
 

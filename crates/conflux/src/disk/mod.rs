@@ -107,7 +107,8 @@ pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 pub struct Contents {
     /// The record of which member of which cluster the node is, or `None` on a new disk.
     pub identity: Option<Bytes>,
-    /// Whether the data was moved here, so that the node must join as a new node. See [`FileDisk::moved`].
+    /// Whether the data directory was moved or copied here, so that the node must join the cluster as a new member. See
+    /// [`FileDisk::moved`].
     pub moved: bool,
     /// The stored vote.
     pub vote: Option<Bytes>,
@@ -183,7 +184,7 @@ pub trait Draft: Send {
     fn finish(self: Box<Self>) -> Result<Arc<dyn Finished>, DiskError>;
 }
 
-/// A completely written snapshot that is not yet the disk's current snapshot.
+/// A completely written snapshot that has not yet replaced the disk's current one.
 pub trait Finished: Send + Sync + fmt::Debug {
     /// Returns the snapshot's content.
     fn bytes(&self) -> Arc<dyn SnapshotBytes>;
@@ -226,8 +227,8 @@ pub trait Journal: Send + Sync {
     /// Returns whether the blocking methods take so long that they must not run on an async task.
     fn blocks(&self) -> bool;
 
-    /// Returns whether building or installing a snapshot must run outside async tasks. That takes longer as the state
-    /// grows, however fast the disk is.
+    /// Returns whether building or installing a snapshot must run on a blocking thread instead of an async task.
+    /// Serializing a large state is slow, however fast the disk is.
     fn takes_states_off_tasks(&self) -> bool {
         self.blocks()
     }
@@ -284,7 +285,7 @@ pub enum DiskError {
     InUse {
         /// The disk's path.
         disk: PathBuf,
-        /// The current holder, if known, as a suffix for the message.
+        /// A description of the process that has the disk open, to append to the message. Empty if it is unknown.
         by: String,
     },
     /// An I/O operation failed.

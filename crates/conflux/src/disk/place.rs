@@ -36,8 +36,8 @@ pub(super) struct DiskIdentity {
 }
 
 impl DiskIdentity {
-    /// Builds the identity of the directory as it is now: its machine, inode and creation times. `named` is the
-    /// configured machine name.
+    /// Returns the values that identify the directory's current location: its machine, inode and creation times.
+    /// `named` is the configured machine name.
     pub(super) fn of(
         directory: &Directory,
         node: &str,
@@ -151,7 +151,8 @@ impl DiskIdentity {
         if written == born { Ok(()) } else { self.put(directory, false).map(drop) }
     }
 
-    /// Writes the file. If `dated`, includes the file's creation time and returns it.
+    /// Writes this identity to the file `disk`. If `dated`, also stores that file's own creation time, which reveals a
+    /// restored copy, and returns the time.
     fn put(&self, directory: &Directory, dated: bool) -> Result<Option<u64>, DiskError> {
         let temporary = directory.temporary(NAME);
         let handle = directory.files.open(&temporary, Open::Create).map_err(DiskError::io("create", &temporary))?;

@@ -27,7 +27,7 @@ pub(super) struct Header {
     pub(super) disk: u128,
     /// The number in the file name, one more than that of the previous file.
     pub(super) number: u64,
-    /// The file starts with a full copy of the log, so earlier files are obsolete.
+    /// Whether the file starts with a full copy of the log, which makes earlier files obsolete.
     pub(super) base: bool,
     /// The valid length of the previous file. These bytes were durable when this file was created. Any later bytes were
     /// not durable, or are repeated in this file.

@@ -25,7 +25,8 @@ use conflux_core::bugs::{self, Bug};
 use super::record::{self, HEADER_BYTES, Header, Read, Record, RecordKind, Salt};
 use super::{Change, Contents, DiskError, EntryId, LogEntry};
 
-/// The state of a log without its entries. Each file starts with a summary, so that earlier files can be removed.
+/// Everything that the log files store except the entries, such as the vote and the commit index. Each file starts with
+/// a copy, so that earlier files can be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     pub(super) identity: Option<Bytes>,
@@ -137,7 +138,8 @@ impl Replayed {
         Ok(())
     }
 
-    /// Returns the first index after the purged entries for which the log should have an entry but does not.
+    /// Returns the index of the first entry that is missing from the log without having been purged, or `None` if there
+    /// is no gap.
     pub(super) fn hole(&self) -> Option<u64> {
         let mut expected = self.summary.purged.map_or(0, |purged| purged.index + 1);
         for index in self.entries.keys() {
@@ -165,8 +167,8 @@ pub(super) struct Groups<'a> {
     pub(super) torn: Option<usize>,
 }
 
-/// Returns the length of the prefix of a log file that later records prove to have been durable. See
-/// [`crate::archive::observe::proven`].
+/// Returns how many leading bytes of a log file are known to be durable, because a later record marks them as synced.
+/// See [`crate::archive::observe::proven`].
 pub(crate) fn proven(bytes: &[u8]) -> usize {
     let Ok(header) = Header::decode(bytes) else { return 0 };
     let read = groups(Path::new("log"), bytes, header.salt(), HEADER_BYTES, header.sequence, None);
@@ -175,8 +177,9 @@ pub(crate) fn proven(bytes: &[u8]) -> usize {
     groups.iter().rev().find(|group| Some(group.sequence) <= durable).map_or(0, |group| group.end)
 }
 
-/// Parses a log file from offset `start` into groups, the records of one write each. `sequence` is the expected number
-/// of the first group. `end` is the valid length from the next file's header, if there is one.
+/// Parses a log file from offset `start` into groups, each holding the records of one write. `sequence` is the expected
+/// number of the first group. `end` is this file's valid length according to the next file's header, or `None` for the
+/// last file.
 pub(super) fn groups<'a>(
     file: &Path,
     bytes: &'a [u8],

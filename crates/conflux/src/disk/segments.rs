@@ -21,14 +21,14 @@ use crate::base::histogram::Histogram;
 /// The maximum number of zero bytes to preallocate at the end of a log file: a sixteenth of the default file size.
 const AHEAD_BYTES: usize = 512 * 1024;
 
-/// More zeros are preallocated when only `1 / AHEAD_PER_MARGIN` of them remain. On a full disk that margin is freed, so
-/// that the log can be reopened.
+/// More zeros are preallocated when only `1 / AHEAD_PER_MARGIN` of them remain. On a full disk those remaining zeros
+/// are freed, to make room for reopening the log.
 const AHEAD_PER_MARGIN: usize = 8;
 
 /// A larger file cannot be a valid log file.
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
-/// If there are more files than this on open, their remaining content is merged into one.
+/// If there are more log files than this when the disk is opened, they are merged into one.
 const FILES_MAX: usize = 16;
 
 /// The default size at which a new file is started.
@@ -117,7 +117,7 @@ impl Segments {
         })
     }
 
-    /// Replays the log and starts a new file. `numbers` lists the existing files.
+    /// Replays the log and starts a new log file. `numbers` holds the numbers in the names of the existing files.
     pub(super) fn open(
         directory: Directory,
         disk: u128,

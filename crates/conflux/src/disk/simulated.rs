@@ -47,13 +47,14 @@ pub enum Keep {
 #[derive(Clone)]
 pub struct SimulatedFiles {
     world: Arc<Mutex<World>>,
-    /// For a process's handle: the crash count when it was created. The next crash invalidates the handle.
+    /// For a handle from `for_process`, the number of crashes before it was created; the next crash invalidates it.
+    /// `None` for a handle that survives crashes.
     epoch: Option<u64>,
 }
 
 struct World {
     random: Random,
-    /// The number of crashes so far. Handles and locks from earlier epochs are invalid.
+    /// The number of crashes so far. Handles and locks from before the latest crash are invalid.
     epoch: u64,
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
@@ -72,7 +73,7 @@ struct World {
     failures: u64,
     losses: Losses,
     failing: Option<(u64, Fault)>,
-    /// The disk's capacity in bytes.
+    /// The disk's capacity in bytes, or `None` if it is unlimited.
     limit: Option<u64>,
     at_crash: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -123,7 +124,7 @@ impl SimulatedFiles {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks the file system. Fails if this is a process's handle and a crash has invalidated it.
+    /// Locks the file system's state. Fails if a simulated crash has invalidated this handle.
     fn act(&self) -> io::Result<MutexGuard<'_, World>> {
         let world = self.lock_world();
         if self.epoch.is_some_and(|epoch| epoch != world.epoch) { Err(gone()) } else { Ok(world) }
@@ -148,8 +149,8 @@ impl SimulatedFiles {
         world.failing = Some((world.operations + nth, Fault::Crash(keep)));
     }
 
-    /// Registers `act` to be called at the next crash, inside the crashing operation, to stop the users of the files at
-    /// that point. `act` must not access the files.
+    /// Registers `act` to run at the next crash, inside the operation that crashes, so that it can stop the code that
+    /// uses the files at exactly that point. `act` must not access the files.
     pub fn at_crash(&self, act: impl FnOnce() + Send + 'static) {
         self.lock_world().at_crash = Some(Box::new(act));
     }

@@ -58,9 +58,9 @@ struct Begun {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) waiting: VecDeque<(Change, Done)>,
-    /// A task has been spawned to write the waiting changes.
+    /// Whether a task has already been spawned to write the queued changes.
     expected: bool,
-    /// New changes are rejected, and the thread exits once the queue is empty.
+    /// Whether the disk is closing: new changes are rejected, and the writer thread exits once the queue is empty.
     pub(super) closing: bool,
     /// The error that stopped all writing.
     pub(super) failure: Option<DiskError>,

@@ -18,14 +18,14 @@ use crate::message::Source;
 use crate::raft::effects::{Effects, Ignored};
 use crate::stop::Stop;
 
-/// The result of applying everything on a disk as if it were committed.
+/// A node's state and Raft metadata, rebuilt by applying its whole stored log as if every entry were committed.
 pub(crate) struct DiskImage<C: Container> {
     pub(crate) store: Store<C>,
     /// The index of the last action that the node knew to be committed.
     pub(crate) committed: Index,
     /// The names of the voters in the newest membership.
     pub(crate) voters: BTreeSet<NodeName>,
-    /// The version and code digest of the application code that wrote the data, if it is not the code that loads it.
+    /// The version and digest of the application code that wrote the data, or `None` if the same code is loading it.
     pub(crate) made_by: Option<Source>,
     /// The index of the last action in the snapshot or backup, before any log entry was applied on top.
     pub(crate) saved: Index,
@@ -36,8 +36,8 @@ pub(crate) struct DiskImage<C: Container> {
     term: u64,
 }
 
-/// Returns the version of the application code that wrote the log's first batch: `container`, or a second version
-/// compiled into the same program. Returns `container` if there is a snapshot or the log was purged.
+/// Returns the application code with which to start replaying the log: `container`, or another version compiled into
+/// this program if that one wrote the first batch. Returns `container` if there is a snapshot or the log was purged.
 pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) -> Arc<C> {
     if contents.snapshot.is_some() || contents.purged.is_some() {
         return container;
@@ -178,8 +178,8 @@ impl<C: Container> DiskImage<C> {
         self.last.map_or(0, |last| last.leader_id.term)
     }
 
-    /// Returns the mismatch if application code that this program does not contain wrote any of the disk's data.
-    /// Decodes only the headers of the snapshot and the batches.
+    /// Checks whether any of the disk's data was written by a version of the application code that this program lacks,
+    /// and returns that mismatch. Decodes only the headers of the snapshot and the batches.
     pub(crate) fn other_code(container: &C, contents: Contents) -> Result<Option<Halt>, Stop> {
         let mut snapshot = contents.purged.map(log_id);
         if let Some(kept) = &contents.snapshot {

@@ -46,7 +46,8 @@ impl CommitUpdates {
         std::mem::take(&mut *self.lock())
     }
 
-    /// Drops the member's pending update if `request` covers it. A heartbeat may carry an older commit index.
+    /// Drops the commit index update held back for `to` if `request` makes it redundant. A heartbeat may not, because
+    /// it can carry an older commit index.
     pub(super) fn piggyback(&self, to: &Member, request: &AppendRequest) {
         self.lock().retain(|(member, held)| member != to || held.leader_commit > request.leader_commit);
     }

@@ -104,7 +104,8 @@ impl Postponed {
         self.lock().last.as_ref().map(|(_, again_at)| *again_at)
     }
 
-    /// Returns whether a retry is due. If so, also schedules the next one, whatever the outcome of this one.
+    /// Returns whether it is time to retry a failed snapshot. If so, also schedules the next retry, in case this one
+    /// fails.
     pub(super) fn is_due(&self) -> bool {
         let mut failures = self.lock();
         let pause = failures.pause();
@@ -121,7 +122,7 @@ impl Postponed {
         self.lock().count
     }
 
-    /// Waits until there have been more than `count` failures, and returns the latest error.
+    /// Waits until more than `count` snapshots have failed, and returns the latest error.
     pub(super) async fn next(&self, count: u64) -> Stop {
         // This cannot fail, because `self` owns the sender.
         let _ = self.notice.watch().find(|_| (self.count() > count).then_some(())).await;

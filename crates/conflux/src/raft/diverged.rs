@@ -27,8 +27,8 @@ const ANSWER_WAIT: Duration = Duration::from_secs(10);
 const LOG_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
-    /// Calls `still` to confirm that this replica's state is wrong, and returns its result. If it is `true`, stops
-    /// applying entries until another member's state is installed. No state can be installed while `still` runs.
+    /// Calls `still` to confirm that this replica's state differs from the others', and returns its result. If `true`,
+    /// stops applying entries until another member's state is installed. No state can be installed while `still` runs.
     pub(crate) fn diverge(&self, still: impl FnOnce() -> bool) -> bool {
         let _position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         let still = still();

@@ -21,11 +21,12 @@ pub(super) struct Door {
     is_open: watch::Sender<bool>,
     /// Whether this node may stand for election.
     stands: watch::Sender<bool>,
-    /// The leaders whose messages were rejected while this gate was closed, each with the time of the first rejection.
+    /// The leaders whose messages this restarted node rejected before it rejoined Raft, each with the time of the first
+    /// rejection.
     pub(super) callers: Mutex<LiteMap<NodeName, Instant>>,
     /// Peers that run a conflux release too old to confirm that this node's data is complete.
     pub(super) strangers: Mutex<BTreeSet<NodeName>>,
-    /// Limits on this node's votes, which apply regardless of its own data.
+    /// Restrictions on this node's votes, learned from its peers. They apply in addition to Raft's own rules.
     known: Mutex<Known>,
 }
 

@@ -10,11 +10,12 @@ use std::io::Write;
 use conflux_core::{Batch, Committed, Container, Digest, Payload, Record, Store, Verdict};
 use serde_json::{Map, Value};
 
-/// `look` checks every action for an effect until it has hashed this many bytes. Each check hashes the whole state.
+/// How many bytes of state `look` may hash to detect actions that change nothing. Beyond this, it checks only a sample
+/// of the actions.
 const LOOKED_AT_BYTES: u64 = 512 << 20;
 
-/// Once `LOOKED_AT_BYTES` is used up, `look` checks this many actions of each kind, then exponentially fewer, until one
-/// changes the state.
+/// Once `LOOKED_AT_BYTES` is used up, `look` checks this many actions of each kind for an effect, then ever fewer. It
+/// stops checking a kind once one of its actions changes the state.
 const LOOKED_AT: u64 = 32;
 
 /// How many bytes of state `look_beside` may hash per action type. The budget is per type so that a frequent type
@@ -30,7 +31,7 @@ const COMPARISON_BYTES: u64 = 1 << 10;
 /// The maximum number of action types tracked.
 const TYPES_MAX: usize = 1024;
 
-/// A string field, such as `op`, can divide an action type into kinds, but only if it has at most this many values.
+/// The maximum number of distinct values that a string field, such as `op`, may have for actions to be grouped by it.
 const TEXTS_MAX: usize = 8;
 
 /// The maximum length in bytes of a string that identifies a kind of action.
@@ -178,8 +179,9 @@ impl Effects {
     }
 
     /// Applies an action under both the `running` code and the `other` code that is to replace it, each to its own
-    /// state. Records whether it changed the `other` state, unless it is known to leave the `running` state unchanged.
-    /// A failing reducer counts as no change. Returns whether only the `running` state changed.
+    /// state, to detect actions that the new reducer ignores. Returns whether only the `running` state changed. A
+    /// failing reducer counts as no change, and an action known to leave the `running` state unchanged is not held
+    /// against `other`.
     pub(crate) fn look_beside<C: Container>(
         &mut self,
         action: &Committed<C>,
@@ -245,7 +247,7 @@ impl Effects {
     }
 }
 
-/// Digests a state and adds its size to `digested`. Returns `None` if the state cannot be serialized.
+/// Hashes a state and adds its size in bytes to `digested`. Returns `None` if the state cannot be serialized.
 fn digest(state: &impl Payload, digested: &mut u64) -> Option<Digest> {
     struct Counter<'a>(&'a mut u64);
     impl Write for Counter<'_> {

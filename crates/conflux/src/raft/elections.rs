@@ -30,7 +30,7 @@ pub(super) struct Elections {
     lot: Duration,
     /// The end of the leader's lease. openraft tracks this too, but only for completely received appends.
     leased_until: Option<Instant>,
-    /// When this node last acknowledged a part of a large message to the leader.
+    /// When this node last told the leader that a chunk of a large message had arrived.
     part_told: Option<Instant>,
     /// When this node starts an election, unless a message postpones it.
     due: Instant,
@@ -44,7 +44,8 @@ pub(super) struct Elections {
     forgotten: u64,
     /// The number of elections that this node stood or voted in since it last heard from a leader.
     failed: u32,
-    /// The candidate to which this node granted a pre-vote, and the time until which it has priority over other ones.
+    /// The candidate to which this node granted a pre-vote, and the time until which that candidate has priority over
+    /// others.
     promised: Option<(Member, Instant)>,
 }
 
@@ -70,7 +71,8 @@ impl Elections {
         elections
     }
 
-    /// Picks a new random delay. It is never zero, because followers receive a heartbeat at slightly different times.
+    /// Picks a new random delay before the next election. It is never zero, because followers receive a heartbeat at
+    /// slightly different times.
     fn draw(&mut self) {
         let (least, most) = (self.lots / 20, self.lots.max(Duration::from_millis(1)));
         self.lot = NodeRuntime::thread_rng().random_range(least..=most);

@@ -68,7 +68,7 @@ pub(crate) enum Proposed {
     /// The batch was committed, but every node skips it, because it was built on a batch other than the last one
     /// applied.
     Skipped,
-    /// The batch never reached the log.
+    /// The batch was not appended to the log, so it will never be committed.
     Refused,
     /// The batch may or may not be committed eventually.
     Unknown,
@@ -86,7 +86,7 @@ impl<E: std::error::Error> From<E> for NotLeading {
 
 impl Engine {
     /// Starts Raft on an opened disk. Returns once all entries up to the saved commit index are applied again.
-    /// `resumes` means that the node is restarting: if there are other voters, it then stays out of Raft until
+    /// `resumes` means that the node is restarting: if there are other voters, it then handles no Raft messages until
     /// [`take_part`](Self::take_part) is called.
     pub(crate) fn open(
         (me, resumes): (Member, bool),
@@ -280,7 +280,7 @@ impl Engine {
     }
 
     /// Sets the voters, which must already be members. Former voters become learners if `losers_stay`, and are removed
-    /// otherwise. Fails if the membership has changed since `view`.
+    /// otherwise. Fails if the membership is no longer the one in `view`.
     pub(crate) fn set_voters<'a>(
         &'a self,
         view: &'a View,
@@ -294,8 +294,8 @@ impl Engine {
         })
     }
 
-    /// Transfers leadership to a voter immediately. This leader stops accepting batches. Watch the view to see whether
-    /// the target is elected. If it is not, the next election starts after the usual timeout.
+    /// Transfers leadership to the voter `to` immediately, and stops accepting batches. Does not wait for `to` to be
+    /// elected. If it is not elected, the next election starts after the usual timeout.
     pub(crate) fn hand_over<'a>(&'a self, to: &'a Member) -> BoxFuture<'a, Result<(), NotLeading>> {
         Box::pin(async move { Ok(self.raft.trigger().transfer_leader(to.clone()).await?) })
     }
@@ -329,8 +329,8 @@ impl Engine {
         tokio::time::timeout_at(until, metrics.changed()).await.unwrap_or(Ok(()))
     }
 
-    /// Copies the log and the snapshot, and calls `look`. No entry is applied meanwhile, so `look` sees the matching
-    /// state.
+    /// Returns a copy of the log and the snapshot, together with the result of `look`. No entry is applied meanwhile,
+    /// so `look` sees the application state that matches the copy.
     pub(crate) fn record<R>(&self, look: impl FnOnce() -> R) -> (Recorded, R) {
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the log first, so that the snapshot read afterwards covers every purged entry.
@@ -348,7 +348,7 @@ impl Engine {
         &self.log.snapshot_meters
     }
 
-    /// Stops the engine. All its data is on its disk.
+    /// Stops Raft. Its data remains on the disk, so it can be opened again.
     pub(crate) fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // An error means that the engine's task panicked, so there is nothing left to stop.

@@ -13,8 +13,8 @@ use crate::member::Member;
 
 const MIB: usize = 1 << 20;
 
-/// The maximum bytes of entries in flight to a follower, except for a single larger append. Heartbeats queue behind
-/// them.
+/// The maximum number of entry bytes in flight to a follower, which bounds how long a heartbeat queues behind them. A
+/// single append may exceed it.
 const UNDER_WAY_MAX: usize = MIB;
 
 /// Appends of fewer bytes than this are exempt from flow control. Most appends are small, and only a few are in flight
@@ -70,7 +70,7 @@ fn scaled(time: Duration, by: usize, of: usize) -> Duration {
 #[derive(Clone)]
 pub(super) struct Window(Arc<Semaphore>);
 
-/// A reservation in a `Window`, released on drop.
+/// One append's share of the limit on bytes in flight to a follower. Released on drop.
 pub(super) struct Reservation {
     /// The bytes in flight, including earlier appends.
     pub(super) bytes: usize,

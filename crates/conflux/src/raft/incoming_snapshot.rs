@@ -10,8 +10,8 @@ use crate::member::Member;
 
 pub(super) struct Receiving {
     pub(super) from: Member,
-    /// The sender's vote. The outcome must not be reused for a transfer with another vote: a refusal returns the newer
-    /// vote, which the sender of that newer vote would read as success.
+    /// The sender's Raft vote. The result of this transfer must not answer a transfer with another vote: a refusal
+    /// consists of the newer vote, so the leader that holds that vote would read it as success.
     pub(super) vote: EngineVote,
     pub(super) meta: SnapshotMeta,
     pub(super) total: u64,

@@ -71,7 +71,7 @@ struct Shelf {
     vote: Option<EngineVote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// By index. Contiguous; the first follows `purged` in any log that the engine writes.
+    /// The entries by log index, without gaps. In a log that openraft wrote, the first one directly follows `purged`.
     entries: BTreeMap<u64, Entry>,
     /// The bytes of all batches in `entries`.
     bytes: usize,
@@ -230,8 +230,8 @@ impl Log {
         (shelf.after(snapshot).count(), shelf.after(snapshot).map(bytes_of).sum())
     }
 
-    /// Returns the last index to purge, given a snapshot up to `built`. The tail retained before `built` has at most
-    /// `batches` entries and `bytes` bytes.
+    /// Returns the last index to purge once a snapshot covers the log up to `built`, or `None` if there is nothing to
+    /// purge. Of the covered entries, the newest are kept, up to `batches` entries and `bytes` bytes.
     pub(super) fn purgeable(&self, built: LogId, batches: usize, bytes: usize) -> Option<u64> {
         let shelf = self.lock();
         let mut kept = 0;

@@ -31,8 +31,8 @@ pub(crate) trait Replica: Send + Sync + 'static {
     /// or skipped.
     fn apply(&self, batches: &[Proposal]) -> Result<Vec<Verdict>, Stop>;
 
-    /// Returns whether this replica runs the application code that produced the next batch. If not, it stops applying
-    /// until it receives another member's state, which brings that code.
+    /// Returns whether this replica runs the version of the application code that produced the next batch. If not, it
+    /// stops applying batches until it receives another member's state, which includes that code.
     fn can_run(&self, _next: &Proposal) -> bool {
         true
     }
@@ -62,7 +62,7 @@ pub(super) struct Machine {
     diverged: watch::Sender<bool>,
 }
 
-/// The state machine's progress. Its lock is held whenever the position or the replica changes.
+/// How far the state machine has applied the log. Its lock is held whenever this or the replica's state changes.
 #[derive(Clone, Default)]
 pub(super) struct Position {
     pub(super) applied: Option<LogId>,
@@ -121,7 +121,7 @@ impl Position {
         *self.told.lock().unwrap_or_else(PoisonError::into_inner) = self.applied;
     }
 
-    /// Advances the position past applied entries.
+    /// Updates the last applied entry and the membership after `entries` were applied.
     fn follow<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         for entry in entries {
             self.applied = Some(entry.log_id);
@@ -141,8 +141,8 @@ fn batches<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Proposal> {
     proposals.collect()
 }
 
-/// Waits for one item, then returns all ready items up to [`RUN_MAX`]. Returns none at the end of the stream. There is
-/// usually only one item, so no capacity is reserved.
+/// Waits for one item, then returns all ready items up to [`RUN_MAX`]. Returns an empty vector at the end of the
+/// stream. There is usually only one item, so no capacity is reserved.
 async fn next_run<T>(entries: &mut (impl Stream<Item = Result<T, io::Error>> + Unpin)) -> Result<Vec<T>, io::Error> {
     let mut run = Vec::new();
     let taken = future::poll_fn(|context| {

@@ -41,7 +41,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// The pause between polls of a follower that is installing a snapshot. The follower also delays each response.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Effectively no timeout. `Pace::lost` decides when to abandon a large message.
+/// A timeout that in effect never expires. Used for large messages, which `Pace::lost` times out instead.
 const FOREVER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The id of this node's cluster, or 0 until it is known. Shared by all senders.
@@ -91,7 +91,7 @@ impl RaftNetworkFactory<Types> for Peers {
 pub(super) struct Link {
     pub(super) peers: Peers,
     pub(super) target: Member,
-    /// Unanswered heartbeats. `Some` only on a heartbeat link.
+    /// The heartbeats that await a response. `None` unless openraft uses this client for heartbeats.
     beats: Option<Mutex<FuturesUnordered<Beat>>>,
 }
 

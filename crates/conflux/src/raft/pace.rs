@@ -22,8 +22,8 @@ use crate::member::{Member, is_quorum};
 /// The minimum interval between warnings about a slow member.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
 
-/// Data arriving from a member counts as a response only for this long after the last request that it answered. The
-/// limit exists because the member may no longer hear this node.
+/// Incoming data from a member counts as a sign of life only for this long after the last request that it answered,
+/// because the member may be able to send but no longer receive.
 const ANSWERS_LATE: Duration = Duration::from_secs(30);
 
 /// The election timer and the members' response times. Shared by the RPC clients of all members.
@@ -97,8 +97,8 @@ impl Pace {
         members.iter_mut().filter(|(member, _)| member.name == *name).for_each(|(_, answers)| change(answers));
     }
 
-    /// Counts part of a large message from a member as a response, because its real responses queue behind that
-    /// message.
+    /// Treats a chunk of a large message from `name` as a sign of life, because that member's Raft responses queue
+    /// behind the message.
     pub(super) fn hear(&self, name: &Name) {
         self.change(name, |answers| {
             if answers.asked.is_some_and(|asked| asked.elapsed() < ANSWERS_LATE) {
@@ -112,8 +112,9 @@ impl Pace {
         self.change(name, |answers| (answers.last, answers.receives) = (Some(Instant::now()), Some(Instant::now())));
     }
 
-    /// Waits until a request sent at `sent` should be abandoned, and returns the reason. Either the member responded to
-    /// a later request, or `patience` has passed and it is not receiving data. Waits at least `least`.
+    /// Waits until a request sent at `sent` should be considered lost, and returns the reason. It is lost if the member
+    /// responded to a later request, or if `patience` has passed and the member no longer acknowledges chunks. Waits at
+    /// least `least`.
     pub(super) async fn lost(&self, member: &Member, sent: Instant, least: Duration, patience: Duration) -> String {
         let pause = self.timing.election_timeout_max;
         sleep_until(sent + least).await;
@@ -155,8 +156,8 @@ impl Pace {
         }
     }
 
-    /// Returns whether a majority responded within `Timing::patience`. Always true for that long after `since`, when
-    /// this node became leader.
+    /// Returns whether a majority of the voters responded within `Timing::patience`. `since` is when this node became
+    /// leader; the result is always `true` for that long afterwards.
     pub(crate) fn hears_majority(&self, me: &Member, groups: &[BTreeSet<Member>], since: Instant) -> bool {
         let patience = self.timing.patience();
         if since.elapsed() < patience {

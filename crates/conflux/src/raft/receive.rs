@@ -26,8 +26,8 @@ const PIECE_BYTES_MAX: usize = 4 << 20;
 const INSTALL_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
-    /// Handles one snapshot piece. Returns the outcome once the snapshot is complete and installed. An empty piece at
-    /// the end polls for the outcome.
+    /// Handles one piece of a snapshot from the leader. Returns the outcome once the snapshot is complete and
+    /// installed. After the last piece, the leader sends empty pieces to poll for that outcome.
     pub(super) async fn receive(
         self: &Arc<Self>,
         from: &str,

@@ -44,7 +44,8 @@ impl Link {
         }
     }
 
-    /// Notifies a member that its data is an older copy, because it lacks an entry that it had acknowledged.
+    /// Notifies a member that its disk holds outdated data, because it lacks `entry`, which it had acknowledged.
+    /// Returns the error to report to openraft.
     fn tell_older(&self, entry: LogId) -> RpcError {
         let why = format!("it had acknowledged entry {}, and lacks it", entry_id(entry));
         if self.peers.seen.lacks(&self.target) {

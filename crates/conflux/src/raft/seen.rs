@@ -20,7 +20,7 @@ pub(super) struct Seen {
     members: Mutex<LiteMap<Member, Data>>,
 }
 
-/// A lower bound on a member's durable data.
+/// The data that a member must still have on its disk, judging by what it has acknowledged.
 #[derive(Clone, Copy, Default)]
 struct Data {
     term: u64,

@@ -19,7 +19,7 @@ use crate::channel::Name;
 use crate::member::Member;
 use crate::wire::{Arrival, Kind, kind};
 
-/// The size limit for an append that carries only a commit index. Node names are short, so this is enough.
+/// The size limit for an append that carries only a commit index. Its only variable-length parts are node names.
 const NEWS_BYTES_MAX: usize = 1024;
 
 impl Engine {

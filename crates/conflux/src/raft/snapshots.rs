@@ -98,8 +98,8 @@ impl Engine {
         Ok((self.snapshot_bytes(), self.log.size().0, seen))
     }
 
-    /// Purges the first entry, so that new members get the snapshot instead of the log. Returns `false` if the engine
-    /// has stopped.
+    /// Purges the first log entry, so that the leader must send new members the snapshot instead of replaying the log.
+    /// Returns `false` if the engine has stopped.
     pub(crate) async fn purge_first(&self) -> bool {
         self.raft.trigger().purge_log(0).await.is_ok()
     }

@@ -30,12 +30,13 @@ impl Proposal {
         Proposal { bytes, made: Some(Arc::new(Mutex::new(Some(batch)))) }
     }
 
-    /// Returns the decoded batch, if it was created here and has not been taken.
+    /// Returns the decoded batch, or `None` if another node created the batch or `take_made` has removed it.
     pub(crate) fn made(&self) -> Option<Made> {
         self.made.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes the decoded batch. It is several times larger than its bytes, which stay in the log for a long time.
+    /// Removes and returns the decoded batch, to free memory: it is several times larger than the encoded bytes, which
+    /// stay in the log for a long time.
     pub(crate) fn take_made(&self) -> Option<Made> {
         self.made.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

@@ -13,8 +13,8 @@ use super::{Frame, FrameError, Limits};
 /// room under the limits.
 pub(super) struct Assembly {
     limits: Limits,
-    /// Oldest first. At most `partials_max` in total and `partials_per_peer_max` per peer. There are one or two unless
-    /// a peer is hostile, so a linear search is fastest.
+    /// The partially received messages, oldest first: at most `partials_max` in total and `partials_per_peer_max` per
+    /// peer. There are one or two unless a peer is hostile, so a linear search is fastest.
     partials: Vec<Partial>,
     /// The total capacity of the partials' bodies; at most `partial_bytes_max`.
     bytes_held: usize,
@@ -39,7 +39,7 @@ struct Partial {
     first: Frame,
     /// The index of the next chunk.
     next: u32,
-    /// Grows as chunks arrive, never from the length announced in a header.
+    /// The payloads received so far. Memory is allocated as chunks arrive, never up front from a header's length.
     body: Vec<u8>,
 }
 

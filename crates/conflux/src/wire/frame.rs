@@ -37,7 +37,7 @@ const FLAGS_AT: usize = 4;
 const COUNT_AT: usize = 32;
 const CHECKSUM_AT: usize = 52;
 
-/// The type of a message. The wire does not interpret it.
+/// A number that identifies the type of a message. Only the receiving node interprets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind(pub u16);
 

@@ -22,7 +22,7 @@ pub(crate) const OLDER: Kind = Kind(24);
 /// Asks which version of the application code a node was started with. Older conflux releases do not answer.
 pub(crate) const EDITION: Kind = Kind(25);
 pub(crate) const UPGRADE: Kind = Kind(26);
-/// Broadcasts a progress report on the rollout of new application code.
+/// Reports to all nodes how far the rollout of new application code has progressed.
 pub(crate) const DEPLOY: Kind = Kind(27);
 /// Asks the leader to switch the cluster to a newer version of the disk and message formats.
 pub(crate) const LEVEL: Kind = Kind(28);

@@ -90,7 +90,7 @@ struct Shared {
     port: Arc<dyn Port>,
     limits: Limits,
     next_id: AtomicU64,
-    /// The value sent as `Head::group` when the caller leaves that at 0.
+    /// The fingerprint of the application's data types, sent as `Head::group` when the caller leaves that at 0.
     group: AtomicU32,
     requests: Arc<Requests>,
     assembly: Mutex<Assembly>,
@@ -137,7 +137,7 @@ impl Wire {
         Wire { shared: Arc::new(shared) }
     }
 
-    /// Sets the value sent as `Head::group` in later messages that leave it at 0.
+    /// Sets the fingerprint of the application's data types. Later messages carry it if their `Head::group` is 0.
     pub(crate) fn set_group(&self, group: u32) {
         self.shared.group.store(group, Ordering::Relaxed);
     }
@@ -215,7 +215,7 @@ impl Wire {
         Frame::is_whole_answer(&message.frame)
     }
 
-    /// The message's kind, if this is one of several chunks. The remaining chunks may take a long time to arrive.
+    /// Returns the message's kind if this frame is one chunk of a larger message, and `None` otherwise.
     pub(crate) fn kind_of_chunk(message: &Message) -> Option<Kind> {
         Frame::kind_of_chunk(&message.frame)
     }
@@ -229,7 +229,7 @@ impl Wire {
         lock(&self.shared.assembly).close();
     }
 
-    /// Whether that node is currently reachable, as far as the channel knows.
+    /// Returns whether the node `to` is currently reachable, as far as the channel knows.
     pub(crate) fn reaches(&self, to: &Name) -> bool {
         self.shared.port.reaches(to)
     }

@@ -130,12 +130,12 @@ impl Requests {
         Ok(receiver)
     }
 
-    /// Whether a request with this id is waiting for an answer from this node.
+    /// Returns whether request `id` is waiting for an answer from the node `from`.
     pub(super) fn expects(&self, id: u64, from: &Name) -> bool {
         lock(&self.table).waiting.get(&id).is_some_and(|waiting| waiting.to == *from)
     }
 
-    /// Completes a request. Returns `false` if no such request is waiting for an answer from this node.
+    /// Completes request `id` with `answer`. Returns `false` if it is not waiting for an answer from the node `from`.
     pub(super) fn end(&self, id: u64, from: &Name, answer: Result<Bytes, RequestError>) -> bool {
         let mut table = lock(&self.table);
         if table.waiting.get(&id).is_none_or(|waiting| waiting.to != *from) {

@@ -136,7 +136,7 @@ struct Server {
     login: RedisConnectionInfo,
     /// The channel name from the options.
     channel: String,
-    /// The Redis channel for broadcasts: see [`place`].
+    /// The name of the Redis channel for broadcasts, including the database number. See [`place`].
     place: String,
 }
 
@@ -303,8 +303,8 @@ impl Medium for Server {
     }
 }
 
-/// Formats an error on one line. A parse error is replaced, because the library would show the bytes it could not
-/// parse.
+/// Formats a Redis error on one line. A parse error gets a fixed text, because the library's text would include the
+/// bytes that it could not parse.
 fn told(error: &RedisError) -> String {
     match error.kind() {
         ErrorKind::Parse => "the server at that address is not a Redis server".to_owned(),

@@ -48,7 +48,7 @@ pub enum Kind {
     Proof = 2,
     /// Announces the sender's name when it connects, so that a node that already has the name can object.
     Claim = 3,
-    /// Rejects a claim because another node has the name.
+    /// Tells a connecting node that the name it announced is already in use.
     Taken = 4,
 }
 
@@ -65,9 +65,10 @@ pub struct Envelope {
     pub from: Name,
     /// The random ID that the sender picked when it attached to the channel.
     pub life: Life,
-    /// The sender's sequence number, which starts at 1 for each `life`. Recipients use it to reject replays.
+    /// The sender's sequence number, which restarts at 1 each time it attaches. Recipients use it to reject replays.
     pub number: u64,
-    /// For `Challenge` and `Proof`, the nonce. For `Taken`, the `life` of the node whose claim is refused. Otherwise 0.
+    /// For `Challenge` and `Proof`, the nonce. For `Taken`, the random ID (`life`) of the node that is refused the
+    /// name. Otherwise 0.
     pub about: u128,
     /// The payload of a `Kind::Frame` envelope; empty for all other kinds.
     pub frame: Bytes,

@@ -55,10 +55,10 @@ const FLUSH_TIME: Duration = Duration::from_secs(1);
 /// The minimum interval between warnings about refused envelopes.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
-/// A connection that lasted this long was healthy, so the next attempt is made immediately.
+/// If a connection lasted at least this long before it broke, the node reconnects without a delay.
 const GOOD_TIME: Duration = Duration::from_secs(1);
 
-/// The bounds of the backoff between attempts, which doubles each time.
+/// The initial delay between attempts to connect. It doubles after each failure, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -73,7 +73,8 @@ pub(super) struct Link {
     /// Incoming envelopes, which may be for other nodes or from this node. An error means that the connection has
     /// ended, which includes silence for [`SILENCE_MAX`].
     pub(super) receiver: BoxStream<'static, Result<Bytes, String>>,
-    /// A reason why some nodes may not hear this one although it is connected.
+    /// A warning that some nodes may not receive this node's messages although it is connected, or `None` if there is
+    /// no such risk.
     pub(super) caution: Option<String>,
 }
 
@@ -103,7 +104,7 @@ pub struct SharedStatus {
     pub frames_lost: u64,
     /// The number of received messages that had a bad signature or were not valid envelopes.
     pub refused: u64,
-    /// The reason for the latest refusal.
+    /// Why the most recent invalid message was refused, or `None` if none was.
     pub refusal: Option<String>,
 }
 

@@ -252,7 +252,7 @@ async fn receive(
     }
 }
 
-/// Handles every complete record in the read buffer: delivers frames, and completes the liveness probes in `asked`.
+/// Handles every complete message in the read buffer: delivers frames, and completes the liveness probes in `asked`.
 /// Call it within `Claim::hold`, so that frames from two connections cannot interleave.
 fn take_in(
     endpoint: &Endpoint,

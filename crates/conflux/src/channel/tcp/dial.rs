@@ -23,7 +23,7 @@ const CONNECT_TIME: Duration = Duration::from_secs(3);
 /// How long queued frames are still sent after a peer is removed or this node detaches.
 const FLUSH_TIME: Duration = Duration::from_secs(1);
 
-/// A connection that lasted this long was healthy, so the next attempt is made immediately.
+/// If a connection lasted at least this long before it broke, the node reconnects without a delay.
 const GOOD_TIME: Duration = Duration::from_secs(1);
 
 /// The initial backoff after a failed attempt. It doubles with each further failure.
@@ -240,7 +240,7 @@ async fn converse(endpoint: &Arc<Endpoint>, peer: &Peer, stream: Box<dyn Stream>
     }
 }
 
-/// Writes batches from the outbox, and periodic keep-alive records.
+/// Writes the frames queued for `peer` to the connection, and sends periodic keep-alives.
 async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Stream>>) -> Result<(), OpenError> {
     let every = endpoint.options.keep_alive;
     let mut beat = interval_at(Instant::now() + every, every);
@@ -271,7 +271,7 @@ async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Str
     }
 }
 
-/// Reads the peer's control records, and fails if the peer is silent for too long.
+/// Reads the peer's control messages, and fails if the peer is silent for too long.
 async fn listen(endpoint: &Arc<Endpoint>, peer: &Peer, mut read: ReadHalf<Box<dyn Stream>>) -> Result<(), OpenError> {
     let mut records = Records::new();
     loop {

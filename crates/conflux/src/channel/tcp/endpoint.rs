@@ -19,7 +19,7 @@ use crate::channel::lock::lock;
 use crate::channel::outbox::FrameLimit;
 use crate::channel::{ChannelMetrics, Deliver, Message, Name, Port, Trouble};
 
-/// The maximum number of remembered log messages about incoming connections.
+/// The maximum number of log messages about incoming connections that are remembered to avoid repeating them.
 const TOLD_MAX: usize = 256;
 
 /// A token that every background task of an attached node holds. Once all clones are dropped, the channel knows that
@@ -177,7 +177,8 @@ impl Endpoint {
         self.read().values().cloned().collect()
     }
 
-    /// Records the message `what` about `about`. Returns `true` if it differs from the last one and should be logged.
+    /// Remembers `what` as the latest log message on the subject `about`. Returns `true` if it differs from the
+    /// previous one, and so should be logged.
     pub(super) fn is_news(&self, about: &str, what: &str) -> bool {
         let mut told = lock(&self.told);
         if told.get(about).is_some_and(|told| told == what) {
@@ -190,7 +191,7 @@ impl Endpoint {
         true
     }
 
-    /// Forgets the last message logged about `about`.
+    /// Forgets the last log message on the subject `about`, so that the same problem is logged if it recurs.
     pub(super) fn forgive(&self, about: &str) {
         lock(&self.told).remove(about);
     }

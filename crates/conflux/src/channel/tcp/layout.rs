@@ -76,8 +76,8 @@ pub enum Opening {
 pub struct Hello {
     /// A random ID that the dialer picked when it attached to its channel. Distinguishes two nodes with the same name.
     pub life: u64,
-    /// The dialer's count of its attempts to connect to this peer. For the same `life`, newer connections have higher
-    /// numbers.
+    /// The dialer's count of its attempts to connect to this peer. Of two connections with the same dialer ID (`life`),
+    /// the newer has the higher number.
     pub number: u64,
     /// The dialer's name.
     pub from: Name,
@@ -103,9 +103,9 @@ pub enum RefusalKind {
     Version,
     /// Another node answers at this address.
     WrongName,
-    /// Another process has this name, and is alive.
+    /// Another running process already uses the dialer's node name.
     NameTaken,
-    /// The same process already has a newer connection.
+    /// The dialling process has already opened a newer connection to this node.
     Stale,
     /// The node already has the maximum number of peers that are not in its configuration.
     TooMany,
@@ -304,7 +304,7 @@ pub enum Record {
     Ask(u64),
     /// The reply to a liveness probe, with its nonce. Sent by the dialer.
     Answer(u64),
-    /// The names and addresses of other nodes. Sent to the dialer.
+    /// The names and addresses of other nodes, sent to the dialer so that it can connect to them too.
     Introduce(Vec<(Name, String)>),
 }
 

@@ -120,8 +120,8 @@ impl Peer {
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    /// The addresses to dial, in order: the peer's address, then the announced ones in case it has moved. `certified`
-    /// is whether TLS is in use.
+    /// Returns the addresses to dial, in order: the peer's configured or learned address, then any that were announced
+    /// for it, in case it has moved. `certified` is whether TLS is in use.
     ///
     /// With certificates, TLS verifies the node that answers. Without them, anyone can claim to be this peer. Its own
     /// announcement is then used only while its frames are accepted, and announcements by other nodes are ignored.
@@ -186,7 +186,7 @@ impl Peer {
         lock(&self.lane).is_some()
     }
 
-    /// Records a connection at this address. Returns `true` if the previous attempt had failed.
+    /// Records that the outgoing connection to `address` is open. Returns `true` if the previous attempt had failed.
     pub(super) fn connected(&self, address: String) -> bool {
         let mut state = lock(&self.state);
         state.connected = Some(address);
@@ -234,11 +234,11 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 struct Current {
     claimant: Claimant,
     ask: mpsc::Sender<oneshot::Sender<()>>,
-    /// Dropped to tell the connection that it was superseded.
+    /// Dropping this sender tells the connection's task that another connection has replaced it.
     _end: oneshot::Sender<()>,
 }
 
-/// The identity of an incoming connection that asks to have its frames accepted as a peer's.
+/// Identifies a new incoming connection that wants to become the one on which a peer's frames are accepted.
 pub(super) struct Claimant {
     /// A unique number among all accepted connections.
     pub(super) connection: u64,
@@ -255,7 +255,7 @@ pub(super) struct Claimant {
 pub(super) struct Claim {
     peer: Arc<Peer>,
     connection: u64,
-    /// Requests to probe whether the remote process is still alive.
+    /// Receives requests to check that the remote process is still alive, made when another process claims its name.
     pub(super) asks: mpsc::Receiver<oneshot::Sender<()>>,
     /// Completes when another connection from the peer replaces this one.
     pub(super) superseded: oneshot::Receiver<()>,

@@ -74,8 +74,8 @@ impl RelayOptions {
         }
     }
 
-    /// Adds a room and the token, of at least 16 bytes, that admits nodes to it. Once any room has a token, only rooms
-    /// with a token exist.
+    /// Adds a room and the token, of at least 16 bytes, that admits nodes to it. Once any room has a token, nodes can
+    /// enter only rooms that have one.
     pub fn room(mut self, room: impl Into<String>, token: impl Into<String>) -> Self {
         self.tokens.get_or_insert_default().insert(room.into().trim_matches('/').into(), token.into());
         self
@@ -138,8 +138,8 @@ impl RelayOptions {
         self
     }
 
-    /// Sets the maximum number of bytes queued for all slow nodes together. The default is 1 GiB. Each node is also
-    /// limited to 320 MiB. Messages that do not fit are dropped.
+    /// Sets the maximum total number of bytes queued for nodes that read slowly. The default is 1 GiB. Each node's
+    /// queue is also limited to 320 MiB. Messages that do not fit are dropped.
     pub fn waiting_bytes_max(mut self, bytes: usize) -> Self {
         self.waiting_bytes_max = bytes;
         self

@@ -1,4 +1,4 @@
-//! The rooms of a relay and the nodes in them.
+//! The rooms of a relay. A room is a group of nodes that receive each other's messages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
