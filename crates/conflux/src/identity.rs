@@ -14,14 +14,14 @@ use crate::stop::Stop;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) incarnation: Incarnation,
-    /// The number of times the node was opened. It is part of the session number, so calls from different starts have
-    /// different ids.
+    /// The number of times the node was opened. It is part of generated request ids, so calls made before and after a
+    /// restart have different ids.
     pub(crate) starts: u64,
     /// The proposal to found a cluster that this node has accepted. If `cluster` is that proposal's id, the initial
     /// membership must still be written to the Raft log.
     pub(crate) pledge: Option<Propose>,
-    /// The last accepted proposal that its proposer reported as gone. If the proposer only lost its data, it may still
-    /// have founded that cluster with the other founders, which then wait for this node.
+    /// The last founding proposal that this node accepted and its proposer then reported as gone. If the proposer only
+    /// lost its data, it may still have founded that cluster with the other founders, which then wait for this node.
     pub(crate) freed: Option<Propose>,
     /// The id of the node's cluster, or 0 for none.
     pub(crate) cluster: u64,
@@ -33,8 +33,8 @@ pub(crate) struct Identity {
 }
 
 const VERSION: u8 = 2;
-/// The encoding version that marks `is_carried`; the layout is that of `VERSION`. The previous release cannot be a
-/// member of such a cluster.
+/// The encoding version written in place of `VERSION` when `is_carried` is set; the layout is the same. The previous
+/// release of conflux cannot be a member of such a cluster.
 const CARRIED: u8 = 3;
 /// The older encoding version, which lacks `source`.
 const VERSION_1: u8 = 1;

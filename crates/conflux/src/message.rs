@@ -23,7 +23,7 @@ const WHY_BYTES_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) version: u32,
-    /// The digest of the container's code, if it has one.
+    /// The digest of the container's code, if the container provides one.
     pub(crate) code: Digest,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Join {
 pub(crate) enum Welcome {
     /// The node now belongs to the cluster with this id.
     In(u64),
-    /// This incarnation was permanently removed from the cluster.
+    /// The node was permanently removed from the cluster, and cannot rejoin with its current data.
     Removed,
 }
 
@@ -96,9 +96,9 @@ pub(crate) struct Extent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Resume {
     pub(crate) incarnation: Incarnation,
-    /// The number of starts recorded on the sender's disk.
+    /// How often the sender has been started, as recorded on its disk.
     pub(crate) start: u64,
-    /// A random number that distinguishes two starts with the same count.
+    /// A random number that distinguishes two runs of the sender that have the same `start`.
     pub(crate) opening: u64,
     pub(crate) extent: Extent,
 }
@@ -112,11 +112,11 @@ pub(crate) enum Resumed {
     Older(String),
 }
 
-/// Reports that a member's data are an older copy. The leader sends it to a member that lacks entries it had
-/// acknowledged.
+/// Tells a member that it runs on an outdated copy of its data. The leader sends it to a member that lacks entries it
+/// had acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Older {
-    /// The incarnation that the report is about. A node that already gave up its vote has a new one, and ignores this.
+    /// The random id of the outdated data. A node that already gave up its vote has a new id, and ignores the report.
     pub(crate) incarnation: Incarnation,
     pub(crate) why: String,
 }
@@ -126,8 +126,8 @@ pub(crate) struct Older {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Calls<M = Bytes> {
     pub(crate) session: SessionId,
-    /// Asks the leader to open the session, and holds the cluster time of the sender's state. `None` once the sender
-    /// has seen the session open.
+    /// If set, asks the leader to start tracking this sequence of calls (the session), and holds how long the cluster
+    /// had served at the sender's state. `None` once the sender has seen the session in its log.
     pub(crate) open: Option<Duration>,
     pub(crate) floor: CallNumber,
     /// The number of the first of `calls`.
@@ -145,7 +145,7 @@ pub(crate) enum SentCall<M = Bytes> {
         first_try: Option<Duration>,
         /// Whether the sender wants the leader's decision before the commit.
         predict: bool,
-        /// Set if a user made the call.
+        /// The details of the end user who made the call; `None` for a call by the operator or the program itself.
         user: Option<Box<UserCall>>,
     },
     /// A placeholder for a call that the sender abandoned. It keeps the call numbers contiguous.
@@ -503,7 +503,8 @@ const VOID: u8 = 1;
 const HAS_ID: u8 = 2;
 const PREDICT: u8 = 4;
 const HAS_FIRST_TRY: u8 = 8;
-/// A leader of an earlier release rejects the whole message, so it never takes a user for an operator.
+/// The flag that marks an encoded call as an end user's. A leader of an earlier release rejects a message with this
+/// flag, so it never mistakes a user for an operator.
 const HAS_USER: u8 = 16;
 
 impl Calls {

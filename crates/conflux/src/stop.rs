@@ -28,7 +28,7 @@ pub enum Stop {
     /// The disk is unusable or has failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Data on the disk are intact, but not what this version writes. Holds the item's name and the reason.
+    /// Data on the disk are intact, but not in a form that this release writes. Holds the item's name and the reason.
     #[error("{0} on the disk cannot be used: {1}")]
     Contents(String, String),
     /// The Raft engine or another background task of the node ended. Holds the reason.

@@ -149,8 +149,8 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Sets how long the cluster remembers calls to detect duplicates: the lifetime of a node's session, that of a
-    /// caller-chosen request id, and the maximum number of those ids. Defaults to one hour, five minutes and 1,048,576.
+    /// Sets how long the cluster remembers calls to detect duplicates. By default, it remembers an idle node's calls
+    /// for one hour, and at most 1,048,576 caller-chosen request ids for five minutes each.
     ///
     /// The leader's setting applies. While the maximum is reached, a call with a new id fails with `NeverProposed`.
     pub fn retention(mut self, retention: Retention) -> Self {
@@ -187,7 +187,8 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Founds a cluster with the oldest supported disk and message formats, as earlier releases do. For tests.
+    /// Makes a newly founded cluster use the oldest supported disk and message formats, as earlier releases do. For
+    /// tests.
     #[doc(hidden)]
     pub fn lowest_format_level(mut self) -> Self {
         self.options.starts_at_lowest_level = true;

@@ -74,7 +74,7 @@ pub enum JsonOutcome {
         request_id: String,
     },
     /// The call either took effect or never will, and the cluster no longer knows which. Returned only by `outcome`, or
-    /// for a [retry](JsonNode::perform_again) so late that the call may have been forgotten.
+    /// for a [retry](JsonNode::perform_again) that comes after the cluster may have forgotten its request id.
     Forgotten,
     /// The node is closed.
     Closed {
@@ -128,7 +128,7 @@ pub struct JsonChange {
     pub time_ms: u64,
 }
 
-/// An event of `JsonNode::subscribe`. Unlike `JsonEvent`, its reset does not include the state.
+/// An event of `JsonNode::subscribe`. Unlike in `JsonEvent`, the `Reset` variant does not include the state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonNews {
     /// The next action.
@@ -138,12 +138,12 @@ pub enum JsonNews {
     Reset(Index),
 }
 
-/// An event for a subscriber, in JSON. Unlike `JsonNews`, its reset includes the state.
+/// An event for a subscriber, in JSON. Unlike in `JsonNews`, the `Reset` variant includes the state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JsonEvent {
     /// The next action.
     Change(JsonChange),
-    /// The intervening actions are no longer held. Restart from this state.
+    /// This node no longer holds the actions since the last event. Restart from this state.
     Reset {
         /// The index of the state.
         index: Index,
@@ -172,39 +172,41 @@ impl JsonState for Value {
     }
 }
 
-/// The position of a call in the order of its page (one browser tab).
+/// The data with which the cluster keeps the calls from one browser tab in order, and detects their retries.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct PageOrder {
-    /// The call's request id.
+    /// The browser tab and the call's number in it, which together form the request id.
     pub call: PageCall,
-    /// The page's lowest call number that still awaits an answer; at least 1.
+    /// The number of the tab's oldest call that still awaits an answer; at least 1.
     pub oldest_open: u64,
-    /// The cluster time before the call was first sent.
+    /// The cluster's clock reading from before the call was first sent, used to detect a retry that comes too late.
     pub first_try: ClusterTime,
 }
 
-/// Runs a view, given its name, the user and the arguments.
+/// Runs a view (a function that computes what one user may see of the state), given its name, the user and the
+/// arguments.
 type RunView = Box<dyn Fn(&str, &Caller, &[Value]) -> ViewRun + Send>;
 
-/// One committed state, on which views can run.
+/// One committed state, on which to run views: the functions that compute what each user may see of it.
 #[doc(hidden)]
 pub struct JsonViews {
-    /// Differs whenever the state or the container does. Never send it to a user.
+    /// Identifies this state: it changes whenever the state or the container's code does. Never send it to a user.
     pub version: (Index, u64),
-    /// For each requested page, the number of its last call that the state includes.
+    /// For each browser tab passed to `JsonUsers::views`, the number of its last call that the state includes. `None`
+    /// if the cluster remembers no call from that tab.
     pub last_calls: Vec<Option<u64>>,
-    /// Runs a view. It may block for as long as the container allows.
+    /// Runs a view on this state. It may block for as long as the container allows.
     pub run: RunView,
 }
 
-/// The part of a node that serves users, independent of its container type.
+/// The part of a node that serves end users' browsers, independent of its container type.
 #[doc(hidden)]
 pub trait JsonUsers: Send + Sync {
-    /// Returns the reason that the cluster admits no users now, for the operator.
+    /// Returns why the cluster cannot serve end users now, or `None` if it can. The text is meant for the operator.
     fn obstacle(&self) -> Option<String>;
 
-    /// Queues a user's call.
+    /// Queues a method call on behalf of the end user `caller`.
     ///
     /// # Errors
     /// Fails if the method does not exist or is internal, or if its arguments are invalid. The error is for the
@@ -217,7 +219,8 @@ pub trait JsonUsers: Send + Sync {
         order: Option<PageOrder>,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError>;
 
-    /// Returns the committed state for running views. While it is held, the next batch may have to copy it.
+    /// Returns the committed state for computing what users see, with the last call number of each browser tab in
+    /// `pages`. While the result is held, applying further actions may have to copy the state.
     fn views(&self, pages: &[u128]) -> JsonViews;
 
     /// Yields after the committed state or the container has changed. Ends when the node is closed.
@@ -228,7 +231,7 @@ fn own_code() -> UpgradeError {
     UpgradeError::Refused("this node can only run its own code: start the new program".into())
 }
 
-/// An object-safe view of a node.
+/// An object-safe interface to a node, with JSON in place of the container's types.
 pub trait JsonNode: Send + Sync {
     /// Returns the node's id.
     fn id(&self) -> &str;
@@ -236,7 +239,7 @@ pub trait JsonNode: Send + Sync {
     /// Returns the names of the container's methods.
     fn methods(&self) -> Vec<String>;
 
-    /// Returns the interface for users, or `None` if this implementation has none.
+    /// Returns the interface for serving end users' browsers, or `None` if this implementation has none.
     #[doc(hidden)]
     fn users(&self) -> Option<&dyn JsonUsers> {
         None
@@ -321,7 +324,7 @@ pub trait JsonNode: Send + Sync {
     /// Streams every action after `last`, or from now on if it is `None`. Ends when the node is closed.
     fn subscribe(&self, last: Option<Index>) -> BoxStream<'static, JsonNews>;
 
-    /// Returns the cluster time, or `None` if unsupported. See [`Node::time`](crate::Node::time).
+    /// Returns the reading of the cluster's own clock, or `None` if unsupported. See [`Node::time`](crate::Node::time).
     fn time(&self) -> Option<ClusterTime> {
         None
     }
@@ -362,8 +365,8 @@ pub trait JsonNode: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the committed or provisional state for immediate serialization. While it is held, the next batch may
-    /// have to copy it.
+    /// Returns the committed state for immediate serialization, with uncommitted actions applied if `is_provisional`.
+    /// While the result is held, applying further actions may have to copy the state.
     #[doc(hidden)]
     fn writable_state(&self, is_provisional: bool) -> (Index, Arc<dyn JsonState>) {
         let (index, state) = if is_provisional { self.provisional_state() } else { self.state() };

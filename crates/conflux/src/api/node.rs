@@ -90,8 +90,8 @@ pub enum PastOutcome<C: Container> {
     /// The call is in the committed log, with this outcome.
     Decided(Performed<C>),
     /// The log has no record of the call. It may be in flight and still take effect, it was never made, or it was
-    /// forgotten long ago. The last applies to a caller-chosen id after its retention time, and to a generated id once
-    /// 4,096 sessions (each a node's numbered sequence of calls) have expired after its own.
+    /// forgotten long ago. A caller-chosen id gets this result after its retention time. A generated id gets it once
+    /// its session (a node's numbered sequence of calls) and 4,096 more have expired.
     Undecided,
     /// The cluster has discarded its record of the call. The call either took effect or never will, and the cluster no
     /// longer knows which.
@@ -128,7 +128,8 @@ impl<C: Container> Node<C> {
         Perform::new(self.handle.handles.here(), method)
     }
 
-    /// Runs one of the container's [views](Container::users) for a user, on this node's committed state.
+    /// Computes what the user `caller` may see of this node's committed state, by running the container's
+    /// [view](Container::users) called `name`.
     ///
     /// # Errors
     /// Fails if the view rejects, fails or does not exist.
@@ -372,13 +373,14 @@ impl<C: Container> Node<C> {
         self.handle.instance.local.history(|history| history.tail(count).collect())
     }
 
-    /// Returns the digest of the state at `index`. Nodes with equal states return equal digests.
+    /// Returns the digest (a hash) of the state at `index`, or `None` if it is unavailable, for example because this
+    /// node no longer holds that state. Nodes with equal states return equal digests.
     #[must_use]
     pub fn digest_at(&self, index: Index) -> Option<Digest> {
         self.state_at(index)?.digest().ok()
     }
 
-    /// Returns the container.
+    /// Returns the container: the application's methods and reducer.
     #[must_use]
     pub fn container(&self) -> Arc<C> {
         self.handle.instance.local.store().container().clone()

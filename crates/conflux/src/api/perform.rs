@@ -149,7 +149,7 @@ impl<C: Container> Perform<C> {
     }
 }
 
-/// Returns the digest that distinguishes calls with the same request id.
+/// Hashes a method and its arguments, to detect a request id that is reused for a different call.
 fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Result<Digest, PayloadError> {
     // Avoid the store lock, which reducers hold. Only a container with two versions has its own fingerprint.
     if node.core.node.program.is_earlier.is_none() {
@@ -221,8 +221,8 @@ impl<C: Container> Unpin for Perform<C> {}
 
 /// A future for the outcome of a queued call. Dropping it does not cancel the call.
 pub struct PerformHandle<C: Container> {
-    /// The caller's id, or one built from `numbers` on demand. Most ids are never requested, and building one updates
-    /// the reference count of the node's name, which all threads share.
+    /// The caller-chosen request id, or one built from `numbers` on demand. Most ids are never read, and building one
+    /// updates the reference count of the node's name, which all threads share.
     request_id: OnceLock<RequestId>,
     numbers: Option<(ThreadHandle<C>, Numbers)>,
     answer: oneshot::Receiver<Heard<C>>,

@@ -132,27 +132,27 @@ pub enum RegressionError {
         /// The reason.
         error: String,
     },
-    /// The incident cannot be replayed.
+    /// The recorded snapshot and log cannot be replayed.
     #[error(transparent)]
     Replay(#[from] ReplayError),
-    /// The incident has no action to test.
+    /// The recorded log has no action to test.
     #[error(
         "the incident contains no action {}, so there is nothing to test: take an incident before the node makes a \
          snapshot, as snapshots cut the log",
         match index { Index(0) => "that is committed".to_owned(), index => format!("after its snapshot at index {index}") }
     )]
     Empty {
-        /// The index at which the incident begins.
+        /// The index of the state from which the recording starts.
         index: Index,
     },
-    /// The requested last action is not in the incident.
+    /// The requested last action is not in the recorded log.
     #[error("index {to} is not in the incident: it ranges from {begin} to {end}")]
     Outside {
         /// The requested index.
         to: Index,
-        /// The index at which the incident begins.
+        /// The index of the state from which the recording starts.
         begin: Index,
-        /// The index at which the incident ends.
+        /// The index at which the recording ends.
         end: Index,
     },
     /// Replaying with the node's own code gives a different state than the node had.
@@ -194,9 +194,9 @@ pub struct Unmet {
 /// The ways in which a step of a test can fail.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Wrong {
-    /// The incident cannot be replayed.
+    /// The recorded snapshot and log cannot be replayed.
     Replay(ReplayError),
-    /// The incident has a different action, or none, at this index.
+    /// The recorded log has a different action at this index than the test expects. Holds that action, if there is one.
     Action(Option<Value>),
     /// The reducer fails on the action.
     Reducer(Failure),
@@ -500,7 +500,8 @@ struct Step<'a, C: Container> {
     reduced: Result<&'a C::State, &'a Failure>,
 }
 
-/// Replays an incident action by action, until `see` breaks or the reducer fails.
+/// Replays an incident's log and passes each action to `see`, until `see` returns `Break` or the reducer fails. Returns
+/// the value of the `Break`, if any.
 fn walk<C: Container, B>(
     incident: &Incident,
     mut store: Store<C>,

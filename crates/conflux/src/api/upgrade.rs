@@ -66,8 +66,8 @@ impl NewEdition {
         self
     }
 
-    /// Names the code to replace by the [index](Edition::index) at which it took effect. A repeated request then does
-    /// nothing, even if its upgrade has since been rolled back.
+    /// Identifies the code to be replaced by the [index](Edition::index) at which the cluster began to run it.
+    /// Repeating the request then does nothing, even if the upgrade has since been rolled back.
     #[must_use]
     pub fn since(mut self, index: Index) -> NewEdition {
         self.since = Some(index);
@@ -81,8 +81,8 @@ impl NewEdition {
         self
     }
 
-    /// Upgrades without waiting for these members. One whose release of conflux does not support upgrades stops when it
-    /// reaches the upgrade. A majority of the voters must remain.
+    /// Upgrades without waiting for these members; a majority of the voters must remain. An excluded member whose
+    /// release of conflux does not support upgrades stops when it reaches the upgrade in its log.
     #[must_use]
     pub fn without(mut self, members: impl IntoIterator<Item = NodeName>) -> NewEdition {
         self.without = members.into_iter().collect();
@@ -90,7 +90,7 @@ impl NewEdition {
     }
 }
 
-/// What an upgrade would change: see [`Node::try_upgrade`].
+/// A report of what an upgrade would change, from [`Node::try_upgrade`].
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct UpgradeTrial {

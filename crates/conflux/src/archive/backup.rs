@@ -27,7 +27,8 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Returns whether the backup includes its container's code. See [`Container::edition`](crate::Container::edition).
+    /// Returns whether the backup includes the container's code as well as the state. See
+    /// [`Container::edition`](crate::Container::edition).
     #[must_use]
     pub fn carries_code(&self) -> bool {
         carries_code(&self.store)

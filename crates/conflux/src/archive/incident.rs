@@ -60,7 +60,8 @@ fn name_of(kind: u8) -> &'static str {
     }
 }
 
-/// A node's flight recording: its last snapshot, its log, and the index and digest of the resulting state.
+/// A capture of one node's data for replaying a failure: its last snapshot, its log, and the index and digest of the
+/// resulting state.
 ///
 /// The log includes uncommitted entries, and any batch that the node failed to apply and stopped at.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +80,7 @@ pub struct Incident {
     pub generation: u64,
     /// The container's version.
     pub container_version: u32,
-    /// The digest of the container's code, if it has one.
+    /// The digest of the container's code, if the container provides one.
     pub code: Digest,
     /// The index of the node's state.
     pub index: Index,
@@ -202,7 +203,7 @@ pub enum RecordError {
 }
 
 impl Incident {
-    /// Encodes the incident as consecutive pieces. Large buffers are shared, not copied.
+    /// Encodes the incident as buffers that form the file when concatenated. Large buffers are shared, not copied.
     #[must_use]
     pub fn pieces(&self) -> Vec<Bytes> {
         let mut begin = Vec::with_capacity(INCIDENT.len() + 1);

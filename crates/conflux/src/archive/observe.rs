@@ -32,8 +32,8 @@ pub fn cast_vote(frame: &Bytes) -> Option<Vote> {
     }
 }
 
-/// Returns the length of the prefix of a log file that later records prove to have been durable. Damage in this prefix
-/// cannot be a torn write. Returns 0 if the bytes are not a log file.
+/// Returns how many leading bytes of a log file are known to be durable, because a later record marks them as synced.
+/// Damage in these bytes cannot be a torn write. Returns 0 if the bytes are not a log file.
 #[must_use]
 pub fn proven(log_file: &[u8]) -> usize {
     disk::proven(log_file)

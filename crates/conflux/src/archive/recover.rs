@@ -45,7 +45,8 @@ pub struct Recovered {
     /// Whether the node's own log shows that it was permanently removed from the cluster. If so, it lacks everything
     /// committed after its removal.
     pub removed: bool,
-    /// Set if a different version or code of the container produced the data. See [`Recovery::changed`].
+    /// Describes the code that wrote the data, if it differs from the code that recovers them. See
+    /// [`Recovery::changed`].
     pub changed: Option<Changed>,
 }
 
@@ -93,7 +94,7 @@ impl<C: Container> std::fmt::Debug for Preview<C> {
     }
 }
 
-/// Describes data produced by a different version or code than the one that recovers it.
+/// Describes the container code that wrote a node's data, when different code recovers them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
     /// The container version that produced the data.
@@ -172,8 +173,8 @@ pub fn restore<C: Container>(
     Recovery::new(container, id).restore(disk, backup)
 }
 
-/// Reports whether another version or other code produced a disk's data, in which case a node with `container` could
-/// not open it. Inspects only the headers and does not decode the state or the actions.
+/// Checks whether a different version or code of the container wrote a disk's data. If so, returns the error that would
+/// keep a node with `container` from opening it. Inspects only the headers, not the state or the actions.
 ///
 /// # Errors
 /// Fails if the disk is in use, damaged or owned by another node.
@@ -312,8 +313,8 @@ impl<C: Container> Recovery<C> {
         }
     }
 
-    /// Prepares the new cluster's state and identity from `held`, without writing to a disk. `was` is the old cluster's
-    /// id, and `removed` is whether the node was removed from it.
+    /// Prepares the new cluster's state and identity from the saved data in `held`, without writing to a disk. `was` is
+    /// the old cluster's id, and `removed` is whether the node was removed from it.
     fn planned(&self, mut held: DiskImage<C>, was: u64, removed: bool) -> Result<Planned<C>, RecoverError> {
         #[expect(clippy::disallowed_methods, reason = "a cluster that begins anew is like no other")]
         let mut random = Random::new(rand::random());

@@ -27,7 +27,7 @@ pub(crate) trait AnyCalls: Send + Sync {
     /// Notified when a new call has the earliest deadline.
     fn sooner(&self) -> &Notify;
 
-    /// Delivers the leader's uncommitted decision on a call. `verdict` is still encoded.
+    /// Passes the leader's uncommitted decision on a call to the waiting caller. `verdict` is that decision, encoded.
     fn predicted(&self, session: &SessionId, number: CallNumber, verdict: &[u8]);
 
     fn metrics(&self) -> (Answers, usize);
@@ -47,15 +47,16 @@ pub(crate) trait AnyCalls: Send + Sync {
     /// Returns the number of the oldest call without an outcome.
     fn first(&self) -> CallNumber;
 
-    /// Returns the next calls as a message for a remote leader, or `None` if there are none. `as_of` is the cluster
-    /// time of this node's state.
+    /// Takes the next calls to send, as a message for a remote leader; `None` if there are none. `as_of` is how long
+    /// the cluster had served at this node's state.
     fn take_remote(&self, as_of: Duration, cluster: u64) -> Option<Calls>;
 
-    /// Planted bug: abandons the calls already sent, and queues them again as new calls.
+    /// A deliberate bug for testing the simulator: abandons the calls already sent, and queues them again as new calls.
     #[cfg(feature = "bugs")]
     fn send_anew(&self);
 
-    /// Records the leader's report that these calls are committed, with their indexes.
+    /// Records the leader's report that the calls numbered from `first` on are committed. `places` holds the index at
+    /// which each was decided.
     fn decided(&self, session: &SessionId, first: CallNumber, places: &[Option<Index>]);
 
     /// Refuses new calls, and fails the pending ones with `Closed`.
@@ -83,7 +84,7 @@ struct Queued<C: Container> {
     wake_at: Option<usize>,
 }
 
-/// The numbers assigned to a call, and the receiver of its outcome.
+/// The parts of a newly queued call's request id, and the receiver of its outcome.
 pub(crate) type Begun<C> = (Numbers, oneshot::Receiver<Heard<C>>);
 
 impl<C: Container> CallQueue<C> {
@@ -183,8 +184,8 @@ impl<C: Container> CallQueue<C> {
         told.into_iter().for_each(send::<C>);
     }
 
-    /// Answers the calls that `store` shows as decided, or starts a new session if this one has expired. Called after a
-    /// batch that opened or expired the session, and after a snapshot, which may have skipped both.
+    /// Answers the calls that `store` shows as decided, or restarts the call numbering (the session) if it has expired.
+    /// Called after a batch that opened or expired the session, and after a snapshot, which may hide such a batch.
     pub(crate) fn reconcile(&self, store: &Store<C>, after_snapshot: bool) {
         if self.lock().window.reconcile(store, after_snapshot) {
             self.wake.notify_one();
@@ -208,12 +209,13 @@ impl<C: Container> CallQueue<C> {
         }
     }
 
-    /// Returns the key under which `store` tracks this node's calls, or `None` if the session is not open there.
+    /// Returns the key under which `store` tracks this node's calls, or `None` if it does not track them at present.
     pub(crate) fn key(&self, store: &Store<C>) -> Option<SessionKey> {
         store.sessions().key(&self.lock().window.session)
     }
 
-    /// Returns the request id of a call. If the call is pending, its id can no longer change.
+    /// Returns the request id of a call. If the call is still pending, this also prevents it from getting a new id
+    /// later.
     pub(crate) fn name(&self, numbers: Numbers) -> RequestId {
         let window = &mut self.lock().window;
         if let Some((number, pending)) = window.began_with(&numbers) {
@@ -230,8 +232,8 @@ impl<C: Container> CallQueue<C> {
         if window.session == *session { window.late.get(&number).cloned() } else { None }
     }
 
-    /// Returns whether at least `calls` calls are waiting. If so, `wake` is notified at the next call. Otherwise it is
-    /// notified once enough are waiting, or at the next [`rewind`](AnyCalls::rewind).
+    /// Returns whether at least `calls` calls wait to be sent. If so, `wake` is notified at the next call. Otherwise it
+    /// is notified once enough are waiting, or at the next [`rewind`](AnyCalls::rewind).
     pub(crate) fn has(&self, calls: usize) -> bool {
         let mut queued = self.lock();
         let has = queued.window.waiting() >= calls;
@@ -246,7 +248,7 @@ impl<C: Container> CallQueue<C> {
         queued.window.take(max, as_of, cluster, |method| Ok((method.clone(), 0)))
     }
 
-    /// Delivers the leader's uncommitted decision on a call.
+    /// Passes the leader's uncommitted decision on a call to the waiting caller.
     pub(crate) fn predict(&self, session: &SessionId, number: CallNumber, verdict: &Verdict<C>) {
         let window = &mut self.lock().window;
         if window.session == *session
@@ -258,7 +260,7 @@ impl<C: Container> CallQueue<C> {
         }
     }
 
-    /// Planted bug: answers a caller before the log has the outcome.
+    /// A deliberate bug for testing the simulator: answers a caller before the log has the outcome.
     #[cfg(feature = "bugs")]
     pub(crate) fn tell_early(&self, session: &SessionId, number: CallNumber, outcome: Outcome<C>) {
         let window = &mut self.lock().window;

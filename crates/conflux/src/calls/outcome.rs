@@ -108,7 +108,7 @@ pub type Performed<C> = Result<Done<<C as Container>::Action>, PerformError<<C a
 /// The answer to a retry that came so late that the cluster may have forgotten the first try. The retry had no effect.
 pub(crate) struct Forgotten;
 
-/// The answer delivered to a caller.
+/// The answer delivered to a caller: the call's result, or `Forgotten` for a retry that came too late.
 pub(crate) type Heard<C> = Result<Performed<C>, Forgotten>;
 
 /// Counts of the calls that were made on a node and answered, by outcome.
@@ -116,7 +116,7 @@ pub(crate) type Heard<C> = Result<Performed<C>, Forgotten>;
 pub struct Answers {
     /// Committed, with an action.
     pub committed: u64,
-    /// There was nothing to do.
+    /// The method succeeded without returning an action.
     pub nothing: u64,
     /// The method rejected the call.
     pub rejected: u64,
@@ -154,7 +154,7 @@ impl Answers {
     }
 }
 
-/// Returns the caller's chosen id, or else the id generated from session and number.
+/// Returns the request id that the caller chose, or else one generated from `session` and `number`.
 pub(super) fn request_id(session: &SessionId, number: CallNumber, chosen: Option<&ChosenId>) -> RequestId {
     match chosen {
         Some(chosen) => RequestId::Chosen(chosen.id.clone()),
@@ -216,7 +216,7 @@ pub(crate) fn prediction<C: Container>(verdict: &Verdict<C>) -> Option<Predictio
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Numbers {
     pub(crate) incarnation: Incarnation,
-    /// The number of the session, the sequence of this node's calls within which `number` counts.
+    /// Identifies the session, the numbered sequence of this node's calls to which the call belongs.
     pub(crate) session: u64,
     pub(crate) number: CallNumber,
 }

@@ -18,7 +18,7 @@ use crate::message::{Calls, SentCall};
 
 /// Maximum number of outcomes that are kept for `Node::outcome` because they arrived after the caller's deadline.
 const LATE_MAX: usize = 4096;
-/// Approximate size limit of one message.
+/// Approximate size limit of one message that forwards calls to the leader.
 const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// The error text for a call with a caller-chosen request id that the leader skipped. The other cause of a skip, an
@@ -27,26 +27,26 @@ const NO_ROOM_FOR_IDS: &str = "the cluster already stores the maximum number of 
     (`Retention::chosen_ids_max`, --request-ids-max), and forgets none before it expires (`Retention::chosen_id`): \
     perform the call later, or without an id of your own";
 
-/// Like `NO_ROOM_FOR_IDS`, for a call with a first-try time. A leader that started from a snapshot may wrongly treat
-/// the id as forgotten, while this node knows that it is not.
+/// Like `NO_ROOM_FOR_IDS`, for a call that states when it was first tried. A leader that started from a snapshot may
+/// skip such a call because it cannot rule out that the id was forgotten, although this node can.
 const NOT_TAKEN: &str = "the leader did not accept the request id, and the call never took effect: the cluster \
     already stores the maximum number of chosen ids (`Retention::chosen_ids_max`), or that leader cannot tell \
     whether it has forgotten this one since the first try. Perform it as a new call, or later";
 
-/// The reason given to a call that ends because its session expired.
+/// The error text for a call that fails because this node was cut off until the cluster stopped tracking its calls.
 const SESSION_OVER: &str = "this node was cut off for so long that its session expired, and the call's request id with it: \
      perform it again";
 
 /// An answer, and the sender that delivers it to the caller.
 pub(super) type PendingAnswer<C> = (oneshot::Sender<Heard<C>>, Heard<C>);
 
-/// The calls numbered `first..first + pending.len()`. The log decides them in this order, so they are answered from the
-/// front.
+/// This node's pending calls, numbered `first..first + pending.len()`. The log decides them in this order, so they are
+/// answered from the front.
 pub(super) struct Window<C: Container> {
     pub(super) session: SessionId,
     /// Whether this node has applied the log record that opens `session`.
     opened: bool,
-    /// The cluster time of this node's state when it first asked the leader to open the session.
+    /// How long the cluster had served, by this node's state, when the node first asked the leader to open `session`.
     asked: Option<Duration>,
     pub(super) first: CallNumber,
     pub(super) pending: VecDeque<PendingCall<C>>,
@@ -57,7 +57,8 @@ pub(super) struct Window<C: Container> {
 }
 
 pub(super) struct PendingCall<C: Container> {
-    /// `None` once the call is abandoned. A placeholder, `SentCall::Void`, is then sent under its number.
+    /// The method to run; `None` once the call is abandoned. A placeholder, `SentCall::Void`, is then sent under its
+    /// number.
     pub(super) method: Option<C::Method>,
     pub(super) chosen: Option<Box<ChosenId>>,
     pub(super) first_try: Option<Box<ClusterTime>>,
@@ -78,7 +79,7 @@ pub(super) struct PendingCall<C: Container> {
 }
 
 impl<C: Container> PendingCall<C> {
-    /// Returns the time of the first try on the clock of `cluster`.
+    /// Returns when the call was first tried, on the clock of `cluster`, or `None` if the caller did not say.
     fn first_tried(&mut self, cluster: u64) -> Option<Duration> {
         let time = self.first_try.as_deref_mut()?;
         *time = time.seen_from(cluster);
@@ -198,8 +199,8 @@ impl<C: Container> Window<C> {
         Some(Calls { session: self.session.clone(), open, floor: self.first, first, calls })
     }
 
-    /// Removes the oldest call, now decided, and returns the answer to deliver. The cluster still remembers
-    /// caller-chosen request ids that were decided after the time `chosen_forgotten`.
+    /// Removes the oldest call, now decided, and returns the answer to deliver if a caller still waits. The cluster
+    /// still remembers caller-chosen request ids that were decided after the time `chosen_forgotten`.
     pub(super) fn resolve(
         &mut self,
         number: CallNumber,

@@ -82,7 +82,8 @@ impl Core {
         self.record_within(u64::MAX, None).await
     }
 
-    /// Writes an incident file beside the data when the node stops. Returns its path.
+    /// Dumps the snapshot and log to an incident file beside the node's data, when the node stops. Returns the file's
+    /// path.
     pub(crate) async fn leave_incident(&self, why: &str) -> Result<PathBuf, String> {
         let incident = self.record_within(LEFT_BYTES_MAX, Some(why)).await.map_err(|error| error.to_string())?;
         let journal = self.node.keeper.journal().clone();

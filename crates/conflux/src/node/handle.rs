@@ -46,7 +46,7 @@ pub(crate) struct Handle {
     pub(crate) keeper: Keeper,
     pub(crate) wire: Wire,
     pub(crate) engine: Arc<Engine>,
-    /// The replica's progress.
+    /// The replica's progress, readable without waiting for reducers.
     pub(crate) published: Arc<Published>,
     pub(crate) replica: Arc<dyn AnyReplica>,
     pub(crate) calls: Arc<dyn AnyCalls>,
@@ -71,7 +71,7 @@ impl Handle {
         self.cluster.load(Ordering::Relaxed)
     }
 
-    /// Returns the disk's failure, if any. The engine reports it only as its own error text.
+    /// Returns the disk's failure, if any. The Raft engine reports such a failure only as text.
     pub(crate) fn disk_failure(&self) -> Option<Stop> {
         self.keeper.journal().failure().map(Stop::Disk)
     }

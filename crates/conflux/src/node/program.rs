@@ -7,15 +7,15 @@ use conflux_core::{Container, Digest};
 use crate::identity::{Identity, follows};
 use crate::message::Source;
 
-/// Properties of the startup container. They are cached because every hello needs them, and reducers hold the store
-/// lock.
+/// Properties of the container that the node was started with. They are cached because every `Hello` message needs
+/// them, and a running reducer holds the lock on the state.
 pub(crate) struct Program {
     /// The container version and code digest by which the other members know this code.
     pub(crate) source: Source,
     /// Whether the container can switch to whichever script the cluster replicates.
     pub(crate) follows: bool,
     pub(crate) methods: Vec<String>,
-    /// The digest that this release computes for the code.
+    /// The digest that this release of conflux computes for the code.
     pub(crate) code: Digest,
     /// Every digest by which this or an earlier release knows the code.
     pub(crate) codes: Vec<Digest>,

@@ -34,7 +34,8 @@ pub(crate) trait AnyReplica: Send + Sync {
     /// Loads the code of an upgrade in advance, so that calls need not wait for it. Slow.
     fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
 
-    /// Tries an upgrade on a copy, and returns the types of recent actions that would have no effect. Slow.
+    /// Tries an upgrade on a copy of the state, and returns the types of recent actions that would have no effect under
+    /// the new code. Slow.
     ///
     /// Fails if the state would lack fields.
     fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String>;

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Extrapolates from the time of the last batch while the node has a leader. A new leader starts from this reading,
-/// which preserves the time that its predecessor served after the last batch.
+/// Estimates how long the cluster has served, by extrapolating from the last batch while the node has a leader. A new
+/// leader starts from this estimate, which preserves the time that its predecessor served after the last batch.
 ///
 /// It is never ahead of real time, because a batch is stamped before it is applied.
 #[derive(Default)]
 pub(crate) struct ElapsedClock {
     /// The cluster's elapsed time, as recorded in the last applied batch.
     stamp: Duration,
-    /// The reading at `running_since`.
+    /// The clock's reading at the instant `running_since`.
     base: Duration,
     running_since: Option<Instant>,
     /// The highest reading before the last batch. A batch that arrives late must not set the clock back.

@@ -17,7 +17,8 @@ pub(crate) fn differences<S: Payload>(before: &S, after: &S) -> Vec<Difference> 
     }
 }
 
-/// Returns a warning that lists the fields that `new` adds to the initial state and that `converted` lacks, if any.
+/// Returns a warning if the initial state of the `new` container has added fields that the migrated state, `converted`,
+/// lacks.
 pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
     let [earlier, initial] = [&**store.container(), new].map(|it| it.initial().to_json().unwrap_or_default());
     if earlier == initial || store.goes_back_to(new) {

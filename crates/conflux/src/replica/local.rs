@@ -45,7 +45,7 @@ pub(crate) struct Present<C: Container> {
 /// Maximum size of the actions kept for subscribers and for reading past states.
 const HISTORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A state copy that takes this long is logged, because no caller is answered meanwhile.
+/// Copying the state is logged if it takes this long, because no caller is answered meanwhile.
 const COPY_TOLD: Duration = Duration::from_millis(50);
 
 /// Approximate limit on holding the store's write lock, which blocks readers.
@@ -129,8 +129,8 @@ impl<C: Container> Local<C> {
         (made.resets == self.resets()).then_some(made.state)
     }
 
-    /// Declares that only runtime tasks apply batches from now on, so a slow reducer may move its thread's other tasks
-    /// to another thread.
+    /// Allows a slow reducer to move its thread's other tasks to another thread. Call this once batches are applied
+    /// only from tasks of the async runtime.
     pub(crate) fn let_go_aside(&self) {
         self.applying.let_go();
     }
@@ -157,8 +157,8 @@ impl<C: Container> Local<C> {
         look(&self.history.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns what a subscriber must receive after index `last`. `resets` is the value of `Local::resets` when this
-    /// node delivered `last`, if it did.
+    /// Returns the actions that a subscriber must receive after index `last`, or `Owed::Reset` if it needs a whole
+    /// state. `resets` is the value of `Local::resets` when this node delivered `last`, if it did.
     ///
     /// Also returns the current value of `Local::resets`, but only once the history has reached `last`. Until then,
     /// `last` does not refer to this history.
@@ -425,7 +425,7 @@ impl<C: Container> Local<C> {
         }
     }
 
-    /// Planted bug: reduces the last action a second time.
+    /// A deliberate bug for testing the simulator: reduces the last action a second time.
     #[cfg(feature = "bugs")]
     pub(crate) fn apply_again(&self) {
         let Some(last) = self.history(|history| history.tail(1).next()) else { return };

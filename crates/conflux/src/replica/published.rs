@@ -15,7 +15,7 @@ use crate::replica::elapsed::ElapsedClock;
 use crate::replica::watchdog::Watchdog;
 use crate::stop::Stop;
 
-/// The position and clocks of the published state.
+/// The index and timestamps of the latest state that readers can see.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StateInfo {
     pub(crate) index: Index,
@@ -164,7 +164,8 @@ impl Published {
         *self.saved.lock().unwrap_or_else(PoisonError::into_inner) = Some(running.since());
     }
 
-    /// Records the container version and code digest of the cluster that this node joined, before its state arrives.
+    /// Records the container version and code digest of the cluster that this node joined, for use until the cluster's
+    /// state arrives.
     pub(crate) fn join(&self, source: Source) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if running.source != source {
@@ -173,7 +174,7 @@ impl Published {
         }
     }
 
-    /// Publishes the running code. `another` means that the state was replaced.
+    /// Publishes which container code `store` runs. `another` is whether the state was replaced as a whole.
     pub(super) fn publish_running<C: Container>(&self, store: &Store<C>, another: bool) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let runs = Source { version: store.container().version(), code: store.code() };
@@ -192,7 +193,8 @@ impl Published {
         });
     }
 
-    /// Publishes the state's position. `another` means that the state was replaced.
+    /// Publishes the state's index and timestamps. `another` is whether the state was replaced as a whole, in which
+    /// case watchers are notified even if the index is unchanged.
     pub(super) fn publish(&self, present: StateInfo, another: bool) {
         self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {

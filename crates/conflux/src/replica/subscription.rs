@@ -17,7 +17,8 @@ use crate::replica::published::StateInfo;
 
 /// One committed action, and the state it led to.
 pub struct Change<C: Container> {
-    /// The state after the action. Keeping it makes the subscription copy the state for the next one.
+    /// The state after the action. While this `Arc` is held, the subscription must copy the state to apply the next
+    /// action.
     pub state: Arc<C::State>,
     /// The index before the action.
     pub previous: Index,
@@ -196,7 +197,8 @@ impl<C: Container> Subscription<C> {
         })
     }
 
-    /// Reduces `action` into a change. Returns `None` if the resulting state cannot be rebuilt.
+    /// Applies `action` to the subscription's own state, and returns the change to deliver. Returns `None` if the
+    /// resulting state cannot be rebuilt.
     fn change(&mut self, previous: Index, action: Committed<C>) -> Option<Change<C>> {
         let local = &self.actions.local;
         let StateWithContainer { container, mut state } = match self.held.take() {

@@ -33,8 +33,8 @@ impl Watchdog {
         begun.is_some_and(|begun| begun.elapsed() > patience)
     }
 
-    /// Updates the notice about a slow batch, and logs changes. On a single-threaded node, this cannot run until the
-    /// batch is applied.
+    /// Updates the status warning about a slow batch, and logs changes. On a single-threaded node, this cannot run
+    /// until the batch is applied.
     pub(crate) fn look(&self, node: &str, timing: &Timing, index: impl FnOnce() -> Index) {
         let patience = timing.election_timeout_max * 10;
         let news = self.notice.say_while(self.is_late(patience), || {

@@ -50,8 +50,8 @@ impl Discovery {
         }
     }
 
-    /// On the leader, broadcasts a `Hello`. On another node, asks to join again if no leader replicates to it. Called
-    /// periodically.
+    /// On the leader, announces the cluster with a `Hello` broadcast. On another node, asks to join again if no leader
+    /// replicates to it. Called periodically.
     pub(crate) async fn keep_contact(&self, cluster: u64) {
         self.show_shape_of(self.node.source());
         if self.node.engine.leading().is_some() {
@@ -321,8 +321,8 @@ impl Discovery {
             && (source.code == self.node.program.code || !self.node.program.codes.contains(&source.code))
     }
 
-    /// Switches a replica that has applied nothing yet from its startup code to the cluster's code, because it may
-    /// become leader. If the program lacks that code, the replica waits for another member's state.
+    /// Switches a replica that has applied nothing yet from the code that it was started with to the cluster's code, in
+    /// case the node becomes leader. If the program lacks that code, the replica waits for another member's state.
     pub(crate) fn begin_as(&self, source: Source) {
         self.node.engine.diverge(|| !self.node.replica.begin_as(source));
         self.show_shape_of(self.node.published.running().source);
@@ -493,7 +493,8 @@ impl Discovery {
         }
     }
 
-    /// Refuses a node that runs a different container. Its first batch would stop one side or the other.
+    /// Fails if the node `from` runs a different container than this node; `came` is the version and code digest that
+    /// it sent. If the two worked together, the first batch would stop one of them.
     pub(crate) fn same_source(&self, from: &NodeName, came: Source) -> Result<(), String> {
         let is = self.node.source();
         // An earlier release knows the same code by another digest.

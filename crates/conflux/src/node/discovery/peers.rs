@@ -16,9 +16,9 @@ use crate::message::Source;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Founders {
-    /// The first nodes that find each other, up to this number.
+    /// The founders are the first nodes that find each other, up to this number.
     Size(usize),
-    /// Exactly the named nodes.
+    /// The founders are exactly the named nodes.
     Named(BTreeSet<NodeName>),
 }
 
@@ -49,12 +49,13 @@ pub(crate) struct Meeting {
     notice: Arc<Notice>,
 }
 
-/// The obstacles to founding or joining. Lock this after `Heard`.
+/// The reasons that this node cannot found or join a cluster, or refuses other nodes. Lock this after `Heard`.
 #[derive(Default)]
 struct Obstacles {
     /// The status text that says what this node waits for.
     waiting: Option<String>,
-    /// The reason and time of each node's last refusal. Entries expire when the node falls silent.
+    /// For each node that this node refused, the reason and time of the last refusal. An entry expires when its node
+    /// falls silent.
     refused: LiteMap<NodeName, (String, Instant)>,
 }
 
@@ -72,7 +73,7 @@ pub(crate) struct Heard {
     /// The id of an existing cluster. Never cleared, even if joining fails: a node that has heard of a cluster must not
     /// found one.
     pub(crate) formed: Option<u64>,
-    /// That cluster's leader, if one sent a hello recently.
+    /// The leader of the cluster in `formed`, if one announced itself recently.
     pub(crate) leader: Option<NodeName>,
     /// The container version and code digest that the leader announced. An earlier release knows the same script by
     /// another digest.
@@ -80,13 +81,13 @@ pub(crate) struct Heard {
     /// The id, leader, and container version and code digest of a cluster that runs different code than this node was
     /// started with.
     pub(crate) other_edition: Option<(u64, NodeName, Source)>,
-    /// The leader's name, if it runs an earlier release.
+    /// The leader's name, if it runs an earlier release of conflux.
     pub(crate) earlier_leader: Option<NodeName>,
     /// The founders that have accepted this node's own proposal to found a cluster.
     pub(crate) pledges: BTreeSet<Member>,
     /// The id of the cluster that this node agreed to found, once a message from that cluster has arrived.
     pub(crate) welcomed: Option<u64>,
-    /// When this node sent its first hello.
+    /// When this node first announced itself on the channel.
     pub(crate) listening_since: Option<Instant>,
     /// The leader of a cluster other than this node's, and the time of its last hello.
     pub(crate) elsewhere: Option<(NodeName, Instant)>,
@@ -115,7 +116,7 @@ impl Meeting {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether `leader` runs an earlier release, according to its last hello.
+    /// Returns whether `leader` runs an earlier release of conflux, according to its last `Hello` message.
     pub(crate) fn is_of_before(&self, leader: &NodeName) -> bool {
         self.lock().earlier_leader.as_ref() == Some(leader)
     }

@@ -100,7 +100,7 @@ impl Shapes {
         self.unlike().get(name).is_some_and(|it| it.heard.elapsed() < UNLIKE_TIME)
     }
 
-    /// Stops treating `name` as incompatible, after it has sent a compatible hello.
+    /// Stops treating `name` as incompatible, after a `Hello` message showed that its container types match.
     pub(crate) fn meet(&self, name: &NodeName) {
         self.unlike().remove(name);
     }

@@ -38,8 +38,8 @@ const MENDED_MAX: u32 = 3;
 /// Timeout for requesting the digest of a past state.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// How long a member's report that it converted its state to changed types stays valid. The member repeats it twice a
-/// second.
+/// How long a member's report stays valid that it converted its state to changed container types. The member repeats
+/// the report twice a second.
 const RESHAPED_TIME: Duration = Duration::from_secs(5);
 
 const LACKS_CODE: &str = "this node lacks the code that its log begins with, and waits for the leader's state. If all nodes wait, \
@@ -115,7 +115,7 @@ impl Divergence {
         self.node.broadcast(kind::COMPARED, compared.encode());
     }
 
-    /// Returns whether this replica's state was loaded into changed types or converted by an upgrade, and has not
+    /// Returns whether this replica's state was converted, by an upgrade or to changed container types, and has not
     /// matched the majority's since.
     fn is_reshaped(&self) -> bool {
         let upgraded = self.node.published.running().since();
@@ -317,8 +317,8 @@ impl Divergence {
         Ok(())
     }
 
-    /// Bisects the history for the first action after which the rebuilt states here and on `there` differ. The error
-    /// explains why none was found.
+    /// Bisects the history for the first action after which this node's state differs from that of the node `there`.
+    /// Returns the action's index and JSON, or why none was found.
     async fn first_parted(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
         let (mut same, mut differs) = (agreed.max(self.node.replica.history_begins()), index);
         if !self.differs(differs, there).await? {
@@ -340,7 +340,7 @@ impl Divergence {
         action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is no longer retained"))
     }
 
-    /// Returns whether the states at `index` differ here and on `there`.
+    /// Returns whether this node and the node `there` have different states at `index`.
     async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, String> {
         let here = self.node.replica.digest_at(index, &self.comparing);
         let here = here.ok_or_else(|| format!("the state at {index} is no longer retained"))?;

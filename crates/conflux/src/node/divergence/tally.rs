@@ -25,8 +25,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// correct.
 pub(crate) const SILENT_TIME: Duration = Duration::from_secs(5);
 
-/// The wait for silent voters lasts at least this many times as long as computing a digest here, because other machines
-/// may be slower.
+/// The wait for voters that have not reported a digest lasts at least this many times as long as this node needs to
+/// compute one, because other machines may be slower.
 const SILENT_DIGESTS: u32 = 4;
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub(crate) struct Comparison {
     /// Whether the leader should have the replicas compare their state digests soon, without waiting for `digest_every`
     /// actions.
     wanted: AtomicBool,
-    /// Whether this replica's state was ever loaded into changed types or converted by an upgrade. It stays set when
+    /// Whether this replica's state was ever converted, by an upgrade or to changed container types. It stays set when
     /// the state is then copied from another member.
     pub(crate) reshaped: AtomicBool,
 }
@@ -77,7 +77,7 @@ pub(crate) enum Finding {
     Open,
     /// A majority has the same state as this replica.
     Agreed,
-    /// This replica diverged. The correct digest is `ought`, which `witness` has.
+    /// This replica diverged. `ought` is the correct digest, and `witness` is a member that reported it.
     Parted { ought: Digest, witness: Member },
     /// All voters have reported, and no state has a majority.
     Divided,
@@ -117,7 +117,7 @@ impl Known {
         }
     }
 
-    /// Determines whether a majority of `voters` reported the digest `mine`, which `me` has, for the state at `place`.
+    /// Compares the digest `mine` of this node, `me`, with those that `voters` reported for the state at `place`.
     pub(crate) fn judge(&self, place: Checkpoint, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
         let mut told: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
         for voter in voters {

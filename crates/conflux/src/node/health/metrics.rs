@@ -40,7 +40,8 @@ pub struct Metrics {
     /// The version of the cluster's disk and message formats (its [format level](crate::level)); `None` before the
     /// first batch of calls.
     pub format_level: Option<u8>,
-    /// Whether this node leads and no timer fires, because the container's `wake` or the call that it schedules fails.
+    /// Whether this node leads but cannot run timers, because the container's `wake` function, which schedules them, or
+    /// the scheduled call fails.
     pub is_wake_failing: bool,
     /// The metrics of the Raft log.
     pub log: LogMetrics,

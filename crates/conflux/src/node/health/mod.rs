@@ -57,7 +57,7 @@ impl Health {
         (!notices.is_empty()).then(|| notices.join(NOTICES))
     }
 
-    /// Watches each notice that [`obstacle`](Self::obstacle) reads.
+    /// Returns a watcher for each status warning that [`obstacle`](Self::obstacle) reads.
     pub(crate) fn watch_obstacles(&self) -> [watch::Receiver<Option<String>>; 7] {
         [
             self.discovery_notice.watch(),
@@ -99,7 +99,7 @@ impl Health {
         clock::look(&self.clock_notice, node, Duration::from_millis(ahead), self.node.engine.leading().is_some());
     }
 
-    /// Updates the notice about unreachable nodes. Called periodically, even before the node has a cluster.
+    /// Updates the status warning about unreachable nodes. Called periodically, even before the node has a cluster.
     pub(crate) fn look_for_unreachable(&self) {
         self.unreachable.look(self.node.wire.troubles(), &self.node.options.timing, || {
             let View { voters, learners, .. } = self.node.engine.view();

@@ -1,5 +1,4 @@
-//! Reports whether a majority of the voters is reachable. This is only for the status: the engine does not depend on
-//! it.
+//! Reports whether a majority of the voters is reachable. This is only for the status: Raft does not depend on it.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -25,7 +24,7 @@ pub(crate) struct Quorum {
 #[derive(Clone, Copy)]
 struct Heard {
     last: Instant,
-    /// The id of its data that the node announced, if any. A new id means that it lost its data.
+    /// The random id of the voter's data, if it announced one. A new id means that the voter lost its data.
     incarnation: Option<Incarnation>,
 }
 
@@ -33,7 +32,7 @@ struct Heard {
 #[derive(Default)]
 struct Missing {
     silent: BTreeSet<NodeName>,
-    /// Voters that came back without their data, as a different incarnation.
+    /// The voters that came back without their data.
     reborn: BTreeSet<NodeName>,
 }
 
@@ -44,7 +43,7 @@ impl Quorum {
         }
     }
 
-    /// Records the id of its data that a node announced, to detect a voter that came back without its data.
+    /// Records the random id of the data of the node `from`, to detect a voter that came back without its data.
     pub(crate) fn meet(&self, from: &NodeName, incarnation: Incarnation) {
         if let Some(heard) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
             heard.incarnation = Some(incarnation);
@@ -69,8 +68,8 @@ impl Quorum {
         missing
     }
 
-    /// Updates the quorum notice, and logs changes. `elsewhere` returns the leader of another cluster, if one was heard
-    /// within the given time.
+    /// Updates the status warning about a missing quorum, and logs changes. `elsewhere` returns the leader of another
+    /// cluster, if one was heard within the given time.
     pub(crate) fn look(
         &self,
         view: &View,

@@ -12,7 +12,7 @@ pub use crate::raft::Role;
 use crate::raft::Watcher;
 use crate::replica::published::StateInfo;
 
-/// The separator between the parts of a [notice](Status::notice).
+/// The separator between the problems listed in [`Status::notice`].
 pub const NOTICES: &str = "; also ";
 
 /// A node's status at an instant.
@@ -53,7 +53,7 @@ pub struct Status {
     ///
     /// Multiple parts are separated by [`NOTICES`].
     pub notice: Option<String>,
-    /// Why it stopped by itself, if it did.
+    /// Why the node stopped by itself, if it did.
     pub stopped: Option<String>,
 }
 

@@ -26,8 +26,8 @@ struct Outage {
 }
 
 impl Unreachable {
-    /// Updates the notice about unreachable nodes, and logs changes. `members` returns the cluster's members, if there
-    /// is a cluster.
+    /// Updates the status warning about unreachable nodes, and logs changes. `members` returns the cluster's members,
+    /// if there is a cluster.
     pub(crate) fn look(
         &self,
         mut troubles: Vec<Trouble>,

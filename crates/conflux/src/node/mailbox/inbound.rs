@@ -76,7 +76,7 @@ impl Inbound {
         Some((calls, bytes))
     }
 
-    /// Returns calls that did not fit into a batch to the front of the queue.
+    /// Puts calls that did not fit into a batch back at the front of the queue.
     pub(crate) fn put_back(&self, rest: Calls, bytes: usize) {
         let mut waiting = self.lock();
         waiting.bytes += bytes;

@@ -12,8 +12,8 @@ pub(crate) struct Mark {
     /// Whether the batch switches the cluster to this release's disk and message formats. All members must support
     /// them.
     pub(crate) raises_level: bool,
-    /// The digests of scripts to which restarting nodes must no longer upgrade the cluster. Ignored below format level
-    /// 3.
+    /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them. Ignored
+    /// while the cluster's formats are older than version 3.
     pub(crate) settled: Vec<Digest>,
 }
 

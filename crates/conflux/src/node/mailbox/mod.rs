@@ -27,7 +27,7 @@ pub(crate) struct ReadyUpgrade {
     pub(crate) from: Source,
     pub(crate) since: Index,
     pub(crate) upgrade: Upgrade,
-    /// Whether to apply the extra checks of `Fork::upgrade_safely`, so that nothing is lost.
+    /// Whether to refuse the upgrade if it would lose something, such as a method. See `Fork::upgrade_safely`.
     pub(crate) is_careful: bool,
     pub(crate) mark: Mark,
     /// Receives `Ok` once the upgrade is applied, or the reason for a refusal. Dropped if the leadership ends first.

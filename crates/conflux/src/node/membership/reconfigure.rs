@@ -401,7 +401,8 @@ impl Membership {
         }
     }
 
-    /// Takes one step towards the intended membership. Returns `true` if work remains.
+    /// Takes one step to bring the Raft configuration in line with the requested membership. Returns `true` if work
+    /// remains.
     async fn step(&self) -> bool {
         if !self.node.engine.leads_with_all() {
             // The local roster may be stale. A change based on it could take the majority away from the rightful
@@ -511,7 +512,7 @@ impl Membership {
     }
 }
 
-/// Returns the names that are meant to vote.
+/// Returns the names of the nodes that are meant to vote, whether or not they do yet.
 fn seats(roster: &Roster, view: &View) -> BTreeSet<NodeName> {
     roster.seats().cloned().unwrap_or_else(|| names(&view.voters))
 }

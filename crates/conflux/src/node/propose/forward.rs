@@ -13,7 +13,7 @@ use crate::node::propose::Proposer;
 use crate::raft::View;
 use crate::wire::kind;
 
-/// Returns the transfer time on a slow link of 0.5 MiB/s. Small amounts count as zero.
+/// Returns how long `bytes` take to transfer on a slow link of 0.5 MiB/s. Small amounts count as zero.
 fn time_for(bytes: usize) -> Duration {
     if bytes < 1 << 14 { Duration::ZERO } else { Duration::from_secs_f64(bytes as f64 / f64::from(1 << 19)) }
 }

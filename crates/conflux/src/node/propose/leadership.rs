@@ -34,10 +34,12 @@ use crate::wire::kind;
 const BATCH_CALLS_MAX: usize = 1024;
 /// The batch size limit never falls below this, however slow the container is.
 const BATCH_CALLS_MIN: usize = 16;
-/// A small batch is held back only if commits are faster than this, and for at most this long.
+/// The leader delays a small batch to gather more calls only if commits are faster than this, and for at most this
+/// long.
 pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
-/// The cap on one sample in the average run time of the container's `wake`, because the machine may have stalled.
+/// Caps each measurement in the average run time of the container's `wake` (which schedules timer calls), because a
+/// long one may only mean that the machine stalled.
 const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
@@ -65,7 +67,7 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) wanted: Vec<(SessionId, CallNumber)>,
     /// The cluster time at which each call in the current batch was first tried, if its caller gave one.
     pub(crate) first_tries: FirstTries,
-    /// The callers of the calls in the current batch that come from users.
+    /// For each call in the current batch that an end user made, the details of that user.
     pub(crate) user_calls: UserCalls,
     /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
     /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
@@ -131,8 +133,8 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.fork.stamps(self.proposer.node.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
     }
 
-    /// Gives the next batch its `Addendum`: a random key, and the scripts to which a restart must not upgrade. Only a
-    /// cluster that has or is switching to the newest formats gets one.
+    /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
+    /// longer trigger an automatic upgrade. Only a cluster that has or is switching to the newest formats gets one.
     pub(crate) fn attach(&mut self, Mark { raises_level, mut settled }: Mark) {
         let store = self.fork.store();
         if store.settled_files().is_pending() {
@@ -296,7 +298,8 @@ impl<'a, C: Container> Leadership<'a, C> {
 
 #[cfg(feature = "bugs")]
 impl<C: Container> Leadership<'_, C> {
-    /// Planted bug: answers local calls that were rejected or had nothing to do, before their batch is committed.
+    /// A deliberate bug for testing the simulator: answers local calls that were rejected or had nothing to do, before
+    /// their batch is committed.
     fn tell_early(&self, batch: &Batch<C>) {
         use conflux_core::{Outcome, Verdict};
         let mut index = batch.header.base;

@@ -25,7 +25,7 @@ pub(crate) struct Proposer {
     divergence: Arc<Divergence>,
     upgrades: Arc<Upgrades>,
     discovery: Arc<Discovery>,
-    /// Runs methods on the leader.
+    /// Runs methods on the leader without stalling the thread's other tasks.
     deciding: Offload,
     pub(crate) meters: Arc<SequencerMeters>,
     /// The status warning about problems with the timer calls that the container's `wake` requests.

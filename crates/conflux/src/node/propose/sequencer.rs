@@ -35,8 +35,8 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum number of batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
-/// A batch has a nearly fixed cost. While batches are in flight, the next one waits until it has `1 / WORTH_WHILE` as
-/// many calls as they do, or until one of them completes.
+/// While batches are in flight, the next one waits until it has `1 / WORTH_WHILE` as many calls as they do, or until
+/// one of them completes. This avoids small batches, which cost nearly as much as large ones.
 const WORTH_WHILE: usize = 4;
 
 /// How to continue after the leader discards its working copy of the state.
@@ -263,15 +263,16 @@ impl<C: Container> Leadership<'_, C> {
         self.calls.has(least) || self.proposer.mailbox.inbound.has_any()
     }
 
-    /// Retries this node's calls that were set aside, because their session may open now that the state has advanced.
+    /// Retries this node's calls that were set aside because the cluster could not yet start tracking their numbers
+    /// (open their session). That may succeed now that the state has advanced.
     fn unpark(&mut self) {
         if std::mem::take(&mut self.parked) {
             self.calls.rewind(None, None);
         }
     }
 
-    /// Collects the calls and membership changes for the next batch, from this node and from others. A sender's session
-    /// is opened first if it is new, in a separate batch.
+    /// Collects the calls and membership changes for the next batch, from this node and from others. If a sender starts
+    /// a new session (a numbered sequence of calls), a separate batch records that first.
     async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
         let mut requests = Vec::new();
         self.user_calls.clear();
@@ -316,8 +317,8 @@ impl<C: Container> Leadership<'_, C> {
         Ok(self.fork.store().sessions().key(id))
     }
 
-    /// Returns the next call number to decide in a session. If `calls` starts after a gap, asks the sender to resend
-    /// and returns `None`.
+    /// Returns the number of the next call to decide from the sender of `calls`. If `calls` starts after a gap in the
+    /// numbers, asks the sender to resend and returns `None`.
     fn next_of<M>(&self, key: SessionKey, calls: &Calls<M>, requests: &[Request<C>]) -> Option<CallNumber> {
         let next = self.fork.next(key)?;
         // Calls of the same session may be in `requests` already.
@@ -427,7 +428,8 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Reports which resent calls are already committed, to a sender whose own log is behind.
+    /// Tells a node that resent `calls` which of them are already committed. It cannot see that while its own log is
+    /// behind.
     fn tell_decided(&self, key: SessionKey, calls: &Calls) {
         let places: Vec<Option<Index>> = {
             let store = self.local.store();

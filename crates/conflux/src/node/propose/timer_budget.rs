@@ -33,7 +33,7 @@ pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
 /// made one copy unusable is not retried at once on the next.
 #[derive(Default)]
 pub(crate) struct Waking {
-    /// The time at which the budget will have covered all calls so far.
+    /// The time at which the rate limit's budget will have paid for all timer calls made so far.
     earned_at: Option<Instant>,
     stuck: Option<Stuck>,
 }
@@ -56,12 +56,12 @@ impl Waking {
         (!owed.is_zero()).then_some((owed, TOO_MANY))
     }
 
-    /// Charges one call to the budget.
+    /// Counts one timer call against the rate limit.
     pub(crate) fn spend(&mut self, now: Instant) {
         self.earned_at = Some(self.earned_at.map_or(now, |at| at.max(now)) + EACH);
     }
 
-    /// Empties the budget after calls took too long.
+    /// Uses up the rate limit's budget, after timer calls took too long.
     pub(crate) fn exhaust(&mut self, now: Instant) {
         self.earned_at = Some(now + SAVED_MAX);
     }

@@ -43,7 +43,7 @@ impl Reads {
     }
 
     /// Waits for at least one reader, and returns the readers that share the next request for a read index. `readers`
-    /// holds those of a failed request. Readers that have given up are dropped.
+    /// holds those left over from a failed request. Readers that have given up are dropped.
     pub(crate) async fn next(&self, mut readers: Vec<oneshot::Sender<u64>>) -> Vec<oneshot::Sender<u64>> {
         loop {
             readers.append(&mut self.lock().readers);

@@ -13,7 +13,8 @@ use crate::node::upgrade::{Offers, Upgrades, behind};
 use crate::wire::kind;
 
 impl Upgrades {
-    /// Returns whether a new cluster may use the newest formats from its first batch, which all members must support.
+    /// Returns whether all members support the newest disk and message formats, so that a new cluster may use them from
+    /// its first batch.
     pub(crate) async fn may_start_at_highest_level(&self) -> bool {
         if self.node.options.starts_at_lowest_level {
             return false;

@@ -76,7 +76,7 @@ type Offers = Vec<(Member, Option<Offer>)>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Command,
-    /// All voters were started with the new code.
+    /// All voters were restarted with the new code, which triggers an automatic upgrade.
     Deploy,
 }
 
@@ -88,7 +88,8 @@ fn not_done() -> LeaderReply {
     LeaderReply::NotLeading("the leader could not commit the upgrade".into())
 }
 
-/// Does the part of an upgrade that can run without blocking calls.
+/// Loads an upgrade's code and, if `is_careful`, checks that recent actions still have an effect under it. Calls
+/// continue meanwhile.
 fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
     replica.load(&upgrade)?;
     if !is_careful {
@@ -283,7 +284,8 @@ impl Upgrades {
         timeout(TAKE_UP_TIME, last_steps).await.unwrap_or_else(|_| not_done())
     }
 
-    /// Returns why the members would make a leader refuse the upgrade, as far as this node can tell.
+    /// Returns why a leader would refuse to upgrade to `to` on account of the members, such as one that cannot run that
+    /// code. Returns `None` if this node sees no such reason.
     pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
         let offers = self.offers(without).await;
         self.check_without(without).and_then(|()| self.can_all_follow(to, &offers)).err()
@@ -385,7 +387,7 @@ impl Upgrades {
         ))
     }
 
-    /// Answers another node's query for this node's startup code.
+    /// Answers another node's query about the code that this node was started with and can run.
     pub(crate) fn answer_edition(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
             let (running, follows) = (self.node.published.running(), self.node.program.follows);

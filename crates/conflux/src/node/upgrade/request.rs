@@ -25,8 +25,8 @@ pub(crate) struct Offer {
     pub(crate) source: Source,
     /// Whether the node can switch to whichever script the cluster replicates.
     pub(crate) follows: bool,
-    /// Whether the node's startup code counts towards a rolling deploy. A script does not count if the cluster was
-    /// upgraded after the node's start.
+    /// Whether the code that the node was started with may trigger an automatic upgrade. A script may not if the
+    /// cluster was upgraded after the node's start.
     pub(crate) is_fresh: bool,
     /// The methods of the script that the node's cluster replicates; empty if it replicates none.
     pub(crate) methods: Vec<String>,
@@ -35,7 +35,8 @@ pub(crate) struct Offer {
     pub(crate) level: u8,
 }
 
-/// The progress of a deploy, for the status of nodes that are not part of it.
+/// The progress of a rolling deploy, sent so that nodes not yet restarted with the new code can show it in their
+/// status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeployNews {
     /// The code that the cluster ran when this report was sent. The report is obsolete once it runs other code.

@@ -11,7 +11,8 @@ const TRIAL_TIME: Duration = Duration::from_secs(24 * 3600);
 /// a lost message or a restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Tracks the rollback window. Every node does so, so that a leader change does not restart it.
+/// Tracks how much longer the cluster keeps an earlier release's formats, which allow a rollback to that release. Every
+/// node tracks this, so that a leader change does not restart the wait.
 #[derive(Default)]
 pub(crate) struct WayBack {
     all_follow_since: Option<Instant>,
@@ -19,7 +20,8 @@ pub(crate) struct WayBack {
 }
 
 impl WayBack {
-    /// Records that all members run this release. Returns the time left in the window.
+    /// Records that all members run this release of conflux. Returns the time left until the cluster may switch
+    /// formats.
     pub(crate) fn all_follow(&mut self, now: Instant) -> Duration {
         self.silent_since = None;
         TRIAL_TIME.saturating_sub(now - *self.all_follow_since.get_or_insert(now))

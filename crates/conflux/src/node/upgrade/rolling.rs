@@ -1,5 +1,5 @@
-//! Rolling deploys, in which nodes are restarted one by one with new files. Once all voters have the new files, the
-//! cluster upgrades automatically, provided that nothing would be lost.
+//! Rolling deploys, in which nodes are restarted one by one with new container code. Once all voters have the new code,
+//! the cluster upgrades automatically, provided that nothing would be lost.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -35,7 +35,7 @@ const SETTLED_FILES: &str = "this node was started with files that the cluster d
     them: their deploy was refused or superseded, or the cluster was restored or recovered since. Upgrade to them \
     with `conflux upgrade APP.js`, or put the cluster's files on this machine";
 
-/// A node's state for the deploy that it is part of.
+/// The progress of a rolling deploy, as tracked by a node that was started with the new code.
 #[derive(Default)]
 struct Seen {
     /// Why the automatic upgrade was refused. It is not retried, because each try delays calls.
