@@ -6,7 +6,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 use clap::{Command, Parser};
 use conflux::secret;
 
-/// Options that name a secret file, or a file stored next to one.
+/// Options whose value is the path of a secret, or of a file that is kept with one, such as a certificate.
 const OF_SECRETS: [&str; 7] =
     ["cluster-key-file", "issuer-key", "room-token-file", "token-file", "tls-cert", "tls-key", "tls-ca"];
 

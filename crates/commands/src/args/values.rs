@@ -30,8 +30,8 @@ pub(crate) fn node_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses the address `came` into `HOST:PORT`. It may start with `scheme`. `listens` means that it is to be bound, not
-/// dialed, and `option` names it in errors.
+/// Parses the address text `came`, which may start with `scheme`, into `HOST:PORT`. `listens` is set for an address to
+/// bind rather than dial. `option` is the option's name, for errors.
 pub(crate) fn socket(option: &str, came: &str, scheme: &'static str, listens: bool) -> Result<String, Refusal> {
     Address::socket(came, scheme, listens).map_err(|error| bad_address(option, came, &error))
 }

@@ -31,7 +31,7 @@ pub(crate) trait Factory: Send + Sync + 'static {
         Err(Refusal::new(format!("{}: the file contains no script; pass APP.js after FILE", file.display())))
     }
 
-    /// Fails if the container is older than the version that saved the state.
+    /// Fails if the container's version is lower than `_saved_by`, the version of the code that saved the state.
     fn check_version(&self, _saved_by: u32) -> Result<(), Refusal> {
         Ok(())
     }

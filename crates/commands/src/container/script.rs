@@ -27,7 +27,8 @@ pub(crate) struct ScriptFactory {
 }
 
 impl ScriptFactory {
-    /// Loads a script. With `check`, every batch of calls is run again in a fresh heap to detect nondeterminism.
+    /// Loads a script. With `check`, every batch of calls is run again in a fresh JavaScript heap to detect
+    /// nondeterminism.
     pub(crate) fn load(path: &Path, check: bool) -> Result<Self, Refusal> {
         Self::load_with(path, Options { check, ..Options::default() })
     }

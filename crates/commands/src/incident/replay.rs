@@ -295,8 +295,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         End { index: self.store.index(), state: Some(self.store.state().clone()), why }
     }
 
-    /// Returns the replay's result when the store refused the batch in entry `id`. The store's index may have advanced
-    /// past `before`, but the state is unchanged.
+    /// Returns the replay's result when the state machine refused the batch in log entry `id`. Its index may have
+    /// advanced past `before`, but the state is unchanged.
     fn halted(&self, id: EntryId, before: Index, halt: Halt) -> End<F> {
         let why = Why::Stopped(format!("stopped after index {before}: {}", ReplayError::Halt { id, halt }));
         End { index: before, state: Some(self.store.state().clone()), why }
@@ -331,8 +331,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    /// Finds the action of a batch at which the reducer failed. The store was left mid-batch, so a new store replays up
-    /// to that batch.
+    /// Finds the action of a batch at which the reducer failed. The failure left the state machine mid-batch, so a new
+    /// one replays the log up to that batch.
     fn broken(&mut self, id: EntryId, before: Index, failure: &Failure, known: bool) -> Result<End<F>, Refusal> {
         match self.again(id) {
             Some(broken) => self.broken_at(id, *broken, known),
@@ -435,7 +435,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    /// Records the digest to compare, once, after replaying everything that the node had applied.
+    /// Saves the state's hash, for comparison with the hash in the incident file. Does so once, when the replay has
+    /// applied everything that the node had applied.
     fn compare_here(&mut self) {
         if self.compared.is_none() && self.is_comparable() {
             let digest = self.store.digest().map_err(|halt| halt.to_string());
@@ -557,7 +558,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 }
 
-/// Reduces the actions one by one on a copy of the store's state. Returns them with the result, or the first failure.
+/// Applies the actions one by one to a copy of the state. Returns them with the resulting state, or the first failure.
 #[expect(clippy::type_complexity, reason = "each input has a result")]
 fn through<C: Container>(
     store: &Store<C>,

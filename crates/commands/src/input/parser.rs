@@ -103,8 +103,8 @@ impl LineError {
 }
 
 impl Line {
-    /// Parses a line for a command that cannot call as a user. Such a call is an error, so that it never runs with an
-    /// operator's rights.
+    /// Parses a line, but rejects `as USER` calls. A command without support for end users would otherwise run them
+    /// with an operator's rights.
     #[cfg_attr(not(any(feature = "bench", feature = "sim")), allow(dead_code))]
     pub(crate) fn parse(text: &str) -> Result<Option<Line>, LineError> {
         match Line::parse_with_users(text)? {

@@ -21,7 +21,8 @@ pub(crate) struct InputLine {
     pub(crate) text: Result<String, LineError>,
     /// The number of input bytes consumed.
     pub(crate) bytes: u64,
-    /// Set for lines from the prompt. Once the line is answered, send the node name that the next prompt shows.
+    /// Set for lines from the interactive prompt, which waits on this channel until the line is answered. The value is
+    /// the node name to show in the next prompt.
     pub(crate) answered: Option<oneshot::Sender<String>>,
 }
 

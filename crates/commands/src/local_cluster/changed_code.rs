@@ -34,8 +34,8 @@ pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
     (!all.is_empty()).then(|| format!("{} no longer {do_} anything in the current code", all.join(" and ")))
 }
 
-/// Returns a warning about action types that only partly have an effect in the new code, if there are any. Each tuple
-/// holds the type, the number without effect and the total.
+/// Returns a warning about action types of which the new code ignores some actions, or `None` if there are none. Each
+/// tuple holds the type, the number of ignored actions and the total.
 pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
     let named = |(name, idle, all): &(String, u64, u64)| {
         let (space, do_) = (if name.is_empty() { "" } else { " " }, if *idle == 1 { "does" } else { "do" });

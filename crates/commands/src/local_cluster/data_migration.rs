@@ -23,7 +23,7 @@ use crate::ui::output::tell;
 pub(crate) enum Allowed {
     SameCode,
     OtherCode,
-    /// Other code, even if old actions have no effect in it.
+    /// The code may differ, even if it ignores actions that are already in the log.
     LostActions,
 }
 

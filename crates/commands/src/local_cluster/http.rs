@@ -1,4 +1,4 @@
-//! HTTP for the nodes of `conflux dev`: each node has one port for operators and one for users.
+//! HTTP for the nodes of `conflux dev`: each node has one port for the operator API and one for end users' browsers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -51,7 +51,7 @@ pub(crate) struct DevHttp {
     servers: BTreeMap<NodeName, HttpServer>,
     options: Options,
     user_addresses: Addresses,
-    /// The users' ports until their nodes first open.
+    /// The listeners for end users' browsers. Each is kept here until its node first opens.
     user_listeners: BTreeMap<NodeName, TcpListener>,
     user_servers: BTreeMap<NodeName, UserServer>,
     user_options: UserOptions,
@@ -101,7 +101,7 @@ impl DevHttp {
         &self.addresses
     }
 
-    /// Returns each node's address for users. Empty without `--users`.
+    /// Returns the address at which each node serves end users' browsers. Empty without `--users`.
     pub(crate) fn user_addresses(&self) -> &[(NodeName, SocketAddr)] {
         &self.user_addresses
     }

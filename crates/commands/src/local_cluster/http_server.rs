@@ -19,7 +19,7 @@ pub(crate) struct HttpServer {
 }
 
 impl HttpServer {
-    /// Starts the server. It serves the pages in `www`, except the files in `private`.
+    /// Starts the server. It also serves the static files in `www`, except those in `private`.
     pub(crate) fn serve(
         (listener, address, options): (TcpListener, SocketAddr, Options),
         www: Option<&Path>,
@@ -53,7 +53,7 @@ pub(crate) fn access(access: &Access) -> &'static str {
     }
 }
 
-/// Validates `--cors`, and checks that `--cors` and `--www` have a port to apply to.
+/// Validates `--cors`, and fails if `--cors` or `--www` is given without an HTTP server that would use it.
 pub(crate) fn check_pages(has_http: bool, has_users: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
     if has_www && !has_http && !has_users {
         let told = "--www requires HTTP, which is not enabled: pass --http HOST:PORT or --users HOST:PORT";

@@ -34,7 +34,7 @@ pub(crate) struct Ground {
     options: NodeOptions,
 }
 
-/// A node's in-memory disk, and how often the node was started. The count gives each start its own seed.
+/// A node's in-memory disk, and how often the node was started. The count gives each restart a different random seed.
 #[derive(Default)]
 struct Standing {
     disk: MemoryDisk,
@@ -122,8 +122,8 @@ pub(crate) async fn open<C: Container>(name: &str, node: NodeBuilder<C>) -> Resu
 pub(crate) trait AnyFactory: Send + Sync {
     fn open<'a>(&'a self, name: &'a NodeName, ground: &'a Ground) -> BoxFuture<'a, Result<Arc<dyn JsonNode>, Refusal>>;
 
-    /// Migrates the data that other code wrote to a single node, which the others then join. All nodes must be closed.
-    /// On error, the disks are unchanged.
+    /// Converts the data that other code wrote into a one-node cluster, which the other nodes then join. All nodes must
+    /// be closed. On error, the disks are unchanged.
     fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal>;
 
     fn views(&self) -> Vec<String>;
@@ -158,8 +158,8 @@ impl<F: Factory> AnyFactory for F {
     }
 }
 
-/// Derives a seed per node and start. With equal seeds, nodes would pick the same election timeouts and split every
-/// vote, and a restarted node would reuse its incarnation.
+/// Derives a different random seed for each node and each restart. With equal seeds, nodes would split every vote by
+/// picking the same election timeouts, and a restarted node would reuse its random internal id.
 fn seed_of(seed: u64, name: &str, opened: u64) -> u64 {
     name.bytes().fold(Random::new(seed ^ opened.rotate_left(32)).next_u64(), |seed, byte| {
         Random::new(seed ^ u64::from(byte)).next_u64()

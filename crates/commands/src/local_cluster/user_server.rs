@@ -1,4 +1,4 @@
-//! The users' port of one node.
+//! Runs one node's HTTP and WebSocket server for end users' browsers, on a port separate from the operator API.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct UserServer {
 }
 
 impl UserServer {
-    /// Starts the server. It serves the pages in `www`, except the files in `private`.
+    /// Starts the server. It also serves the static files in `www`, except those in `private`.
     pub(crate) fn serve(
         listener: TcpListener,
         node: Arc<dyn JsonNode>,
@@ -52,7 +52,7 @@ impl UserServer {
     }
 }
 
-/// Refuses `--users` for a container that admits no users.
+/// Fails if the container has no views. `--users` requires them, because end users see the state only through views.
 pub(crate) fn check_views(factory: &impl Factory) -> Result<(), Refusal> {
     if !factory.views().is_empty() {
         return Ok(());

@@ -92,7 +92,7 @@ impl Interrupt {
         }
     }
 
-    /// Waits for `work`, but for no longer than `rest` after a termination signal.
+    /// Waits for `work`. Returns `None` if it is still running `rest` after a termination signal.
     pub(crate) async fn bound<T>(&self, rest: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut interrupt = self.clone();
         let late = async {

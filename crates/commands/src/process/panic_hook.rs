@@ -1,4 +1,4 @@
-//! Records the source location of panics in containers.
+//! Records the source location of panics in the application's methods and reducer.
 
 use std::panic;
 

@@ -21,7 +21,7 @@ const CHECK: &str = "conflux_script::check";
 /// The log target of upgrades. Only a server's log shows them; other commands report upgrades themselves.
 const UPGRADES: &str = "conflux::upgrades";
 
-/// Targets of notices that also appear in the node's status.
+/// The log targets of events that the node's status also reports.
 const NOTICES: [&str; 5] =
     ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
 

@@ -53,7 +53,7 @@ pub(crate) fn is_log() -> bool {
     IS_LOG.load(Ordering::Relaxed)
 }
 
-/// While this is held, standard error is the log of a server: each message is one line that starts with the time.
+/// While this guard is held, standard error is formatted as a server log: one line per message, with a timestamp.
 pub(crate) struct LogMode(());
 
 impl LogMode {

@@ -1,4 +1,4 @@
-//! Hardware baselines, measured alongside the benchmark. They are a lower bound for a synced call.
+//! Measures the speed of the disk, loopback network and memory, which gives a lower bound for a durable call's latency.
 
 use std::hint::black_box;
 use std::io::{self, Read, Seek, SeekFrom, Write};

@@ -22,7 +22,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(30);
 /// The delay before retrying a failed leadership transfer.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(50);
 
-/// The minimum in-flight limit of a node, however few callers there are. Matches the library's default.
+/// The lowest limit on unanswered calls that a benchmark node is given. Matches the library's default.
 const IN_FLIGHT_MIN: usize = 65_536;
 
 /// A cluster with an elected leader. Some nodes may run in child processes.
@@ -106,7 +106,8 @@ impl<C: Container> Bed<C> {
         Ok(Bed { nodes: vec![node], at: None, members, channel: Some(channel) })
     }
 
-    /// Waits until a local node has the role that `at` asks for, transferring leadership if necessary.
+    /// Waits until a local node has the role that `at` asks for, transferring leadership if necessary. Returns that
+    /// node, or `None` if calls go to all nodes.
     async fn place(&self, at: BenchAt) -> Option<Node<C>> {
         let first = &self.nodes[0];
         loop {

@@ -34,7 +34,7 @@ use self::run::Length;
 /// When the progress of `--fill` is first reported. It is reported again each time the elapsed time doubles.
 const FILL_TOLD: Duration = Duration::from_secs(5);
 
-/// The longest warm-up before a row is measured.
+/// The longest warm-up before each measurement.
 const WARM_UP: Duration = Duration::from_millis(300);
 
 fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Method, Refusal> {

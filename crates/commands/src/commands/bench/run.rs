@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::latencies::Latencies;
 use crate::commands::bench::resource_usage::{busy, resident_bytes};
 
-/// The number of memory samples in a row with a fixed number of calls.
+/// How often memory use is sampled during a measurement with a fixed number of calls.
 const POINTS: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -29,13 +29,13 @@ pub(crate) struct Row {
     pub(crate) elapsed: Duration,
     /// The latency of each call, in nanoseconds.
     pub(crate) latency: Histogram<u64>,
-    /// The number of failed calls, and the first error.
+    /// The number of failed calls.
     pub(crate) failed: u64,
     pub(crate) failure: Option<String>,
-    /// The number of calls that produced no action, and the first rejection.
+    /// The number of calls that produced no action.
     pub(crate) idle: u64,
     pub(crate) refusal: Option<String>,
-    /// The CPU time that the processes used during the row.
+    /// The CPU time that the processes used during the measurement; `None` if the system does not report it.
     pub(crate) busy: Option<Duration>,
     pub(crate) memory: Option<u64>,
     /// Memory samples: the number of calls answered so far, and the resident bytes at that point.
@@ -113,14 +113,14 @@ enum Phase {
 
 struct Run {
     phase: AtomicU8,
-    /// The number of calls started, if the row has a fixed number.
+    /// The number of calls started so far. Counted only if the measurement has a fixed number of calls.
     begun: AtomicU64,
     limit: Option<u64>,
     answered: AtomicU64,
     latencies: Latencies,
     /// The number of failed calls, and the first error.
     failures: Mutex<(u64, Option<String>)>,
-    /// The number of calls that produced no action, and the first rejection.
+    /// The number of calls that produced no action.
     idle: AtomicU64,
     refusal: OnceLock<String>,
     points: Mutex<Vec<(u64, Option<u64>)>>,

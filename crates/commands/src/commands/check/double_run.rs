@@ -19,11 +19,12 @@ use crate::ui::text::shortened;
 /// call leaves for the next.
 const ALONE: u64 = 128;
 
-/// After the first `ALONE` calls, this many are repeated in one new instance, because creating one is expensive.
+/// After the first `ALONE` calls, groups of this many calls are repeated in one shared container instance, because
+/// creating an instance is expensive.
 const STEPS_MAX: usize = 64;
 
-/// The number of throwaway calls that a new container runs before the checked ones. Without them, its hidden state
-/// would match that of a first container that was also new.
+/// The number of throwaway calls that a new container instance runs before it repeats the checked calls. Otherwise both
+/// runs could start with the same hidden state, and the check would miss it.
 const PRIMING: usize = 8;
 
 const PATHS_MAX: usize = 3;

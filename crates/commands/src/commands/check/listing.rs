@@ -4,10 +4,11 @@ use conflux_core::{Container, Payload, Random};
 
 use crate::container::factory::view_names;
 
-/// The number of generated calls among which a call of each Rust method is looked for.
+/// How many random calls are generated, at most, to find one that calls a given Rust method.
 const SAMPLES: u64 = 2_000;
 
-/// Returns lines such as `views: mine, all`. Without views there are no users, so no method counts as internal.
+/// Returns the lines that list the container's methods and views, such as `views: mine, all`. Methods are split into
+/// public and internal only if there are views, because end users cannot connect otherwise.
 pub(super) fn of<C: Container>(container: &C) -> Vec<String> {
     let line = |what: &str, names: &[String]| match names {
         [] => format!("{what}: none"),
@@ -34,8 +35,8 @@ pub(super) fn of<C: Container>(container: &C) -> Vec<String> {
     lines
 }
 
-/// Returns some call of a method, because `Users` judges calls and not names. A script's methods accept an empty list
-/// of arguments; those of a Rust method are generated.
+/// Returns an example call of the method `name`, because access rules apply to calls and not to names. Tries empty
+/// arguments, then random ones; returns `None` if neither works.
 fn call_of<C: Container>(container: &C, name: &str) -> Option<C::Method> {
     container.method(name, Vec::new()).ok().or_else(|| {
         let mut samples = (0..SAMPLES).filter_map(|seed| <C::Method as Payload>::sample(&mut Random::new(seed)).ok());

@@ -12,17 +12,17 @@ pub(crate) const IN_FLIGHT_MAX: usize = 1024;
 /// The initial limit, before any latency is known.
 const IN_FLIGHT_FIRST: usize = 8;
 
-/// An answer slower than this means that too many lines are in flight.
+/// If an answer takes longer than this, the limit on unanswered input lines is lowered.
 const SLOW: Duration = Duration::from_millis(500);
 
 /// An answer also counts as slow if it takes longer than the call's deadline divided by this number.
 const DEADLINE_SHARE: u32 = 8;
 
-/// Hands out permits for lines in flight.
+/// Hands out one permit for each unanswered input line, which limits their number.
 #[derive(Clone)]
 pub(crate) struct Entrance(Arc<Semaphore>);
 
-/// A line's permit, and when it was acquired.
+/// The permit that an input line holds until it is answered, and when it was acquired.
 #[derive(Debug)]
 pub(crate) struct LinePermit {
     permit: OwnedSemaphorePermit,
@@ -36,8 +36,8 @@ impl Entrance {
     }
 }
 
-/// Raises the limit while answers are fast and halves it when one is slow, so that queueing alone does not make a call
-/// miss its deadline.
+/// Adjusts the limit on unanswered input lines: raises it while answers are fast, and halves it when one is slow.
+/// Queueing alone then does not make a call miss its deadline.
 pub(crate) struct Pace {
     places: Arc<Semaphore>,
     slow: Duration,

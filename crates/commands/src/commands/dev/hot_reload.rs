@@ -150,7 +150,7 @@ fn describe(
     text
 }
 
-/// A file's modification time and length.
+/// A file's modification time and length; `None` if they cannot be read.
 type Stamp = Option<(SystemTime, u64)>;
 
 struct Watcher {

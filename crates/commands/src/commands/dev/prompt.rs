@@ -62,7 +62,7 @@ impl Vocabulary {
         self.methods.iter().cloned().chain(words.map(str::to_owned)).collect()
     }
 
-    /// Returns the names that may follow `as USER` or `:view USER`, with or without claims.
+    /// Returns the method or view names to offer as completions after `as USER` or `:view USER`.
     fn after_user(&self, parts: &[&str]) -> Vec<String> {
         let [first, _, claims @ ..] = parts else { return Vec::new() };
         let claims = claims.concat();

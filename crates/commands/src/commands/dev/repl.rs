@@ -105,7 +105,7 @@ impl Session {
         self.printer.asked() > self.printer.written().borrow().answers
     }
 
-    /// Shows an answer in order. At a prompt, it goes ahead of answers that are no longer awaited.
+    /// Prints an answer after those of earlier lines. At an interactive prompt, it does not wait for overdue answers.
     async fn show(&self, answer: Answer) {
         if self.prompt.is_none() {
             return self.printer.answer(answer).await;
@@ -231,7 +231,8 @@ impl Session {
 }
 
 fn users_of(node: &dyn JsonNode) -> Result<&dyn JsonUsers, Refusal> {
-    node.users().ok_or_else(|| Refusal::new(format!("node {} does not support users", node.id())))
+    node.users()
+        .ok_or_else(|| Refusal::new(format!("node {} cannot run views or call methods as an end user", node.id())))
 }
 
 fn view(views: &JsonViews, name: String, caller: &Caller, arguments: &[Value]) -> Answer {
@@ -241,8 +242,8 @@ fn view(views: &JsonViews, name: String, caller: &Caller, arguments: &[Value]) -
     Answer::Viewed { name, index: views.version.0, value }
 }
 
-/// Rewords the timeout of a call at a node whose disk was wiped. The node knows no cluster, so it would report that it
-/// is waiting to form one instead of to rejoin.
+/// Rewords the timeout error of a call made at a node whose disk was wiped. The node's own message would say that it is
+/// waiting to form a cluster, when it is waiting to rejoin one.
 async fn told_by_us(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
     match outcome.await {
         JsonOutcome::NeverProposed(reason)

@@ -11,7 +11,7 @@ use crate::local_cluster::Cluster;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Table {
-    /// The index at which the digests were taken.
+    /// The action index at which the nodes' states were hashed for comparison.
     pub(crate) at: Index,
     pub(crate) rows: Vec<Row>,
 }

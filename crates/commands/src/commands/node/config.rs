@@ -374,8 +374,8 @@ fn is_option(name: &str) -> bool {
     !alone.is_err_and(|error| error.message().starts_with("unknown field"))
 }
 
-/// Whether the value of this option has the form of a node's address. `users` is left out, because existing clusters
-/// may have a node of that name. If it is misplaced, the options that require it are refused.
+/// Whether the option `name` takes a network address, so that it could be mistaken for a peer's entry. `users` is
+/// omitted, because existing clusters may have a node of that name.
 fn takes_address(name: &str) -> bool {
     ["http", "listen", "advertise", "channel"].iter().any(|option| name.eq_ignore_ascii_case(option))
 }

@@ -54,8 +54,8 @@ const MOMENT: Duration = Duration::from_millis(500);
 /// The delay between attempts to reach the channel at startup.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Implements `--check`: validates and prints the configuration. Takes the same steps as a start, but stops before
-/// other nodes could notice.
+/// Implements `--check`: validates and prints the configuration. Follows the normal startup steps, but stops before
+/// contacting other nodes.
 async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refusal> {
     // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
@@ -290,7 +290,7 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     Ok(Some((listener, address, Options { access, cors: settings.cors.clone().into(), limits, ..Options::default() })))
 }
 
-/// The users' port before the node is open.
+/// The listener and options of the server for end users' browsers, prepared before the node opens.
 struct UserPort {
     listener: TcpListener,
     options: UserOptions,
@@ -356,12 +356,12 @@ struct Diary {
     voters: String,
     notice: Option<String>,
     stopped: bool,
-    /// The use of the memory limit at the last warning, in tenths.
+    /// The process's memory use at the last warning, in tenths of its memory limit.
     memory_tenths: u64,
 }
 
 impl Diary {
-    /// Warns once for each tenth by which the process gets closer to its memory limit.
+    /// Warns if the process is close to its memory limit, and again each time its use grows by a tenth of the limit.
     fn look_at_memory(&mut self, id: &str) {
         let Some(memory @ Memory { limited: Some((used, limit)), .. }) = Memory::now() else { return };
         let tenths = used * 10 / limit.max(1);

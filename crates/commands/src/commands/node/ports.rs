@@ -1,4 +1,5 @@
-//! Handles ports in use. A start needs its ports, but `--check` may run next to the node that it checks.
+//! Binds a node's ports. A port in use is an error at startup, but not for `--check`, because the node being checked
+//! may already be running.
 
 use std::io;
 use std::net::SocketAddr;
@@ -34,7 +35,7 @@ impl Ports {
         }
     }
 
-    /// Like `bind`, for a plain listener. Also returns the address at which a started node would listen.
+    /// Like `bind`, for a plain listener. Also returns the address that the node would use outside `--check`.
     pub(super) async fn listen(self, address: &str) -> io::Result<(TcpListener, SocketAddr)> {
         let in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
         let (listener, taken) = self.bind(address, TcpListener::bind, in_use).await?;

@@ -1,4 +1,4 @@
-//! The options of a node's port for users.
+//! The options of a node's server for end users' browsers (`--users`).
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use crate::args::values::socket;
 use crate::local_cluster::http_server::check_origins;
 use crate::ui::exit::Refusal;
 
-/// The options for users, from the command line or from the configuration file.
+/// The options of the server for end users, from the command line or from the configuration file.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct UserArguments {
     /// The address at which to serve users, who see the container's views and call its public methods. Requires
@@ -66,7 +66,7 @@ pub(crate) struct UserSettings {
 struct TokenSettings {
     issuers: Vec<String>,
     audience: String,
-    /// Set only if there is exactly one issuer.
+    /// The file with the token issuer's key (`--issuer-key`). Set only if there is exactly one issuer.
     key_file: Option<PathBuf>,
 }
 
@@ -177,7 +177,7 @@ impl UserSettings {
         self.tokens.as_ref()?.key_file.as_ref()
     }
 
-    /// Builds the options of the port. Reads the key file, but does not contact an issuer.
+    /// Builds the options of the server for end users. Reads the key file, but does not contact a token issuer.
     pub(super) fn options(&self) -> Result<UserOptions, Refusal> {
         let options = UserOptions::default().guests(self.guests).limits(self.limits.clone());
         let options = self.origins.iter().cloned().fold(options, UserOptions::origin);

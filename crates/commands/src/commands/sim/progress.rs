@@ -23,7 +23,7 @@ pub(super) struct Far(Arc<Shared>);
 struct Shared {
     bar: ProgressBar,
     words: Mutex<String>,
-    /// The command that reruns a seed, split around the seed's number.
+    /// The text before and after the seed's number in the command that reruns a seed.
     again: (String, String),
     ended: AtomicBool,
     /// Set on interrupt, to stop the simulation.
