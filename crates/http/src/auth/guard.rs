@@ -34,9 +34,10 @@ impl Need {
     /// No token and no permit: for health probes and public files.
     pub(crate) const NOTHING: Need = Need { role: None, place: None };
     pub(crate) const READ: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Reads) };
-    /// For status requests. They use the operators' permits, so that blocked calls and reads cannot lock them out.
+    /// For status requests. They use the permit pool of admin requests, so that blocked calls and reads cannot starve
+    /// them.
     pub(crate) const LOOK: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Operating) };
-    /// Streaming reads. Subscribers have their own limit.
+    /// For event streams. They need no permit here, because subscribers have their own limit.
     pub(crate) const FOLLOW: Need = Need { role: Some(Role::Read), place: None };
     pub(crate) const ADMIN: Need = Need { role: Some(Role::Admin), place: Some(PermitKind::Operating) };
     pub(crate) const PERFORM: Need = Need { role: Some(Role::Perform), place: Some(PermitKind::Performs) };

@@ -11,7 +11,7 @@ use crate::client::is_outcome;
 
 /// Tracks whether any attempt of one call may have taken effect, and how much time is left for retries.
 ///
-/// A refused attempt says nothing about earlier ones. A call that may have arrived, or is committed, keeps that state
+/// A refused attempt says nothing about earlier ones. Once a call may have arrived or is committed, it counts as such
 /// until a node reports the outcome.
 pub(super) struct Fate {
     request_id: String,
@@ -19,7 +19,8 @@ pub(super) struct Fate {
     deadline: Instant,
     /// Time since the first attempt that may have arrived.
     since: Watch,
-    /// How long after the first attempt that may have arrived a retry is safe, if the request has no `first_try`.
+    /// How long retries stay safe, counted from the first attempt that may have arrived. Applies only to a request
+    /// without a `first_try` time.
     under_way_max: Duration,
 }
 

@@ -93,7 +93,8 @@ enum Frame {
 }
 
 impl Events {
-    /// Returns the index of the last event, or the starting index once it is known.
+    /// Returns the action index of the last event or, before the first event, the index after which the subscription
+    /// starts. Returns `None` until that is known.
     #[must_use]
     pub fn place(&self) -> Option<Index> {
         self.last

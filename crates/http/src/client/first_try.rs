@@ -71,8 +71,8 @@ impl Client {
     }
 }
 
-/// Rewrites an error that shows a lack of support for `first_try`, to explain that a retry would be unsafe. Returns
-/// other errors unchanged.
+/// If `error` shows that the node does not support `first_try`, rewrites it to explain that a retry would be unsafe.
+/// Returns other errors unchanged.
 pub(super) fn untold(address: &Address, error: ClientError) -> ClientError {
     let why = match error {
         ClientError::BadAnswer { problem, .. } => problem,

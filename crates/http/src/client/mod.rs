@@ -88,8 +88,8 @@ pub struct Client {
     /// The time limit for all attempts of a call without `first_try`: `UNDER_WAY_TIME`, except in tests.
     under_way: Duration,
     told_time: ToldTime,
-    /// Generated request ids that new calls may continue with the next number. Nodes remember only the last call of
-    /// each such series, which saves memory. Shared between clones.
+    /// The generated request ids of earlier calls, shared between clones. A new call may reuse one with the next
+    /// sequence number, which saves memory because nodes remember only the latest call of each sequence.
     last_calls: Arc<Mutex<Vec<NumberedCall>>>,
 }
 
@@ -122,8 +122,8 @@ pub struct Upgrade {
     /// The digest of the code that the cluster ran when the upgrade was tested. The upgrade is refused if it now runs
     /// other code.
     pub tested_on: Option<String>,
-    /// The index from which the code to be replaced has run. If set, a repeated request does nothing, even after the
-    /// upgrade was rolled back.
+    /// The action index at which the cluster switched to the code that is to be replaced. If set, repeating the request
+    /// does nothing, even after the upgrade was rolled back.
     pub since: Option<Index>,
     /// The name of the user who requests the upgrade, recorded in the list of upgrades.
     pub by: String,
@@ -311,7 +311,8 @@ impl Client {
         self.get("/status")
     }
 
-    /// Like [`status`](Self::status), and includes the fields added in newer releases, such as the format level.
+    /// Like [`status`](Self::status), and includes the fields added in newer releases, such as the version of the disk
+    /// and wire formats.
     ///
     /// # Errors
     /// Fails if no node responds successfully.
@@ -376,7 +377,7 @@ impl Client {
         self.post_upgrade(upgrade, true).map(|Trial { report, warnings }| (report, warnings))
     }
 
-    /// Switches the cluster to the newest disk and wire formats that its nodes support. Returns that format level.
+    /// Switches the cluster to the newest disk and wire formats that its nodes support. Returns their version number.
     ///
     /// # Errors
     /// Fails if a member is down or runs an earlier release, or if no node responds.

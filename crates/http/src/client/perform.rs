@@ -29,7 +29,7 @@ const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// The largest timeout sent to a node. Nodes refuse more than an hour, and each has its own limit too.
 const TOLD_MAX: Duration = Duration::from_secs(240);
 
-/// Whether the caller may submit the same call more than once, through `perform_again`. Each submission is one run.
+/// Which submission of a call this is. A caller may submit the same call several times through `perform_again`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Run {
     /// The call is submitted only once.
@@ -177,7 +177,8 @@ impl Client {
     }
 
     /// Sends the call to each address in turn, with retries, until it has a result or time runs out. Also returns the
-    /// `FirstTry` last used, which replaces `begun` if the nodes found that too old or unsupported.
+    /// first-attempt time that was last sent. It differs from `begun` if the nodes rejected that as too old or
+    /// unsupported.
     fn perform_from(
         &self,
         mut begun: FirstTry,

@@ -25,7 +25,8 @@ pub(crate) struct Front {
     pub(crate) counters: Counters,
     /// A permit for each request that has not been answered.
     pub(crate) in_flight: Places,
-    /// Allows one request at a time to run the reducer. A script has one heap, which the leader also needs for calls.
+    /// Allows one request at a time to run the reducer. A JavaScript application runs one function at a time, so such
+    /// requests delay the leader's calls.
     pub(crate) heavy: Arc<Semaphore>,
     /// Serialized states for readers and subscribers.
     pub(crate) states: States,

@@ -30,7 +30,7 @@ const PAUSES: u32 = 3;
 /// The longest pause between patches. A diff that took longer mostly waited for the thread that owns the state.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How long patches are still computed without clients, so that a briefly hidden page can resume.
+/// How long patches are still computed after the last client leaves, so that a briefly hidden browser tab can resume.
 const LINGER: Duration = Duration::from_secs(60);
 
 /// A weak handle to the patches that all `/follow` clients share. It expires `LINGER` after the last client leaves.
@@ -104,7 +104,7 @@ impl FollowEvent {
 
 type Read = (History, Index, Arc<dyn JsonState>);
 
-/// Reads the node's state, its index and the id of the history that the index refers to, consistently.
+/// Reads a consistent triple: the cluster id and generation, the action index, and the state at that index.
 fn read(node: &dyn JsonNode) -> Read {
     loop {
         let history = History::of(&node.status());

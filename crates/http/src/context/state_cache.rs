@@ -16,7 +16,7 @@ use crate::context::blocking::blocking;
 use crate::protocol::event_id::History;
 use crate::protocol::response::Refused;
 
-/// Bytes per permit. A semaphore has too few permits to count single bytes.
+/// The bytes of serialized state that one semaphore permit stands for. There are too few permits to count single bytes.
 const UNIT: usize = 1 << 10;
 
 /// Serializes a node's state for readers, shares the newest result among them, and limits the bytes in transit.

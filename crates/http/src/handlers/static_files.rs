@@ -118,7 +118,7 @@ impl Folder {
     }
 }
 
-/// Whether `directory` is a strict ancestor of `root`. Pages may be stored inside a data directory.
+/// Whether `directory` is a strict ancestor of `root`. The served directory may lie inside a node's data directory.
 fn is_above(directory: &Path, root: &Path) -> bool {
     root != directory && root.starts_with(directory)
 }

@@ -9,5 +9,5 @@ pub const CLIENT_JS: &str = include_str!("../../client.js");
 /// A Redux store that follows a cluster: an ES module that needs only the client beside it.
 pub const STORE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/store.js"));
 
-/// The client for the users' port: an ES module without dependencies.
+/// The client for end users' browsers, which connect by WebSocket: an ES module without dependencies.
 pub const USERS_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/users.js"));

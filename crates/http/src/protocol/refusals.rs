@@ -1,13 +1,13 @@
-//! Counts and logs the requests of this process that exceed a limit.
+//! Counts and logs the HTTP requests that this process refuses because they exceed a limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Each code is logged at most once in this time.
+/// Refusals with the same error code are logged at most once in this interval.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 
-/// For each code: the count, and when it was last logged.
+/// For each error code: the number of refusals, and when one was last logged.
 type Counts = BTreeMap<&'static str, (u64, Option<Instant>)>;
 
 fn lock() -> MutexGuard<'static, Counts> {

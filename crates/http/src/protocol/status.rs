@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct StatusReport {
     /// The node's id.
     pub id: String,
-    /// The id of this life of the node's data; it changes if the data is lost. It is in hexadecimal because a
-    /// JavaScript number cannot hold 64 bits.
+    /// The id of the node's data; a node that loses its data gets a new one. It is in hexadecimal because a JavaScript
+    /// number cannot hold 64 bits.
     pub incarnation: String,
     /// The node's role: waiting, leader, follower, candidate, learner or stopped.
     pub role: String,
@@ -55,8 +55,8 @@ pub struct NodeReport {
     /// earlier releases.
     #[serde(default)]
     pub format_level: Option<u8>,
-    /// Whether the node is the leader and scheduled calls do not run, because the application's `wake` function or the
-    /// call that it returns fails.
+    /// Whether this node is the leader and cannot run scheduled calls. Either the application's `wake` function, which
+    /// schedules them, fails, or the scheduled call does.
     #[serde(default)]
     pub wake_failing: bool,
 }
@@ -228,7 +228,8 @@ impl From<UpgradeTrial> for TrialReport {
 pub struct MemberReport {
     /// Its name: the id of the node.
     pub name: String,
-    /// The id of this life of the member's data, in hexadecimal; `None` for a node that was added but has not joined.
+    /// The id of the member's data, in hexadecimal; a member that loses its data gets a new one. `None` for a node that
+    /// was added but has not joined.
     pub incarnation: Option<String>,
     /// Whether it votes.
     pub votes: bool,

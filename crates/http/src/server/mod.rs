@@ -93,7 +93,8 @@ pub async fn serve(
     serve_port(listener, router, options, false, shutdown).await
 }
 
-/// Like [`serve`]. A port that `is_public` leaves room for other addresses, and for the process's other ports.
+/// Like [`serve`]. With `is_public`, it also limits the connections per IP address when the port is crowded, and leaves
+/// file descriptors for the process's other ports.
 pub(crate) async fn serve_port(
     listener: TcpListener,
     router: Router,
@@ -174,8 +175,8 @@ pub(crate) async fn serve_port(
     Ok(())
 }
 
-/// Returns the routes for connections beyond the limit. `/healthz` and `/metrics` pass, so that a healthy node is not
-/// restarted and can be watched. `/readyz` does not.
+/// Returns the routes for connections beyond the limit. They refuse everything except `/healthz` and `/metrics`, so
+/// that a healthy node is not restarted and can still be monitored.
 fn refusing(router: Router, message: String) -> Router {
     Router::new().fallback(move |request: Request<Body>| {
         let (mut router, message) = (router.clone(), message.clone());

@@ -1,14 +1,14 @@
-//! Keeps one address from taking all connections of a public port.
+//! Keeps one IP address from taking all connections of a public port.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Weak};
 
-/// The connections that one address may have while the port is more than half full. The threshold spares a proxy, whose
-/// single address stands for many users.
+/// The maximum number of connections from one IP address while the port is more than half full. There is no such limit
+/// before that, because a proxy's single address stands for many users.
 const CROWDED_MAX: usize = 64;
 
-/// Returns the part of an address that identifies a subscriber: for IPv6, the first 64 bits.
+/// Returns the part of an IP address that identifies one client's network: all of IPv4, or the first 64 bits of IPv6.
 pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & u128::MAX << 64).into(),
@@ -16,7 +16,7 @@ pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Counts the connections of each address, by the references to one token.
+/// Counts the open connections of each IP address. Each connection holds a clone of its address's `Arc`.
 #[derive(Default)]
 pub(super) struct Peers {
     tokens: HashMap<IpAddr, Weak<()>>,
@@ -24,7 +24,8 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Returns a token to hold while the connection is open, or `None` if the address must wait for others.
+    /// Returns a guard to hold while the connection is open, or `None` if the port is crowded and the address already
+    /// has `CROWDED_MAX` connections.
     pub(super) fn admit(&mut self, address: IpAddr, is_crowded: bool) -> Option<Arc<()>> {
         if self.tokens.len() >= self.sweep_at {
             self.tokens.retain(|_, token| token.strong_count() > 0);

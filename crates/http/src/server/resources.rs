@@ -35,7 +35,7 @@ pub(crate) fn connections_allowed() -> usize {
     files.map_or(usize::MAX, |files| (files.saturating_sub(RESERVED_FILES) / 2).max(files / 8))
 }
 
-/// Like [`connections_allowed`], for a port that strangers can reach. A quarter stays free for operators.
+/// Like [`connections_allowed`], for a public port. A quarter of the connections is reserved for the operator API.
 pub(crate) fn public_connections_allowed() -> usize {
     connections_allowed() / 4 * 3
 }
@@ -45,7 +45,7 @@ pub(crate) fn connections() -> usize {
     CONNECTIONS.load(Ordering::Relaxed)
 }
 
-/// Counts one connection while it is held.
+/// A guard that counts as one open HTTP connection until it is dropped.
 pub(crate) struct Counted(());
 
 impl Counted {
@@ -66,8 +66,8 @@ impl Drop for Counted {
 pub struct Memory {
     /// The resident set.
     pub resident: u64,
-    /// The used and the allowed bytes of the memory limit that is closest to being reached, from a control group or
-    /// `ulimit`.
+    /// The bytes used and the bytes allowed under the tightest memory limit (control group or `ulimit`); `None` without
+    /// a limit.
     pub limited: Option<(u64, u64)>,
 }
 

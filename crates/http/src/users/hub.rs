@@ -1,7 +1,8 @@
-//! The task that keeps the views of all pages up to date.
+//! The task that sends view updates to all connected browser tabs (pages). A view is the part of the state that one
+//! user may see.
 //!
-//! It works in rounds. A round takes one committed state, and builds an update for each page that is behind and has
-//! sent its previous one. A slow page therefore skips states, and holds at most one update.
+//! The task works in rounds. A round reads one committed state, and builds an update for each tab that is behind and
+//! whose previous update has been sent. A slow tab therefore skips states, and has at most one update queued.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -22,14 +23,15 @@ const WITHOUT_LEADER_MAX: Duration = Duration::from_secs(5);
 
 const LEADER_CHECK: Duration = Duration::from_secs(1);
 
-/// The views of one address may take one part in this many of the hub's time. Beyond that, its pages skip states.
+/// Computing views for one IP address may take at most `1 / TIME_SHARES` of the update task's time. Beyond that, the
+/// address's browser tabs skip states.
 const TIME_SHARES: u32 = 4;
 
-/// The state of one socket that its task shares with the hub.
+/// The state of one browser tab's connection, shared between its socket task and the task that computes view updates.
 pub(super) struct Page {
-    /// The page's part of its calls' request ids.
+    /// A hash of the user and the tab's id. It forms the request ids of the tab's calls, together with their numbers.
     pub(super) key: u128,
-    /// The time that the views of the page's address have taken.
+    /// Tracks the time spent computing views for this tab's IP address, to throttle it.
     debt: Arc<Debt>,
     state: Mutex<PageState>,
     /// Notified when `outbox` or `end` is set.
@@ -41,19 +43,20 @@ pub(super) struct PageState {
     pub(super) views: BTreeMap<u32, OpenView>,
     /// Counts the changes of `caller` and `views`.
     pub(super) edits: u64,
-    /// Answers that wait for an update whose state includes their calls.
+    /// Answers to calls, held back until they can be sent with views that show the calls' effects.
     pub(super) answers: Vec<String>,
-    /// The highest number among the page's calls.
+    /// The highest sequence number among this tab's calls.
     pub(super) highest: u64,
-    /// The last call that an update has named.
+    /// The sequence number of the latest call that an update has reported to the tab as included in its views.
     last: u64,
-    /// The state's version and the edit count of the last round that included this page.
+    /// The state's version and the value of `edits` when this tab's views were last computed; `None` before the first
+    /// time.
     seen: Option<((Index, u64), u64)>,
     served_at: Instant,
     pub(super) outbox: Option<String>,
-    /// Set from the start of a page's round until its update is written.
+    /// Whether an update for this tab is being built or has yet to be written to the socket.
     pub(super) is_busy: bool,
-    /// Whether a round has skipped the page because it was busy.
+    /// Whether this tab missed an update because `is_busy` was set.
     pub(super) was_skipped: bool,
     pub(super) end: Option<End>,
 }
@@ -81,8 +84,8 @@ impl Page {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Builds the page's next update, if it is behind. `plan` was made before the round's state was taken. Returns when
-    /// the page needs another round, if it does.
+    /// Builds the tab's next update, if it is behind. `last` is the number of its latest call that the state includes.
+    /// Returns the time at which to try again if the update had to be postponed.
     fn update(&self, round: &mut Round, plan: &Plan, last: Option<u64>) -> Option<Instant> {
         let (mut page, began) = (self.lock(), Instant::now());
         let seen = Some((round.state.version, page.edits));
@@ -126,19 +129,20 @@ impl Page {
     }
 }
 
-/// A page's needs, noted before a round takes its state.
+/// The pending work for one browser tab, recorded before the state for its next update is read.
 struct Plan {
     page: Arc<Page>,
-    /// How many answers were waiting. The state includes their calls.
+    /// How many answers were waiting. The state is read afterwards, so it includes the effects of their calls.
     answers: usize,
-    /// Whether the state may include a call of the page that no update has named.
+    /// Whether the tab has made calls that no update has reported yet, so that its latest applied call must be looked
+    /// up.
     needs_last: bool,
     served_at: Instant,
 }
 
 pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
-    /// The pages, and whether the hub's task runs.
+    /// The connected browser tabs, and whether the task that updates their views is running.
     pages: Mutex<(Vec<Weak<Page>>, bool)>,
     pub(super) wake: Notify,
 }
@@ -148,7 +152,7 @@ impl Hub {
         Arc::new(Hub { node, pages: Mutex::default(), wake: Notify::new() })
     }
 
-    /// Serves a page until it is dropped.
+    /// Keeps a browser tab's views up to date until `page` is dropped.
     pub(super) fn add(self: &Arc<Self>, page: &Arc<Page>) {
         let (pages, is_running) = &mut *self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         pages.push(Arc::downgrade(page));
@@ -184,7 +188,8 @@ impl Hub {
         }
     }
 
-    /// Returns the reason to close all sockets, or `None` once there are none.
+    /// Waits until the node has been without a leader for too long, and returns the reason to give when closing the
+    /// sockets. Returns `None` once no socket is open.
     async fn watch_leader(&self) -> Option<&'static str> {
         let mut confirmed = Instant::now();
         while confirmed.elapsed() < WITHOUT_LEADER_MAX {
@@ -201,7 +206,7 @@ impl Hub {
         Some("this node has no leader")
     }
 
-    /// Runs a round after each change. Returns the reason that there will be no more.
+    /// Updates the tabs' views after each state change. Returns only when it cannot continue, with the reason.
     async fn rounds(self: Arc<Self>) -> &'static str {
         let Some(mut changes) = self.node.users().map(|users| users.changes()) else {
             return "users are not supported";
@@ -222,7 +227,8 @@ impl Hub {
         }
     }
 
-    /// Updates all pages that are behind. Returns when the next round is due even if nothing changes.
+    /// Updates the views of all tabs that are behind. Returns the earliest time at which to retry a postponed update,
+    /// or `None` if there is none.
     fn round(&self) -> Option<Instant> {
         let (mut plans, mut again) = (Vec::new(), Vec::new());
         for page in self.pages() {

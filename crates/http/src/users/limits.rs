@@ -1,4 +1,4 @@
-//! Counts the sockets and the message rate of each user and each address.
+//! Limits the open WebSockets and the message rate of each end user and each IP address.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -16,10 +16,10 @@ use crate::users::options::UserLimits;
 /// The cost of a failed call, in messages. A method that loops stops the whole cluster until its time limit.
 pub(super) const FAILURE_COST: u32 = 100;
 
-/// The messages of this much time may arrive at once.
+/// The burst allowance: a client may send this much time's worth of messages at once.
 const BURST: Duration = Duration::from_secs(2);
 
-/// Time that a user or an address has used up. It is paid off in real time.
+/// A leaky-bucket rate limiter. Each use adds a duration to the debt, which shrinks as real time passes.
 pub(super) struct Debt(Mutex<Instant>);
 
 impl Debt {
@@ -27,7 +27,8 @@ impl Debt {
         Debt(Mutex::new(Instant::now()))
     }
 
-    /// Adds to the debt. Returns when it will be down to [`BURST`].
+    /// Adds `time` to the debt. Returns the instant at which the debt will be down to [`BURST`], so that work may
+    /// continue.
     pub(super) fn add(&self, time: Duration) -> Instant {
         let now = Instant::now();
         let mut paid_at = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -40,12 +41,12 @@ impl Debt {
     }
 }
 
-/// The budget of one user or address. Each socket holds a reference, so the reference count is the number of sockets,
-/// plus one for the table.
+/// The rate limiters of one user or IP address. Each socket holds a reference, so the reference count is the number of
+/// sockets, plus one for the table.
 pub(super) struct Budget {
     per_message: Duration,
     pub(super) messages: Debt,
-    /// The time that views have taken. Only addresses are charged for it.
+    /// Limits the time spent computing views. Used only for IP addresses, not for users.
     pub(super) views: Arc<Debt>,
 }
 
@@ -60,7 +61,7 @@ impl Budget {
 struct Table<K> {
     sockets_max: usize,
     per_message: Duration,
-    /// The budgets, and the number at which unused ones are removed.
+    /// The budgets, and the map size at which unused ones are next removed.
     budgets: Mutex<(HashMap<K, Arc<Budget>>, usize)>,
 }
 
@@ -69,7 +70,8 @@ impl<K: Eq + Hash> Table<K> {
         Table { sockets_max, per_message: Duration::from_secs(1) / rate.max(1), budgets: Mutex::default() }
     }
 
-    /// Returns the budget for a new socket, or `None` if there are too many.
+    /// Returns the budget that a new socket of this user or address is charged to, or `None` if it has too many
+    /// sockets.
     fn admit(&self, key: K) -> Option<Arc<Budget>> {
         let (budgets, sweep_at) = &mut *self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
         if budgets.len() >= *sweep_at {
@@ -92,7 +94,7 @@ pub(super) struct Quotas {
     addresses: Table<IpAddr>,
 }
 
-/// One socket's share of the limits, released on drop.
+/// An admitted socket's references to its rate limiters. It counts against the socket limits until it is dropped.
 pub(super) struct Admitted {
     pub(super) address: Arc<Budget>,
     _socket: (OwnedSemaphorePermit, Counted),

@@ -1,4 +1,5 @@
-//! The messages from a page, and the errors that end a socket. `docs/reference/users-socket.md` describes them.
+//! The WebSocket messages from an end user's browser, and the errors that close the socket.
+//! `docs/reference/users-socket.md` describes them.
 
 use conflux::ClusterTime;
 use conflux::ids::PageCall;
@@ -59,9 +60,9 @@ fn cluster_time<'de, D: serde::Deserializer<'de>>(reader: D) -> Result<ClusterTi
 /// The reason that a socket ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// The page has left, or does not read.
+    /// The browser has disconnected, or has stopped reading.
     Gone,
-    /// The page gets this code and message.
+    /// An error, whose code and message are sent to the browser before the socket closes.
     Error(&'static str, String),
 }
 
@@ -104,7 +105,7 @@ pub(super) fn parse(text: &str) -> Result<FromPage, End> {
     Err(End::bad_message(wrong))
 }
 
-/// Fuzzing hook: parses a message from a page, and returns whether it is valid.
+/// Fuzzing hook: parses a WebSocket message from a browser, and returns whether it is valid.
 #[must_use]
 pub fn fuzz_message(text: &str) -> bool {
     parse(text).is_ok()

@@ -1,4 +1,5 @@
-//! The users' port: strangers' browsers see the container's views and call its public methods, and nothing else.
+//! The public server for end users. Their untrusted browsers can only call the container's public methods and see its
+//! views, which are the parts of the state that each user may see.
 //!
 //! The container declares both in [`Container::users`](conflux::Container::users). Serve [`router`] on a port of its
 //! own, never together with the operators' [`router`](crate::router()).
@@ -55,7 +56,7 @@ pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};
 /// The size of a socket's read buffer. The library's default of 128 KiB would dominate the memory of a socket.
 const READ_BUFFER_BYTES: usize = 2 << 10;
 
-/// Builds the routes of the users' port: the WebSocket `/socket`, and the client `/users.js`.
+/// Builds the routes for end users' browsers: the WebSocket `/socket`, and the client `/users.js`.
 ///
 /// If axum serves them, use `into_make_service_with_connect_info::<SocketAddr>()`. Otherwise all users share the limits
 /// of one address.
@@ -75,7 +76,7 @@ pub fn router(node: Arc<dyn JsonNode>, options: UserOptions) -> Router {
         .with_state(Arc::new(port))
 }
 
-/// Serves the routes of the users' port, on any address, until `shutdown` completes.
+/// Serves the routes for end users' browsers, on any address, until `shutdown` completes.
 ///
 /// # Errors
 /// Fails if the listener is unusable.

@@ -1,4 +1,4 @@
-//! The options of the users' port: who may sign in, from which pages, and within which limits.
+//! The options of the server for end users: who may sign in, from which web origins, and within which limits.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use conflux::Caller;
 use futures_core::future::BoxFuture;
 
-/// Verifies the tokens that pages present.
+/// Verifies the tokens with which end users' browsers sign in.
 ///
 /// It is implemented for closures that take the token and return a future:
 ///
@@ -42,7 +42,7 @@ where
 pub struct SignedIn {
     /// The user.
     pub caller: Caller,
-    /// When the socket ends unless the page renews the token.
+    /// When the socket is closed unless the browser renews the token; `None` if the sign-in does not expire.
     pub expires: Option<SystemTime>,
 }
 
@@ -67,7 +67,7 @@ pub enum SignInError {
     /// The token is invalid.
     #[error("{0}")]
     Refused(String),
-    /// The token cannot be checked now, for example because the issuer is down. The page tries again.
+    /// The token cannot be checked now, for example because the issuer is down. The browser tries again.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -84,7 +84,7 @@ pub struct UserLimits {
     pub address_sockets_max: usize,
     /// The maximum number of open views on one socket. Default: 64.
     pub views_max: usize,
-    /// The maximum size of a message from a page, in bytes. Default: 64 KiB.
+    /// The maximum size of a message from a browser, in bytes. Default: 64 KiB.
     pub message_bytes_max: usize,
     /// The messages per second that one user may send before the node pauses their sockets. A failed call counts as 100
     /// messages. Bursts of twice this number pass at once. Default: 100.
@@ -107,7 +107,7 @@ impl Default for UserLimits {
     }
 }
 
-/// The options of the users' port. By default no one can sign in.
+/// The options of the server for end users' browsers. By default no one can sign in.
 #[derive(Clone, Default)]
 pub struct UserOptions {
     pub(super) authenticate: Option<Arc<dyn Authenticate>>,
@@ -124,21 +124,21 @@ impl UserOptions {
         UserOptions { authenticate: Some(Arc::new(authenticate)), ..self }
     }
 
-    /// Sets whether pages without a token are admitted. A guest's id is `guest:` and the SHA-256 of a secret that the
-    /// browser keeps.
+    /// Sets whether users without a token are admitted, as guests. A guest's id is `guest:` and the SHA-256 of a secret
+    /// that the browser keeps.
     #[must_use]
     pub fn guests(self, guests: bool) -> Self {
         UserOptions { guests, ..self }
     }
 
-    /// Admits pages from an origin other than the port's own, such as `https://app.example`. `*` admits all.
+    /// Admits web pages from an origin other than this server's own, such as `https://app.example`. `*` admits all.
     #[must_use]
     pub fn origin(mut self, origin: impl Into<String>) -> Self {
         self.origins.push(origin.into().trim_end_matches('/').to_owned());
         self
     }
 
-    /// Lets the proxy at this address state users' addresses in `X-Forwarded-For`.
+    /// Trusts the proxy at this address to report users' IP addresses in `X-Forwarded-For`.
     #[must_use]
     pub fn trusted_proxy(mut self, address: IpAddr) -> Self {
         self.trusted_proxies.push(address.to_canonical());

@@ -1,4 +1,4 @@
-//! Serves one page's WebSocket: signs the user in, and passes on their calls and views.
+//! Serves one browser tab's WebSocket: signs the user in, forwards their calls, and sends updates of their views.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,27 +25,27 @@ use crate::users::messages::{self, Call, End, FromPage};
 use crate::users::options::{SignInError, SignedIn, UserOptions};
 use crate::users::update::{self, OpenView, ViewKey};
 
-/// The time allowed for `hello`, for verifying a token, and for catching up with the leader.
+/// The timeout for each step of signing in: receiving `hello`, verifying the token, and catching up with the leader.
 const SIGN_IN_TIME: Duration = Duration::from_secs(5);
 const PING_PAUSE: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// A page that takes longer than this to read one message is disconnected.
+/// A browser that takes longer than this to read one message is disconnected.
 const WRITE_TIME: Duration = Duration::from_secs(20);
 /// The time allowed for delivering the error that ends a socket.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
-/// Longer sign-ins are cut to this, which keeps timers in range.
+/// The longest time for which a sign-in is valid. Later expiry times are capped, so that timers do not overflow.
 const SIGNED_IN_MAX: Duration = Duration::from_secs(20 * 24 * 3600);
-/// Each this many bytes of a message cost as much as another message.
+/// For rate limiting, a large message counts as one more message per this many bytes.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
 
-/// A failed call that took this long has probably run into its time limit, and stopped the cluster meanwhile. Its
-/// address pays extra, because guests cost nothing to replace.
+/// A failed call that took this long has probably hit its time limit, blocking the cluster meanwhile. The caller's IP
+/// address is then throttled further, because a guest can simply take a new identity.
 const SLOW_FAILURE: Duration = Duration::from_millis(400);
 const SLOW_FAILURE_COST: Duration = Duration::from_secs(2);
-/// The extra cost, for the address, of each of a socket's first 16 calls. They grow the table of request ids; later
-/// calls replace them.
+/// The extra messages charged to the IP address's rate limit for each of a socket's first 16 calls. Those calls grow
+/// the cluster's table of request ids, whereas later ones replace entries.
 const FIRST_CALL_COST: u32 = 4;
-/// The maximum total size of the arguments of a page's views. They are parsed again for every state.
+/// The maximum total size of the arguments of one socket's open views. They are parsed again for every state.
 const VIEW_ARGUMENT_BYTES_MAX: usize = 64 << 10;
 
 /// The state that all sockets of a port share.
@@ -83,7 +83,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Logs a failed call, and charges its user and address.
+/// Logs a failed call, and counts it against the rate limits of its user and IP address.
 fn charge_failure(why: &dyn std::fmt::Display, took: Duration, user: &Budget, address: &Budget) {
     refusals::record("user_call", &format!("a user's call failed: {why}"));
     user.charge(FAILURE_COST);
@@ -114,7 +114,7 @@ fn busy(limit: &str) -> End {
     End::Error("busy", limit.into())
 }
 
-/// The calls of a socket. They outlive it.
+/// The method calls made through one socket. Pending calls continue after the socket closes.
 #[derive(Default)]
 struct Calls {
     user: Option<Arc<Budget>>,
@@ -122,7 +122,7 @@ struct Calls {
     count: u64,
     /// The numbers of the calls that this node has queued and not answered.
     open: BTreeSet<u64>,
-    /// Each yields a call's number, its outcome, and when it was queued.
+    /// The pending calls. Each future yields the call's number, its outcome, and when it was queued.
     outcomes: FuturesUnordered<BoxFuture<'static, (u64, JsonOutcome, Instant)>>,
 }
 
@@ -253,7 +253,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Sends the update that the hub has built, if there is one.
+    /// Sends the view update that is queued for this socket, if there is one.
     async fn send_update(&mut self) -> Result<(), End> {
         let (end, update) = {
             let mut page = self.page.lock();
@@ -392,7 +392,7 @@ impl<'a> Session<'a> {
         answer(number, outcome)
     }
 
-    /// Sends answers, but not before the page's views include their calls.
+    /// Sends answers to calls, but not before the browser has views that show the calls' effects.
     async fn deliver(&mut self, mut answers: Vec<String>) -> Result<(), End> {
         {
             let mut page = self.page.lock();
@@ -414,7 +414,8 @@ fn answer(number: u64, outcome: &str) -> String {
     format!(r#"{{"number":{number},"outcome":"{outcome}"}}"#)
 }
 
-/// Returns the next message and its cost. The message is `None` for a control frame. Safe to cancel.
+/// Returns the next message, and how many messages it counts as for rate limiting. The message is `None` for a control
+/// frame. Safe to cancel.
 async fn receive(socket: &mut WebSocket) -> Result<(Option<FromPage>, u32), End> {
     match socket.recv().await {
         Some(Ok(Message::Text(text))) => {
@@ -464,7 +465,8 @@ fn guest_of(secret: &str) -> Caller {
     Caller::new(&id).expect("the id has 70 bytes")
 }
 
-/// Hashes a user and a page id with a cryptographic hash, so that no user can collide with another's page.
+/// Derives the key that identifies a browser tab in request ids from the user and the tab's id. The hash is
+/// cryptographic, so that no user can produce the key of another user's tab.
 fn page_key(caller: &Caller, page: &str) -> u128 {
     let hash = digest(&SHA256, json!([caller.id(), page]).to_string().as_bytes());
     u128::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))

@@ -1,4 +1,4 @@
-//! Runs a page's views on one state, and builds the message with their changes.
+//! Computes a browser tab's views of one state, and builds the message with their changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 
 use crate::protocol::refusals;
 
-/// The maximum total size of one page's views. The node keeps their last values to compute patches.
+/// The maximum total size of one browser tab's view results. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
 
-/// A page's remaining views fail once its views have run for this long on one state.
+/// The time limit for computing all views of one browser tab on one state. After that, its remaining views fail.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A view's name and its arguments as JSON text. Parsed arguments would take many times the memory.
@@ -32,26 +32,27 @@ impl ViewKey {
     }
 }
 
-/// A view's result as the page has it: the JSON of the value or of the error.
+/// A view's result, serialized for the browser: `Ok` holds the value's JSON, and `Err` the error's.
 pub(super) type Rendered = Arc<Result<String, String>>;
 
-/// The JSON field that leads from one result to the next, or `None` if they are equal.
+/// The JSON field (`value`, `patch` or `error`) that updates a view's previous result, or `None` if it is unchanged.
 type Change = Option<Arc<str>>;
 
 #[derive(Clone)]
 pub(super) struct OpenView {
-    /// `None` if the arguments were too large to keep. The view then fails.
+    /// The view's name and arguments; `None` if the arguments were too large to keep, in which case the view fails.
     pub(super) key: Option<ViewKey>,
     /// The last result that was sent.
     pub(super) sent: Option<Rendered>,
 }
 
-/// Runs the views of many pages on one state, and shares the work between them.
+/// Computes the views of many browser tabs on one state, and reuses results that do not depend on the user.
 pub(super) struct Round {
     pub(super) state: JsonViews,
-    /// The results of runs that did not read the user.
+    /// The cached results of views that did not look at the user, and so are the same for everyone.
     shared: HashMap<ViewKey, Rendered>,
-    /// The change between two shared results, by their addresses. The entry keeps both alive.
+    /// Caches the change from an old result to a new shared one, keyed by their pointers. The entry holds the old
+    /// result, so that its pointer is not reused.
     changes: HashMap<(usize, usize), (Option<Rendered>, Change)>,
 }
 
@@ -140,7 +141,8 @@ fn change(before: Option<&Rendered>, now: &Rendered) -> Change {
     Some(field.into())
 }
 
-/// Builds an `update` from JSON items.
+/// Builds the `update` message from the JSON of changed views and of answers. `last` is the number of the tab's latest
+/// call that the views include, if it has changed.
 pub(super) fn message(views: &str, answers: &[String], last: Option<u64>) -> String {
     let mut text = r#"{"type":"update""#.to_owned();
     if !views.is_empty() {

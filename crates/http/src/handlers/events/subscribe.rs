@@ -138,7 +138,8 @@ struct Following {
     /// The index of the last full state sent. Actions up to it are skipped.
     told: Index,
     events: BoxStream<'static, JsonNews>,
-    /// The serialization in progress of a full state, which the client gets in place of actions.
+    /// A full state that is being serialized, to be sent to the client in place of actions; `None` while actions are
+    /// sent.
     resetting: Option<BoxFuture<'static, Option<Arc<Shown>>>>,
 }
 

@@ -20,13 +20,13 @@ use super::token::{Token, shown};
 use crate::users::options::SignInError;
 
 const REFRESH_PAUSE: Duration = Duration::from_secs(600);
-/// Replaces [`REFRESH_PAUSE`] after a failure.
+/// The delay before keys are fetched again after a failed fetch, in place of [`REFRESH_PAUSE`].
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// The minimum time between the starts of two fetches. Anyone can cause a fetch by inventing a `kid`.
 const FETCH_PAUSE_MIN: Duration = Duration::from_secs(3);
 /// The time allowed for both requests of a fetch together.
 const FETCH_TIME: Duration = Duration::from_secs(4);
-/// The time that a sign-in waits for keys. The socket allows 5 s.
+/// How long a sign-in waits for the issuer's keys. It must stay below the socket's 5 s limit for a sign-in.
 const WAIT_TIME: Duration = Duration::from_millis(4500);
 const DOCUMENT_BYTES_MAX: u64 = 256 << 10;
 
@@ -52,7 +52,7 @@ struct Cache {
     begun: u64,
     /// The number of the last fetch that ended.
     ended: u64,
-    /// Why that fetch yielded no keys.
+    /// Why the last finished fetch yielded no keys; `None` if it succeeded.
     error: Option<String>,
 }
 
@@ -72,8 +72,8 @@ impl Discovery {
 
     /// Checks the token's signature.
     ///
-    /// A token with an unknown key is refused only after a fetch that began after this call. A page does not retry a
-    /// refused token, and an earlier fetch may have missed a new key.
+    /// A token with an unknown key is refused only after a fetch that began after this call. The browser does not retry
+    /// a refused token, and an earlier fetch may have missed a new key.
     pub(super) async fn verify(&self, token: &Token<'_>) -> Result<(), SignInError> {
         let (issuer, deadline) = (&self.shared.issuer, Instant::now() + WAIT_TIME);
         if token.algorithm.starts_with("HS") {

@@ -9,7 +9,8 @@ use ureq::http::Uri;
 use super::key::Key;
 use super::key_file;
 
-/// A DNS name has up to 253 bytes. That leaves room in a caller's id for the 255 bytes of an OpenID Connect `sub`.
+/// The maximum length of an issuer's name, which is that of a DNS name. It leaves room in a user's id for the 255 bytes
+/// of an OpenID Connect `sub`.
 const NAME_BYTES_MAX: usize = 253;
 
 /// An invalid issuer, key file or audience. The text never includes a key.

@@ -14,7 +14,7 @@ const SECRET_BYTES_MIN: usize = 32;
 
 #[derive(Clone)]
 pub(super) struct Key {
-    /// A key without an id is tried for every token.
+    /// The key's id (`kid`). A key without one is tried for every token.
     id: Option<String>,
     algorithm: &'static str,
     material: Material,
@@ -30,7 +30,7 @@ enum Material {
 /// The reason that no key verified a token.
 pub(super) struct Mismatch {
     pub(super) why: String,
-    /// Whether the token may be signed with a key that the issuer has published since.
+    /// Whether the token may be signed with a key that the issuer published after these keys were fetched.
     pub(super) may_be_new: bool,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn verify(keys: &[Key], token: &Token<'_>) -> Result<(), Mismatch> {
     Err(Mismatch { why, may_be_new: !is_named })
 }
 
-/// RFC 9864 gives EdDSA with this curve a second name.
+/// Returns the single name used here for an algorithm. RFC 9864 adds `Ed25519` as a second name for `EdDSA`.
 fn canonical(algorithm: &str) -> &str {
     if algorithm == "Ed25519" { "EdDSA" } else { algorithm }
 }

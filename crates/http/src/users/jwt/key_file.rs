@@ -118,7 +118,8 @@ fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(length)
 }
 
-/// Recognizes public texts. If one of them were taken for a secret, anyone could sign tokens.
+/// Returns an error message if `text` looks like a public value, such as a URL or a public key. If that were used as
+/// the shared secret, anyone could sign tokens.
 fn not_a_secret(text: &str) -> Option<&'static str> {
     let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| text.starts_with(prefix));
     let is_der = |bytes: Vec<u8>| {

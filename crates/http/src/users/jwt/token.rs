@@ -37,7 +37,7 @@ pub(super) struct Claims {
     pub(super) all: Map<String, Value>,
 }
 
-/// `jwk`, `jku`, `x5c` and `x5u` are deliberately not read: a token must not choose its own key.
+/// A token's header. `jwk`, `jku`, `x5c` and `x5u` are deliberately not read: a token must not choose its own key.
 #[derive(Deserialize)]
 struct Header {
     alg: String,
@@ -45,7 +45,7 @@ struct Header {
     crit: Option<IgnoredAny>,
 }
 
-/// The only claim that is read before the signature is checked.
+/// The token's issuer (`iss`), which is the only claim read before the signature is checked.
 #[derive(Deserialize)]
 struct Origin {
     iss: String,
