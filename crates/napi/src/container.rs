@@ -24,8 +24,8 @@ pub(crate) struct JsContainer {
     edition: usize,
 }
 
-/// The number of spaces and tabs that `changes.js` appends to an action's JSON. They are the bits of a hash of the
-/// change that the action made on the leader.
+/// The length of the hash that `changes.js` appends to an action's JSON, with one space or tab for each bit. It is a
+/// hash of the state change that the action made on the leader.
 const EFFECT_BITS: usize = 16;
 
 /// Encodes a string as JSON.
@@ -102,7 +102,7 @@ fn user_json(caller: &Caller) -> String {
     format!(r#"{{"caller":{},"claims":{}}}"#, quoted(caller.id()), caller.claims_json())
 }
 
-/// Formats a batch's timestamps, followed by its seed in decimal or its key as 64 hex digits.
+/// Formats a batch's timestamps, followed by its source of randomness: a seed in decimal, or a key as 64 hex digits.
 fn clocks(batch: &BatchContext) -> String {
     let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
     match RandomKey::in_scope(batch.seed) {
@@ -130,7 +130,8 @@ fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     }
 }
 
-/// The leader's pause between attempts to run a batch after the JavaScript thread has ended, until the node is closed.
+/// How long the leader pauses between attempts to run a batch once the JavaScript thread has ended. It retries until
+/// the node is closed.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Container for JsContainer {

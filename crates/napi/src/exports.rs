@@ -72,7 +72,7 @@ impl Opened {
 pub struct Realm {
     queue: Arc<Queue>,
     nodes: Arc<Mutex<HashMap<u32, Opened>>>,
-    /// For each node that is opening or open, the place where `fail` records a reducer failure.
+    /// For each node that is opening or open, the slot in which `fail` records a reducer failure.
     failed: Arc<Mutex<HashMap<u32, Arc<Failed>>>>,
     relays: Arc<Mutex<HashMap<u16, Relay>>>,
 }

@@ -58,13 +58,13 @@ struct PendingJobs {
     next_ticket: u32,
     /// The channels of the threads that wait for JavaScript's answers, by the id (ticket) of their job.
     tickets: HashMap<u32, SyncSender<String>>,
-    /// The same for the tasks that wait.
+    /// Like `tickets`, for async tasks that wait for JavaScript's answers.
     async_tickets: HashMap<u32, oneshot::Sender<String>>,
     /// The number of threads waiting on `moved`.
     sleepers: usize,
 }
 
-/// Forgets a task's ticket on drop, because JavaScript may never answer it.
+/// Removes an async task's entry from `async_tickets` on drop, because JavaScript may never answer its job.
 struct AsyncTicket<'a>(&'a Queue, u32);
 
 impl Drop for AsyncTicket<'_> {

@@ -1,4 +1,5 @@
-//! Prints the warnings of the HTTP servers. Users never learn why they were refused, so only this log has the reason.
+//! Prints the warnings of the HTTP servers. End users are not told why they were refused, so only this log has the
+//! reason.
 
 use std::fmt;
 use std::io::Write as _;

@@ -12,8 +12,8 @@ use crate::job_queue::Queue;
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ProgramOptions {
     methods: Vec<String>,
-    /// Texts that each identify a set of JavaScript functions, and are hashed into code digests. Code versions may
-    /// share one.
+    /// Strings that each identify one set of JavaScript functions, and are hashed to give its code digest. Several code
+    /// versions may use the same set.
     functions: Vec<String>,
     /// The code versions: the application's current one first, then the earlier ones.
     editions: Vec<EditionOptions>,
@@ -49,7 +49,7 @@ pub(crate) struct Edition {
 }
 
 impl Edition {
-    /// Returns the JSON with version and code digest that stands for this code in the log and in snapshots.
+    /// Returns the JSON that identifies this code in the log and in snapshots: its version and its digest.
     pub(crate) fn name(&self) -> Vec<u8> {
         format!(r#"{{"version":{},"code":"{:032x}"}}"#, self.version, self.code.0).into_bytes()
     }
@@ -89,7 +89,8 @@ impl Drop for Program {
     }
 }
 
-/// The first failure of the reducer on a committed action. JavaScript sets it, because it reduces asynchronously.
+/// The first failure of the reducer on a committed action. JavaScript reports it later, because Rust does not wait for
+/// the reducer to run.
 #[derive(Default)]
 pub(crate) struct Failed(Mutex<Option<Failure>>);
 

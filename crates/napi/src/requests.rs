@@ -28,7 +28,7 @@ const CHANGES_MAX: usize = 32;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum Question {
-    /// A linearizable read. The state is sent as a normal notification before the answer.
+    /// A linearizable read. The state reaches JavaScript as an ordinary state notification, just before the answer.
     Linearize,
     /// Looks up the outcome of a call by its request id.
     Outcome(String),
@@ -248,7 +248,7 @@ impl OpenNode {
         self.run_server(address, async move { serve(listener, routes, &options, closed).await })
     }
 
-    /// Opens the users' port and returns the bound address.
+    /// Starts the server for end users' browsers, and returns the bound address.
     async fn listen_for_users(
         &self,
         (host, port): (&str, u16),

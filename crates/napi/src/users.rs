@@ -1,4 +1,4 @@
-//! Users: callers that JavaScript names, their views, and the options of their port.
+//! Support for end users: their identities as JavaScript passes them, their views, and the options of their server.
 
 use std::path::PathBuf;
 use std::sync::Arc;
