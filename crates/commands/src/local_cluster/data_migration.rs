@@ -206,8 +206,8 @@ impl Directory<'_> {
         if told.contains(&place) { Refusal::new(told) } else { Refusal::new(format!("{place}: {told}")) }
     }
 
-    /// Recovers a node's data as a one-node cluster in a new directory. Returns the suffix number for the old
-    /// directories.
+    /// Recovers a node's data as a one-node cluster in `<name>.next-<N>`, and returns `N`. `finish` later renames each
+    /// existing node directory to `<node>.aside-<N>`.
     fn begin<F: Factory>(&self, factory: &F, name: &str) -> Result<u64, Refusal> {
         let number = (1..)
             .find(|number| (0..NODES_MAX).all(|nth| !self.path.join(aside(&name_of(nth), *number)).exists()))

@@ -113,8 +113,8 @@ impl Pace {
     }
 
     /// Waits until a request sent at `sent` should be considered lost, and returns the reason. It is lost if the member
-    /// responded to a later request, or if `patience` has passed and the member no longer acknowledges chunks. Waits at
-    /// least `least`.
+    /// responded to a later request, or if `patience` has passed and the member has not recently acknowledged part of a
+    /// large message. Waits at least `least`.
     pub(super) async fn lost(&self, member: &Member, sent: Instant, least: Duration, patience: Duration) -> String {
         let pause = self.timing.election_timeout_max;
         sleep_until(sent + least).await;

@@ -129,8 +129,8 @@ impl<C: Container> Local<C> {
         (made.resets == self.resets()).then_some(made.state)
     }
 
-    /// Allows a slow reducer to move its thread's other tasks to another thread. Call this once batches are applied
-    /// only from tasks of the async runtime.
+    /// Lets slow reducers run under `block_in_place`, so that they do not stall other tasks. Call this only when every
+    /// later batch will be applied from a Tokio task.
     pub(crate) fn let_go_aside(&self) {
         self.applying.let_go();
     }

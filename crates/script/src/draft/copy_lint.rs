@@ -60,8 +60,8 @@ impl Advice {
         }
     }
 
-    /// Ends a reducer run, and warns if it changed only a copy. `did_nothing` means that the reducer returned nothing
-    /// and the state is unchanged.
+    /// Called after each reducer run. Warns if the reducer changed a copy of an object and then discarded it.
+    /// `did_nothing` means that the reducer returned nothing and the state is unchanged.
     pub(super) fn action_ends(&self, did_nothing: bool) {
         let mut seen = self.seen();
         seen.walked_at = None;

@@ -1,8 +1,8 @@
 //! Detects whether a script can create getters at all.
 //!
 //! Checking a new value for getters, property by property, costs more than the rest of its conversion. The check
-//! therefore runs only if the source contains a getter, or once the script defines properties through a function (this
-//! crate's JavaScript detects that). The script sees no difference.
+//! therefore runs only if the source contains a getter, or after the script calls a function such as
+//! `Object.defineProperty`, which `world/values.js` detects. Skipping the check does not change the script's behavior.
 
 /// Returns whether `text` may define a getter or setter, or compile code from strings. Only false positives are
 /// possible: a comment can look like a getter.

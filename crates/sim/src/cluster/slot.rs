@@ -50,7 +50,8 @@ pub(crate) enum Excuse {
     Removed,
     /// Its container is of another version.
     Version,
-    /// Its program cannot run the code version of the cluster, or that of the data on its disk.
+    /// The node's program cannot run the application code that the cluster uses, or the code that wrote the data on its
+    /// disk.
     Edition,
 }
 

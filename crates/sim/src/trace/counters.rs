@@ -10,7 +10,7 @@ use crate::trace::leak_coverage::LeakCoverage;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally(Box<Counts>);
 
-/// Boxed, because a tally is part of the error `Failed`.
+/// The contents of a `Tally`, boxed to keep the error type `Failed` small.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Counts {
     events: BTreeMap<&'static str, u64>,
