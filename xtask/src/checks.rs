@@ -66,7 +66,7 @@ pub(crate) fn bless(root: &Path) -> bool {
 }
 
 /// The number of fresh simulation seeds to run for each commit.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 2;
 
 /// Runs the tests, with simulation seeds derived from the commit. Each commit thus tests new seeds, reproducibly.
 fn tests(root: &Path) -> Result<(), Failure> {

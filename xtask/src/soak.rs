@@ -94,8 +94,8 @@ pub(crate) fn soak(root: &Path, options: &Options) -> bool {
         ["bench", "fuzz"].iter().try_for_each(|name| run(&root.join(name), "cargo clippy -- -D warnings", &[]))
     });
     let from = options.from;
-    let long = "cargo nextest run --cargo-profile soak -p conflux-sim --profile long";
-    steps.cargo("all tests of the simulation", long, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))]);
+    let long = "cargo nextest run --cargo-profile soak -p conflux-sim -p conflux-model --profile long";
+    steps.cargo("all tests of the simulation and the model", long, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))]);
     // Do not use nextest, which would kill a long-running test.
     let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::seeds::of_the_environment --nocapture";
     let (seeds, minutes) = (format!("{from}..{}", u64::MAX), options.minutes.to_string());

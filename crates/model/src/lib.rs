@@ -4,7 +4,7 @@
 //! *promises*) hold in each.
 //!
 //! ```sh
-//! cargo nextest run -p conflux-model                                # within the bounds that CI checks
+//! cargo nextest run -p conflux-model --profile long                 # within the bounds of the tests
 //! cargo run --release -p conflux-model -- leaders --terms 4         # further
 //! cargo run --release -p conflux-model -- pipeline --mutant ChainUnchecked
 //! ```
