@@ -19,15 +19,15 @@ const FOLDERS: [&str; 4] = ["apps", "bench", "crates", "xtask"];
 const STACKS: [(&str, &str); 7] = [
     (
         "crates/conflux/src/node",
-        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs propose discovery upgrade divergence \
+        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs propose effects presence discovery upgrade divergence \
          membership leader_requests.rs mailbox read health handle.rs program.rs",
     ),
     ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
     (
         "crates/conflux/src",
-        "lib.rs api node archive replica raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
+        "lib.rs pages api node archive replica raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
     ),
-    ("crates/core/src", "lib.rs after.rs leader state log api value reflect base"),
+    ("crates/core/src", "lib.rs after.rs rooms leader state log api value reflect base"),
     (
         "crates/http/src",
         "lib.rs startup.rs router.rs embed.rs users handlers auth context server config client protocol",

@@ -106,6 +106,8 @@ mod identity;
 mod member;
 mod message;
 mod node;
+#[doc(hidden)]
+pub mod pages;
 mod raft;
 mod replica;
 pub mod stop;
@@ -145,6 +147,7 @@ pub use disk::{Disk, FileDisk, MemoryDisk};
 pub use incident::Incident;
 pub use json::{JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal};
 pub use metrics::Metrics;
+pub use node::effects::runner::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 pub use node::export::{CompactError, Compacted, TakeError};
 pub use node::leader_requests::MemberError;
 pub use node::membership::reconfigure::MemberStatus;
@@ -178,4 +181,8 @@ mod documents {
     struct Testing;
     #[doc = include_str!("../../../docs/guide/users.md")]
     struct Users;
+    #[doc = include_str!("../../../docs/guide/rooms.md")]
+    struct Rooms;
+    #[doc = include_str!("../../../docs/guide/effects.md")]
+    struct Effects;
 }

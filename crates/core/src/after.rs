@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
+use crate::api::agenda::Agenda;
 use crate::api::container::{Container, sampled};
 use crate::api::hints;
 use crate::api::users::Users;
@@ -16,6 +17,7 @@ use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
+use crate::base::room::RoomName;
 use crate::log::edition;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
@@ -109,6 +111,13 @@ impl<Old: Container, New: Container> After<Old, New> {
         if after <= before {
             return Err(fails("increase `version()` of the new container".into()));
         }
+        match (old.rooms().is_some(), new.rooms().is_some()) {
+            (false, false) => {}
+            (true, true) => {
+                return Err(fails("put `Rooms` outside: `Rooms::new(After::new(old, new, convert)?)`".into()));
+            }
+            _ => return Err(fails(crate::api::room_access::ROOMS_CHANGED.into())),
+        }
         check::<Old::Method, New::Method>("method").map_err(fails)?;
         check::<Old::Action, New::Action>("action").map_err(fails)?;
         check::<Old::Rejection, New::Rejection>("rejection").map_err(fails)?;
@@ -197,6 +206,20 @@ enum Versioned<Old, New> {
         seen: OnceLock<New>,
     },
     New(New),
+}
+
+impl<Old, New> Converted<Old, New> {
+    fn of_old(&self) -> Result<&Old, Failure> {
+        if let Versioned::Old { state, .. } = &self.0 { Ok(state) } else { Err(other_version()) }
+    }
+
+    fn of_new(&self) -> Result<&New, Failure> {
+        if let Versioned::New(state) = &self.0 { Ok(state) } else { Err(other_version()) }
+    }
+}
+
+fn other_version() -> Failure {
+    Failure { message: "the state belongs to another version of the container".into(), at: None }
 }
 
 impl<Old: Clone, New: Clone> Clone for Converted<Old, New> {
@@ -406,17 +429,39 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     fn users(&self) -> Users<Self::State, New::Method> {
         if !self.runs_old {
             return self.new.users().wrapped(
-                |state: &Self::State| if let Versioned::New(state) = &state.0 { Some(state) } else { None },
-                |_, state| Converted(Versioned::New(state)),
+                |state: &Self::State, _| state.of_new(),
+                |state, disguise| Ok(Converted(Versioned::New(disguise(state.of_new()?)?))),
                 |method: &New::Method| Some(method.clone()),
             );
         }
         let convert = self.convert;
         self.old.users().wrapped(
-            |state: &Self::State| if let Versioned::Old { state, .. } = &state.0 { Some(state) } else { None },
-            move |_, state| Converted(Versioned::Old { state, convert, seen: OnceLock::new() }),
+            |state: &Self::State, _| state.of_old(),
+            move |state, disguise| {
+                Ok(Converted(Versioned::Old { state: disguise(state.of_old()?)?, convert, seen: OnceLock::new() }))
+            },
             |method: &New::Method| kept(method, "method").ok(),
         )
+    }
+
+    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<New::Method>> {
+        match &state.0 {
+            Versioned::Old { state, .. } => {
+                let convert =
+                    |method: Old::Method| kept(&method, "method").unwrap_or_else(|failure| panic!("{failure}"));
+                self.old.agendas(state, rooms, is_whole).into_iter().map(|agenda| agenda.map(convert)).collect()
+            }
+            Versioned::New(state) => self.new.agendas(state, rooms, is_whole),
+        }
+    }
+
+    fn is_effect_open(&self, state: &Self::State, method: &New::Method, id: &Arc<str>) -> bool {
+        match &state.0 {
+            Versioned::Old { state, .. } => {
+                self.method_of_old(method).is_ok_and(|method| self.old.is_effect_open(state, &method, id))
+            }
+            Versioned::New(state) => self.new.is_effect_open(state, method, id),
+        }
     }
 
     fn methods(&self) -> Vec<String> {

@@ -43,6 +43,7 @@ mod base;
 mod leader;
 mod log;
 mod reflect;
+mod rooms;
 mod state;
 mod value;
 
@@ -50,6 +51,8 @@ pub use api::container;
 #[doc(hidden)]
 pub use api::hints;
 pub use api::reject;
+#[doc(hidden)]
+pub use api::room_access;
 pub use api::shared;
 pub use api::wake;
 #[doc(hidden)]
@@ -90,21 +93,30 @@ pub mod held {
 }
 
 pub use after::After;
+#[doc(hidden)]
+pub use api::agenda::Agenda;
+pub use api::agenda::Presence;
 pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
+#[doc(hidden)]
+pub use api::effects::Effect;
+pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
 pub use api::wake::Wake;
-#[doc(hidden)]
-pub use base::caller::UserCall;
 pub use base::caller::{Caller, CallerError};
+#[doc(hidden)]
+pub use base::caller::{Refusal, Requester, UserCall};
 pub use base::context::{Context, Origin, Random, Stamps};
 pub use base::digest::Digest;
 pub use base::ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};
 pub use base::random::RandomKey;
+pub use base::room::{RoomName, RoomNameError};
 #[allow(deprecated)]
 pub use held::Held;
 pub use leader::fork::{FirstTries, Fork, Request, Retention};
 pub use leader::next_wake::next_wake;
+#[doc(hidden)]
+pub use leader::next_wake::{agendas, check_agendas};
 pub use log::batch::{Batch, BatchError, ChosenId, Header, Record, Verdict};
 pub use log::edition::{Edition, Upgrade};
 pub use log::level::{Addendum, FORMAT_LEVEL};
@@ -112,6 +124,7 @@ pub use log::roster::{Roster, RosterChange, RosterError};
 pub use log::shared_action::SharedAction;
 pub use reflect::call::CallError;
 pub use reflect::shape::Shape;
+pub use rooms::{InRoom, RoomStates, Rooms};
 pub use state::history::{History, Owed};
 pub use state::outcome::Outcome;
 pub use state::session::{Corrupt, Found, Session, Sessions};

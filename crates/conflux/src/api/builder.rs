@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use conflux_core::ids::NODE_NAME_BYTES_MAX;
 use conflux_core::{Code, Container, NodeName, Random, Retention};
+use serde_json::Value;
 
 use crate::api::node::Node;
 use crate::base::clock::WallClock;
@@ -15,6 +16,7 @@ use crate::disk::{Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
 use crate::node::discovery::peers::Founders;
+use crate::node::effects::runner::{EffectCall, EffectError, ROOM_EFFECT};
 use crate::node::handle::Options;
 use crate::node::instance::Instance;
 use crate::raft::{Compaction, DiskImage, Unfit};
@@ -77,6 +79,11 @@ impl<C: Container> Node<C> {
             wall_clock: WallClock::system(),
             is_seeded: false,
             starts_at_lowest_level: false,
+            effects: Vec::new(),
+            effects_running_max: 64,
+            released_generation: None,
+            rooms_max: 100_000,
+            room_bytes_max: 1 << 20,
         };
         let id = id.into();
         NodeBuilder { container, id, size: None, founders: None, channel: None, disk: None, seed: None, options }
@@ -174,6 +181,46 @@ impl<C: Container> NodeBuilder<C> {
     /// and run at most ten times a second.
     pub fn digest_every(mut self, actions: u64) -> Self {
         self.options.digest_every = actions;
+        self
+    }
+
+    /// Registers the function that runs the [effects](Container::effects) of one kind while this node leads. Give every
+    /// voter the same functions.
+    ///
+    /// The function runs at least once for each effect, so pass [`EffectCall::key`] to the receiver to detect repeats.
+    /// An attempt that takes longer than 30 s is dropped and retried.
+    pub fn effect<F>(mut self, kind: &str, run: impl Fn(EffectCall) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Value, EffectError>> + Send + 'static,
+    {
+        self.options.effects.push((kind.into(), Arc::new(move |call| Box::pin(run(call)))));
+        self
+    }
+
+    /// Sets how many effects of each kind may run at once. Defaults to 64.
+    pub fn effects_running_max(mut self, effects: usize) -> Self {
+        self.options.effects_running_max = effects;
+        self
+    }
+
+    /// Lets a restored or recovered cluster run effects, if it has this [generation](crate::Status::generation).
+    /// Otherwise its effects wait, so that a copy of production data sends no mail.
+    pub fn release_effects(mut self, generation: u64) -> Self {
+        self.options.released_generation = Some(generation);
+        self
+    }
+
+    /// Sets the number of [rooms](crate::Rooms) at which users can create no more. Defaults to 100,000. The leader's
+    /// setting applies.
+    pub fn rooms_max(mut self, rooms: usize) -> Self {
+        self.options.rooms_max = rooms;
+        self
+    }
+
+    /// Sets the size of a room's JSON above which users' calls in that room fail. Defaults to 1 MiB. The leader measures
+    /// changed rooms in the background, so a room can grow somewhat larger.
+    pub fn room_bytes_max(mut self, bytes: usize) -> Self {
+        self.options.room_bytes_max = bytes;
         self
     }
 
@@ -292,6 +339,13 @@ impl<C: Container> NodeBuilder<C> {
         }
         if *digest_every == 0 {
             return Err(BadOption::new("digest_every", 0, "it must be at least 1"));
+        }
+        if self.options.effects_running_max == 0 {
+            return Err(BadOption::new("effects_running_max", 0, "it must be at least 1"));
+        }
+        let mut kinds = BTreeSet::from([ROOM_EFFECT, ""]);
+        if let Some((kind, _)) = self.options.effects.iter().find(|(kind, _)| !kinds.insert(kind)) {
+            return Err(BadOption::new("effect", kind, "each kind needs a name of its own, and \"room\" is built in"));
         }
         if self.channel.is_none() {
             return Err(BadOption::missing("channel", "a node must have one, MemoryChannel::new() for instance"));

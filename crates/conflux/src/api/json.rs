@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux_core::ids::PageCall;
 use conflux_core::json_patch::patch_between;
-use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, ViewRun};
+use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomName, ViewRun};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use serde_json::Value;
@@ -182,46 +182,63 @@ pub struct PageOrder {
     pub oldest_open: u64,
     /// The cluster's clock reading from before the call was first sent, used to detect a retry that comes too late.
     pub first_try: ClusterTime,
+    /// A nonzero hash of the tab's network address, or 0 for an operator's tab.
+    pub source: u64,
 }
 
-/// Runs a view (a function that computes what one user may see of the state), given its name, the user and the
-/// arguments.
-type RunView = Box<dyn Fn(&str, &Caller, &[Value]) -> ViewRun + Send>;
+/// Identifies a committed state: it changes whenever the state or the container's code does. Never send it to a user.
+#[doc(hidden)]
+pub type StateVersion = (Index, u64);
 
 /// One committed state, on which to run views: the functions that compute what each user may see of it.
 #[doc(hidden)]
-pub struct JsonViews {
-    /// Identifies this state: it changes whenever the state or the container's code does. Never send it to a user.
-    pub version: (Index, u64),
-    /// For each browser tab passed to `JsonUsers::views`, the number of its last call that the state includes. `None`
-    /// if the cluster remembers no call from that tab.
-    pub last_calls: Vec<Option<u64>>,
-    /// Runs a view on this state. It may block for as long as the container allows.
-    pub run: RunView,
+pub trait JsonViews: Send {
+    /// Returns the version of the state.
+    fn version(&self) -> StateVersion;
+
+    /// Runs a view. It may block for as long as the container allows.
+    fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun;
+
+    /// Returns the whole state, or that of one room, for an operator.
+    fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState>;
 }
 
-/// The part of a node that serves end users' browsers, independent of its container type.
+/// Gets the rooms that have changed, or `None` if any part of the state may have, and a function that returns the number
+/// of a browser tab's last call that the state includes.
+#[doc(hidden)]
+pub type OnChanges<'a> = &'a mut dyn FnMut(Option<&[RoomName]>, &dyn Fn(u128) -> Option<u64>);
+
+/// The part of a node that serves browsers, independent of its container type.
 #[doc(hidden)]
 pub trait JsonUsers: Send + Sync {
     /// Returns why the cluster cannot serve end users now, or `None` if it can. The text is meant for the operator.
     fn obstacle(&self) -> Option<String>;
 
-    /// Queues a method call on behalf of the end user `caller`.
+    /// Queues a method call on behalf of the end user `caller`, or of an operator. With `wants_action` unset, the outcome
+    /// omits the action.
     ///
     /// # Errors
-    /// Fails if the method does not exist or is internal, or if its arguments are invalid. The error is for the
+    /// Fails if the method does not exist or is internal, or if its room or arguments are invalid. The error is for the
     /// operator: it may name internal methods.
     fn perform_as(
         &self,
-        caller: &Caller,
-        method: &str,
-        arguments: Vec<Value>,
+        caller: Option<&Caller>,
+        call: (Option<&RoomName>, &str, Vec<Value>),
         order: Option<PageOrder>,
+        wants_action: bool,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError>;
 
-    /// Returns the committed state for computing what users see, with the last call number of each browser tab in
-    /// `pages`. While the result is held, applying further actions may have to copy the state.
-    fn views(&self, pages: &[u128]) -> JsonViews;
+    /// Returns the committed state for computing what users see. While the result is held, applying further actions may
+    /// have to copy the state.
+    ///
+    /// `on_changes` learns what has changed since the version `since`. No action is applied while it runs.
+    fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews>;
+
+    /// Returns whether a call in `room` would create it.
+    fn is_new_room(&self, room: &RoomName) -> bool;
+
+    /// Counts a view that was granted to a user, or that no longer is. A user with a granted view is present.
+    fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool);
 
     /// Yields after the committed state or the container has changed. Ends when the node is closed.
     fn changes(&self) -> BoxStream<'static, ()>;
@@ -242,6 +259,21 @@ pub trait JsonNode: Send + Sync {
     /// Returns the interface for serving end users' browsers, or `None` if this implementation has none.
     #[doc(hidden)]
     fn users(&self) -> Option<&dyn JsonUsers> {
+        None
+    }
+
+    /// Returns the names of all rooms in the committed state, sorted, with its index. Returns `None` if the container has
+    /// no rooms.
+    fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
+        None
+    }
+
+    /// Returns this node restricted to one room, or `None` if the container has no rooms.
+    ///
+    /// The result performs in that room. Its states are that room's, or the initial state if the room does not exist.
+    /// Its `log` and `subscribe` omit the actions of other rooms, so indexes have gaps. All else is unchanged.
+    fn in_room(&self, room: &RoomName) -> Option<Arc<dyn JsonNode>> {
+        let _ = room;
         None
     }
 

@@ -6,11 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
-use conflux_core::level::USERS_NEED_LEVEL;
-use conflux_core::{
-    CallError, Caller, Committed, Container, Digest, Edition, FORMAT_LEVEL, Index, NodeName, Payload, RequestId,
-    UserCall,
-};
+use conflux_core::{CallError, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId, RoomName};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
@@ -18,10 +14,10 @@ use serde_json::Value;
 
 use crate::api::json::{
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState, JsonUsers,
-    JsonViews, PageOrder,
 };
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
+use crate::api::rooms::method_in;
 use crate::api::snapshot::Snapshot;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::Backup;
@@ -73,7 +69,7 @@ impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError
     }
 }
 
-fn heard<C: Container>(heard: Heard<C>) -> JsonOutcome {
+pub(super) fn heard<C: Container>(heard: Heard<C>) -> JsonOutcome {
     heard.map_or_else(|Forgotten| JsonOutcome::Forgotten, JsonOutcome::from)
 }
 
@@ -102,7 +98,7 @@ impl JsonChange {
 }
 
 /// A state that is kept as it is, and serialized or diffed only on demand.
-struct SharedState<S>(Snapshot<S>);
+struct SharedState<S>(Arc<S>);
 
 impl<S: Payload> JsonState for SharedState<S> {
     fn write(&self, text: &mut Vec<u8>) {
@@ -127,6 +123,53 @@ impl JsonState for StateText {
     }
 }
 
+/// Returns the JSON text of one room's state, or `None` if no room is named.
+fn room_text<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Option<String> {
+    let (rooms, room) = container.rooms().zip(room)?;
+    let mut text = Vec::new();
+    if let Err(error) = rooms.write_room(state, room, &mut text) {
+        return Some(serde_json::json!({ "unprintable": error.to_string() }).to_string());
+    }
+    Some(String::from_utf8(text).expect("JSON is UTF-8"))
+}
+
+/// Returns a state, or one room of it, in a form from which JSON patches can be computed.
+pub(super) fn comparable<C: Container>(
+    container: &C,
+    state: Arc<C::State>,
+    room: Option<&RoomName>,
+) -> Arc<dyn JsonState> {
+    if let Some(text) = room_text(container, &state, room) {
+        return Arc::new(StateText(text));
+    }
+    if C::State::shares_parts() {
+        return Arc::new(SharedState(state));
+    }
+    // Holding any other state would make the next batch copy it.
+    let mut text = Vec::new();
+    write_json(&*state, &mut text);
+    Arc::new(StateText(String::from_utf8(text).expect("JSON is UTF-8")))
+}
+
+impl<C: Container> Node<C> {
+    /// Converts a state to JSON: all of it, or the room to which this handle is restricted.
+    fn shown(&self, state: &Snapshot<C::State>) -> (Index, Value) {
+        let text = self.room.as_ref().and_then(|room| room_text(&*self.container(), state, Some(room)));
+        let unprintable = |error: serde_json::Error| serde_json::json!({ "unprintable": error.to_string() });
+        let value = text.map_or_else(|| json(&**state), |text| serde_json::from_str(&text).unwrap_or_else(unprintable));
+        (state.index(), value)
+    }
+
+    /// Returns a filter for the actions of the room to which this handle is restricted.
+    fn shows_action(&self) -> impl Fn(&Committed<C>) -> bool + use<C> {
+        let scope = self.room.clone().map(|room| (self.container(), room));
+        move |committed| {
+            let Some((container, room)) = &scope else { return true };
+            container.rooms().is_some_and(|rooms| rooms.room_of_action(&committed.action) == Some(room))
+        }
+    }
+}
+
 /// Builds the future for a method call from its name and JSON arguments, without starting it.
 fn described<C: Container>(
     node: &Node<C>,
@@ -134,7 +177,7 @@ fn described<C: Container>(
     arguments: Vec<Value>,
     options: JsonPerform,
 ) -> Result<Perform<C>, CallError> {
-    let mut perform = Node::perform(node, node.container().method(method, arguments)?);
+    let mut perform = Node::perform(node, method_in(&*node.container(), node.room.as_ref(), method, arguments)?);
     if let Some(timeout) = options.timeout {
         perform = perform.timeout(timeout);
     }
@@ -142,54 +185,6 @@ fn described<C: Container>(
         perform = perform.request_id(id);
     }
     Ok(perform)
-}
-
-impl<C: Container> JsonUsers for Node<C> {
-    fn obstacle(&self) -> Option<String> {
-        if self.container().users().views().next().is_none() {
-            return Some("the cluster's container has no views, so it admits no users".into());
-        }
-        self.format_level().is_some_and(|level| level < FORMAT_LEVEL).then(|| USERS_NEED_LEVEL.into())
-    }
-
-    fn perform_as(
-        &self,
-        caller: &Caller,
-        name: &str,
-        arguments: Vec<Value>,
-        order: Option<PageOrder>,
-    ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
-        let container = self.container();
-        let method = container.method(name, arguments)?;
-        // The leader checks again. Refusing here as well makes an internal method look like one that does not exist.
-        let refused =
-            |failure: conflux_core::Failure| CallError::Arguments { name: name.into(), message: failure.message };
-        container.users().allows(&method).map_err(refused)?;
-        let user = UserCall { caller: caller.clone(), oldest_open: order.map(|order| order.oldest_open) };
-        let mut perform = Node::perform(self, method).user(user);
-        if let Some(PageOrder { call, first_try, .. }) = order {
-            perform = perform.request_id(call.to_string()).first_tried(first_try);
-        }
-        Ok(perform.start().heard().map(heard::<C>).boxed())
-    }
-
-    fn views(&self, pages: &[u128]) -> JsonViews {
-        let store = self.local().store();
-        let last_calls = pages.iter().map(|page| store.sessions().last_of_page(*page)).collect();
-        let (container, state) = (store.container().clone(), store.state().clone());
-        let version = (store.index(), self.local().resets());
-        drop(store);
-        let users = container.users();
-        JsonViews {
-            version,
-            last_calls,
-            run: Box::new(move |name, caller, arguments| users.run(name, &state, caller, arguments)),
-        }
-    }
-
-    fn changes(&self) -> BoxStream<'static, ()> {
-        self.watch_state().map(drop).boxed()
-    }
 }
 
 impl<C: Container> JsonNode for Node<C> {
@@ -203,6 +198,20 @@ impl<C: Container> JsonNode for Node<C> {
 
     fn users(&self) -> Option<&dyn JsonUsers> {
         Some(self)
+    }
+
+    fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
+        let present = self.local().present();
+        let mut names = present.container.rooms()?.names(&present.state);
+        names.sort_unstable();
+        Some((present.index, names))
+    }
+
+    fn in_room(&self, room: &RoomName) -> Option<Arc<dyn JsonNode>> {
+        self.container().rooms()?;
+        let mut node = self.clone();
+        node.room = Some(room.clone());
+        Some(Arc::new(node))
     }
 
     fn perform(
@@ -256,25 +265,21 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn state(&self) -> (Index, Value) {
-        let state = Node::state(self);
-        (state.index(), json(&*state))
+        self.shown(&Node::state(self))
     }
 
     fn comparable_state(&self) -> (Index, Arc<dyn JsonState>) {
         let state = Node::state(self);
-        let index = state.index();
-        if C::State::shares_parts() {
-            return (index, Arc::new(SharedState(state)));
-        }
-        // Holding any other state would make the next batch copy it.
-        let mut text = Vec::new();
-        write_json(&*state, &mut text);
-        (index, Arc::new(StateText(String::from_utf8(text).expect("JSON is UTF-8"))))
+        (state.index(), comparable(&*self.container(), state.into_inner(), self.room.as_ref()))
     }
 
     fn writable_state(&self, is_provisional: bool) -> (Index, Arc<dyn JsonState>) {
         let state = if is_provisional { Node::provisional_state(self) } else { Node::state(self) };
-        (state.index(), Arc::new(SharedState(state)))
+        let (index, state) = (state.index(), state.into_inner());
+        match &self.room {
+            Some(room) => (index, comparable(&*self.container(), state, Some(room))),
+            None => (index, Arc::new(SharedState(state))),
+        }
     }
 
     fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
@@ -283,8 +288,7 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn provisional_state(&self) -> (Index, Value) {
-        let state = Node::provisional_state(self);
-        (state.index(), json(&*state))
+        self.shown(&Node::provisional_state(self))
     }
 
     fn linearizable_state(&self) -> BoxFuture<'static, Result<(Index, Value), String>> {
@@ -292,7 +296,7 @@ impl<C: Container> JsonNode for Node<C> {
         async move {
             let state = Node::linearizable_state(&node).await.map_err(|error| error.to_string())?;
             // The state may be large, so convert it off the threads that handle messages.
-            let shown = crate::base::process::off_task(move || (state.index(), json(&*state))).await;
+            let shown = crate::base::process::off_task(move || node.shown(&state)).await;
             shown.map_err(|error| error.to_string())
         }
         .boxed()
@@ -304,7 +308,7 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn state_at(&self, index: Index) -> Option<Value> {
-        Node::state_at(self, index).map(|state| json(&*state))
+        Node::state_at(self, index).map(|state| self.shown(&state).1)
     }
 
     fn digest_at(&self, index: Index) -> Option<Digest> {
@@ -312,16 +316,21 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn log(&self, count: usize) -> Vec<JsonChange> {
-        Node::log(self, count).iter().map(JsonChange::of).collect()
+        let mut actions = Node::log(self, if self.room.is_some() { usize::MAX } else { count });
+        actions.retain(self.shows_action());
+        actions[actions.len().saturating_sub(count)..].iter().map(JsonChange::of).collect()
     }
 
     fn subscribe(&self, last: Option<Index>) -> BoxStream<'static, JsonNews> {
         // Stream actions without states: the events omit them, and each subscriber would have to reduce every action.
         let mut actions = self.actions(last);
         let actions = futures_util::stream::poll_fn(move |context| actions.poll_next(context));
-        let news = actions.map(|next| match next {
-            Next::Action(action) => JsonNews::Change(JsonChange::of(&action)),
-            Next::Reset { index, .. } => JsonNews::Reset(index),
+        let is_shown = self.shows_action();
+        let news = actions.filter_map(move |next| {
+            std::future::ready(match next {
+                Next::Action(action) => is_shown(&action).then(|| JsonNews::Change(JsonChange::of(&action))),
+                Next::Reset { index, .. } => Some(JsonNews::Reset(index)),
+            })
         });
         news.boxed()
     }

@@ -3,9 +3,11 @@
 pub(crate) mod builder;
 pub mod json;
 pub(crate) mod json_node;
+mod json_users;
 pub(crate) mod node;
 pub(crate) mod perform;
 pub mod regression;
+mod rooms;
 pub(crate) mod snapshot;
 pub(crate) mod thread_handle;
 pub(crate) mod upgrade;

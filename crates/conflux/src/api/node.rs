@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::{
-    Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RosterChange, ViewError,
+    Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomName, RosterChange, ViewError,
 };
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::api::perform::Perform;
+use crate::api::rooms::{check_room, run_room_effect};
 use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::Backup;
@@ -19,6 +20,7 @@ use crate::archive::incident::{Incident, RecordError};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Performed, answer};
 use crate::node::core::Core;
+use crate::node::effects::runner::ROOM_EFFECT;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::{Status, StatusWatch};
@@ -60,11 +62,13 @@ use crate::replica::subscription::{Actions, Event, Guard, Subscription};
 /// ```
 pub struct Node<C: Container> {
     handle: Arc<Handle<C>>,
+    /// The room to which [`JsonNode::in_room`](crate::JsonNode::in_room) has restricted the JSON interface.
+    pub(super) room: Option<RoomName>,
 }
 
 impl<C: Container> Clone for Node<C> {
     fn clone(&self) -> Self {
-        Node { handle: self.handle.clone() }
+        Node { handle: self.handle.clone(), room: self.room.clone() }
     }
 }
 
@@ -112,7 +116,13 @@ impl<C: Container> fmt::Debug for PastOutcome<C> {
 impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
-        Node { handle: Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() }) }
+        let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
+        if handle.instance.local.container().rooms().is_some() {
+            let weak = Arc::downgrade(&handle);
+            let run = move |call| run_room_effect(weak.upgrade().map(|handle| Node { handle, room: None }), &call);
+            handle.instance.core.effects.register(ROOM_EFFECT, Arc::new(run));
+        }
+        Node { handle, room: None }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -134,8 +144,23 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails if the view rejects, fails or does not exist.
     pub fn view(&self, name: &str, caller: &Caller, arguments: &[Value]) -> Result<Value, ViewError> {
+        self.view_in(None, name, caller, arguments)
+    }
+
+    /// Like [`view`](Self::view), for a view of one [room](crate::Rooms).
+    ///
+    /// # Errors
+    /// Also fails if the container has rooms and `room` is `None`, or the other way round.
+    pub fn view_in(
+        &self,
+        room: Option<&RoomName>,
+        name: &str,
+        caller: &Caller,
+        arguments: &[Value],
+    ) -> Result<Value, ViewError> {
         let present = self.local().present();
-        let json = present.container.users().run(name, &present.state, caller, arguments).value?;
+        check_room(&*present.container, room).map_err(ViewError::failed)?;
+        let json = present.container.users().run_in(room, name, &present.state, caller, arguments).value?;
         serde_json::from_str(&json).map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     }
 

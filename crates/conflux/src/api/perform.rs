@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
 use conflux_core::level::USERS_NEED_LEVEL;
-use conflux_core::{Caller, ChosenId, Container, Digest, FORMAT_LEVEL, Payload, PayloadError, RequestId, UserCall};
+use conflux_core::{
+    Caller, ChosenId, Container, Digest, FORMAT_LEVEL, Payload, PayloadError, RequestId, Requester, UserCall,
+};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -104,7 +106,7 @@ impl<C: Container> Perform<C> {
     /// # Panics
     /// Panics if the future was already polled.
     pub fn caller(self, caller: Caller) -> Self {
-        self.user(UserCall { caller, oldest_open: None })
+        self.user(UserCall { requester: Requester::User(caller), ..UserCall::default() })
     }
 
     pub(crate) fn user(mut self, user: UserCall) -> Self {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::container::holds;
 use conflux_core::difference::Difference;
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, Index, NodeName, next_wake};
+use conflux_core::{Container, Digest, Edition, Index, NodeName, check_agendas};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -268,7 +268,9 @@ impl<C: Container> Node<C> {
             ignored: ignored.kinds,
             untried: ignored.untried,
             broken: holds(&new, &taken_up).err(),
-            wake_failure: next_wake(&new, &taken_up, store.stamps().elapsed).err().map(|failure| failure.to_string()),
+            wake_failure: check_agendas(&new, &taken_up, store.stamps().elapsed)
+                .err()
+                .map(|failure| failure.to_string()),
             obstacle: None,
             warnings: warnings.into_iter().flatten().collect(),
         })

@@ -42,6 +42,14 @@ impl Offload {
         if !hints::tells_when_long(container) || self.was_long.load(Ordering::Relaxed) {
             return self.run(hints::may_take_long(container), work);
         }
+        self.run_watched(work)
+    }
+
+    /// Like `run`, for work that signals when it is taking long.
+    pub(crate) fn run_watched<T>(&self, work: impl FnOnce() -> T) -> T {
+        if self.was_long.load(Ordering::Relaxed) {
+            return self.run(true, work);
+        }
         let begun = Instant::now();
         let done = if self.may_go_elsewhere() { long::watched(let_others_go_on, work) } else { work() };
         self.was_long.store(begun.elapsed() > SHORT, Ordering::Relaxed);

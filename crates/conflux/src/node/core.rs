@@ -11,11 +11,13 @@ use crate::node::discovery::Discovery;
 use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
 use crate::node::divergence::Divergence;
+use crate::node::effects::EffectRunner;
 use crate::node::handle::Handle;
 use crate::node::health::Health;
 use crate::node::leader_requests::LeaderRequests;
 use crate::node::mailbox::Mailbox;
 use crate::node::membership::Membership;
+use crate::node::presence::Attendance;
 use crate::node::propose::Proposer;
 use crate::node::read::Reader;
 use crate::node::upgrade::Upgrades;
@@ -34,6 +36,8 @@ pub(crate) struct Core {
     pub(super) divergence: Arc<Divergence>,
     pub(crate) upgrades: Arc<Upgrades>,
     pub(super) discovery: Arc<Discovery>,
+    pub(crate) effects: Arc<EffectRunner>,
+    pub(crate) attendance: Arc<Attendance>,
     pub(super) proposer: Arc<Proposer>,
     /// The last log entry in the snapshot that a new node takes only to persist the cluster's script. Cleared when
     /// another snapshot is requested.
@@ -63,8 +67,17 @@ impl Core {
             membership.clone(),
         ));
         let discovery = Arc::new(Discovery::new(node.clone(), health.clone(), membership.clone(), founding, shapes));
-        let proposer =
-            Proposer::new(node.clone(), mailbox.clone(), divergence.clone(), upgrades.clone(), discovery.clone());
+        let effects = Arc::new(EffectRunner::new(node.clone()));
+        let attendance = Arc::new(Attendance::new(node.clone()));
+        let proposer = Proposer::new(
+            node.clone(),
+            mailbox.clone(),
+            divergence.clone(),
+            upgrades.clone(),
+            discovery.clone(),
+            effects.clone(),
+            attendance.clone(),
+        );
         Core {
             node,
             health,
@@ -75,6 +88,8 @@ impl Core {
             divergence,
             upgrades,
             discovery,
+            effects,
+            attendance,
             proposer: Arc::new(proposer),
             first_snapshot: Mutex::default(),
             tasks: Mutex::default(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::base::process;
 use crate::base::responder_pool::ResponderPool;
 use crate::channel::Inbox;
-use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Predicted, StateWanted};
+use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Predicted, PresenceReport, StateWanted};
 use crate::node::core::Core;
 use crate::raft::Engine;
 use crate::wire::{Arrival, Wire, kind};
@@ -112,6 +112,12 @@ impl Core {
                     self.node.calls.predicted(&session, number, &verdict);
                 }
             }
+            kind::PRESENCE => {
+                if let Ok(report) = PresenceReport::decode(&arrival.body) {
+                    self.attendance.hear_report(&arrival.from, report);
+                }
+            }
+            kind::PRESENCE_WANTED => self.attendance.send_whole_list(),
             kind::COMPARED => {
                 if let Ok(compared) = Compared::decode(&arrival.body) {
                     self.divergence.hear_compared(arrival.from, compared);

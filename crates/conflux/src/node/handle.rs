@@ -16,6 +16,7 @@ use crate::calls::call_queue::AnyCalls;
 use crate::identity::{Identity, Keeper};
 use crate::member::Member;
 use crate::message::Source;
+use crate::node::effects::runner::Runner;
 use crate::node::program::Program;
 use crate::raft::{ClusterId, Compaction, Engine, Progress};
 use crate::replica::any::AnyReplica;
@@ -36,6 +37,13 @@ pub(crate) struct Options {
     /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
     pub(crate) starts_at_lowest_level: bool,
+    /// The functions that run effects, by kind.
+    pub(crate) effects: Vec<(String, Runner)>,
+    pub(crate) effects_running_max: usize,
+    /// The generation of a restored or recovered cluster that may run effects.
+    pub(crate) released_generation: Option<u64>,
+    pub(crate) rooms_max: usize,
+    pub(crate) room_bytes_max: usize,
 }
 
 /// The services that all components of a node share: Raft, messaging, the replica and the node's identity. It holds no

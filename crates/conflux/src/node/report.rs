@@ -13,10 +13,15 @@ use crate::raft::{Role, View};
 use crate::replica::published::StateInfo;
 
 impl Core {
-    /// Returns the text of `Status::notice`: whatever keeps the node from serving calls, followed by timer problems and
+    /// Returns the text of `Status::notice`: whatever keeps the node from serving calls, followed by problems with timers and effects, and
     /// the progress of a deploy.
     fn notice(&self) -> Option<String> {
-        let notices = [self.health.obstacle(), self.proposer.waking_notice.get(), self.upgrades.notice.get()];
+        let notices = [
+            self.health.obstacle(),
+            self.proposer.waking_notice.get(),
+            self.effects.notice.get(),
+            self.upgrades.notice.get(),
+        ];
         notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)
     }
 
@@ -57,7 +62,7 @@ impl Core {
     pub(crate) fn watch_status(self: &Arc<Self>) -> StatusWatch {
         let [a, b, c, d, e, f, g] = self.health.watch_obstacles();
         let (deploy, timers) = (self.upgrades.notice.watch(), self.proposer.waking_notice.watch());
-        let notices = [self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers];
+        let notices = [self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers, self.effects.notice.watch()];
         let (engine, published, core) = (self.node.engine.watch(), self.node.published.news(), self.clone());
         StatusWatch::new(move || core.status(), engine, published, notices)
     }
@@ -81,6 +86,8 @@ impl Core {
             parted,
             format_level: self.node.published.news_now().level,
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
+            rooms: self.node.published.news_now().rooms,
+            effects: self.effects.metrics(),
             log: self.node.engine.log_metrics(),
             answers,
             calls_in_flight,

@@ -38,6 +38,8 @@ impl Core {
             process::spawn(self.clone().supervise(self.clone().halt_on_error(self.divergence.clone().compare()))),
             process::spawn(self.clone().supervise(self.upgrades.clone().follow_deploys())),
             process::spawn(self.clone().supervise(self.membership.clone().resume())),
+            process::spawn(self.clone().supervise(self.effects.clone().run_effects())),
+            process::spawn(self.clone().supervise(self.attendance.clone().track_presence())),
         ];
         *self.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
     }

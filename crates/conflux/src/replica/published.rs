@@ -28,6 +28,8 @@ pub(crate) struct StateInfo {
     pub(crate) time_ms: u64,
     /// The version of the cluster's disk and message formats; `None` before the first batch.
     pub(crate) level: Option<u8>,
+    /// The number of rooms, if the container has them.
+    pub(crate) rooms: Option<usize>,
     pub(crate) closed: bool,
 }
 
@@ -36,7 +38,8 @@ impl StateInfo {
         let Stamps { time_ms, elapsed } = store.stamps();
         let (index, generation) = (store.index(), store.generation());
         let level = (store.head() != BatchId::ROOT).then(|| store.level());
-        StateInfo { index, generation, elapsed, at: Instant::now(), time_ms, level, closed: false }
+        let rooms = store.container().rooms().map(|rooms| rooms.count(store.state()));
+        StateInfo { index, generation, elapsed, at: Instant::now(), time_ms, level, rooms, closed: false }
     }
 }
 

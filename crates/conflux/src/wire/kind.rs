@@ -31,6 +31,9 @@ pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
 pub(crate) const PREDICTED: Kind = Kind(35);
 pub(crate) const DECIDED: Kind = Kind(36);
+pub(crate) const PRESENCE: Kind = Kind(40);
+/// Asks a node for the whole list of its present users.
+pub(crate) const PRESENCE_WANTED: Kind = Kind(41);
 pub(crate) const COMPARED: Kind = Kind(48);
 pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
@@ -64,6 +67,8 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         LEADING => "leading",
         PREDICTED => "predicted",
         DECIDED => "decided",
+        PRESENCE => "presence",
+        PRESENCE_WANTED => "presence wanted",
         COMPARED => "compared",
         DIGEST_AT => "digest at",
         STATE_WANTED => "state wanted",

@@ -4,9 +4,13 @@ use std::fmt::{Debug, Display};
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use crate::api::agenda::{Agenda, Presence};
+use crate::api::effects::Effects;
+use crate::api::room_access::RoomAccess;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
-use crate::base::caller::Caller;
+use crate::base::bugs::{self, Bug};
+use crate::base::caller::Requester;
 use crate::base::context::{Context, Origin, Random, Stamps};
 use crate::base::digest::Digest;
 pub use crate::base::failure::Failure;
@@ -14,6 +18,7 @@ use crate::base::ids::{CallNumber, Index, SessionId};
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::base::random::{Seed, Stream};
+use crate::base::room::RoomName;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::{CONTAINER, Shape, Type};
 use crate::value::payload::Payload;
@@ -26,7 +31,9 @@ use crate::value::payload::Payload;
 /// | purpose | methods |
 /// |-|-|
 /// | timers | [`wake`](Self::wake) |
-/// | access for users | [`users`](Self::users) |
+/// | work outside the cluster | [`effects`](Self::effects) |
+/// | access for users | [`users`](Self::users), [`presence`](Self::presence) |
+/// | [rooms](crate::Rooms) | [`ended`](Self::ended) |
 /// | testing | [`invariant`](Self::invariant), [`sample`](Self::sample) |
 /// | new versions | [`version`](Self::version), [`migrate`](Self::migrate) |
 /// | calls by name | [`methods`](Self::methods), [`method`](Self::method) |
@@ -114,6 +121,30 @@ pub trait Container: Send + Sync + 'static {
     /// [`decide_batch`](Self::decide_batch).
     fn users(&self) -> Users<Self::State, Self::Method> {
         Users::none()
+    }
+
+    /// Lists the state's open effects: work outside the cluster, such as sending a mail. The list must depend only on
+    /// the state.
+    ///
+    /// The leader runs each effect that stays open in the committed state at least once, in no order. It records the
+    /// outcome by a call, exactly once and only if the effect is still open. `docs/guide/effects.md` has an example.
+    fn effects(&self, state: &Self::State, effects: &mut Effects<Self::Method>) {
+        let _ = (state, effects);
+    }
+
+    /// Returns the users whom the state records as present, or `None` if it does not track them.
+    ///
+    /// A user is present while one of their views of this state has a value, at any node, and for 10 s afterwards.
+    fn presence(&self, state: &Self::State) -> Option<Presence<Self::Method>> {
+        let _ = state;
+        None
+    }
+
+    /// Returns whether a room has ended. The leader removes such a room once it has no open effects. Only
+    /// [`Rooms`](crate::Rooms) uses this.
+    fn ended(&self, state: &Self::State) -> bool {
+        let _ = state;
+        false
     }
 
     /// Checks a condition that must hold for every state. A panic also counts as a violation.
@@ -293,20 +324,52 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("migrate", || self.migrate(before.version(), state))
     }
 
-    /// Like [`decide_batch`](Self::decide_batch), for a batch in which some calls come from end users. `callers` holds
-    /// each call's user, or `None` for an operator's call or a timer.
+    /// Like [`decide_batch`](Self::decide_batch), for a batch in which not all calls are an operator's. `requesters` has
+    /// one item for each call.
     #[doc(hidden)]
     fn decide_for(
         &self,
         state: &mut Self::State,
         batch: &BatchContext,
         calls: Vec<Call<Self::Method>>,
-        callers: &[Option<Caller>],
+        requesters: &[Requester],
     ) -> Decided<Self>
     where
         Self: Sized,
     {
-        decide_each(self, state, batch, calls, callers)
+        decide_each(self, state, batch, calls, requesters)
+    }
+
+    /// Returns access to the rooms, if the container has them.
+    #[doc(hidden)]
+    fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
+        None
+    }
+
+    /// Returns the agenda of each of `rooms`, which must exist. A container without rooms gets only `None`. Unless
+    /// `is_whole` is set, only the timers are needed.
+    #[doc(hidden)]
+    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
+        let agenda = |_| {
+            let wake = panics::caught("wake", || self.wake(state));
+            if !is_whole {
+                return Agenda { wake, ..Agenda::default() };
+            }
+            Agenda {
+                wake,
+                effects: panics::caught("effects", || Effects::list(|effects| self.effects(state, effects))).flatten(),
+                presence: panics::caught("presence", || self.presence(state)),
+                is_ended: panics::caught("ended", || self.ended(state)),
+            }
+        };
+        rooms.iter().map(agenda).collect()
+    }
+
+    /// Returns whether the effect `id`, whose outcome `method` records, is open.
+    #[doc(hidden)]
+    fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {
+        let _ = method;
+        Effects::contains(id, |effects| self.effects(state, effects))
     }
 
     /// Like [`decide`](Self::decide), but returns a bug in the method as the outer error instead of panicking.
@@ -405,7 +468,7 @@ fn decide_each<C: Container>(
     state: &mut C::State,
     batch: &BatchContext,
     calls: Vec<Call<C::Method>>,
-    callers: &[Option<Caller>],
+    requesters: &[Requester],
 ) -> Decided<C> {
     let mut decided = Decided::with_capacity(calls.len());
     let mut index = batch.base;
@@ -413,8 +476,14 @@ fn decide_each<C: Container>(
     for (nth, Call { method, origin }) in calls.into_iter().enumerate() {
         bytes.clear();
         let decide = || -> Result<Decision<C::Action, C::Rejection>, Failure> {
-            let context =
-                batch.deciding(nth, index.next(), &origin).with_caller(callers.get(nth).and_then(Option::as_ref));
+            let requester = requesters.get(nth);
+            if let Some(Requester::Effect(id)) = requester
+                && !panics::caught("effects", || container.is_effect_open(state, &method, id))?
+                && !bugs::is(Bug::ClosedEffectRecorded)
+            {
+                return Ok(Decision::Nothing);
+            }
+            let context = batch.deciding(nth, index.next(), &origin).with_caller(requester.and_then(Requester::caller));
             let action = match container.judge(state, method, &context)? {
                 Ok(Some(action)) => action,
                 Ok(None) => return Ok(Decision::Nothing),

@@ -1,8 +1,11 @@
 //! The trait that users implement, and the types in its signatures.
 
+pub(crate) mod agenda;
 pub mod container;
+pub(crate) mod effects;
 pub mod hints;
 pub mod reject;
+pub mod room_access;
 pub mod shared;
 pub(crate) mod users;
 pub mod wake;

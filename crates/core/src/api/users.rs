@@ -13,6 +13,7 @@ use crate::base::caller::Caller;
 use crate::base::failure::Failure;
 use crate::base::panics;
 use crate::base::random::Random;
+use crate::base::room::RoomName;
 
 /// The maximum size of the JSON that a view (a per-user function of the state) may return.
 pub const VIEW_BYTES_MAX: usize = 1 << 20;
@@ -45,6 +46,7 @@ impl<S, M> Clone for Users<S, M> {
 /// Gives a view function access to the user who requested it, and records whether the function used that access.
 pub struct Viewer<'a> {
     caller: &'a Caller,
+    room: Option<&'a RoomName>,
     was_read: Cell<bool>,
 }
 
@@ -54,6 +56,12 @@ impl<'a> Viewer<'a> {
     pub fn caller(&self) -> &'a Caller {
         self.was_read.set(true);
         self.caller
+    }
+
+    /// Returns the room that is viewed, or `None` outside of [`Rooms`](crate::Rooms).
+    #[must_use]
+    pub fn room(&self) -> Option<&'a RoomName> {
+        self.room
     }
 
     /// Returns the user without recording the access. A script runtime that uses this must call
@@ -92,6 +100,12 @@ pub struct ViewRun {
     pub value: Result<String, ViewError>,
     /// Whether the view did not read the caller, so that every user would get this result on this state.
     pub is_shared: bool,
+}
+
+impl From<ViewError> for ViewRun {
+    fn from(error: ViewError) -> ViewRun {
+        ViewRun { value: Err(error), is_shared: false }
+    }
 }
 
 impl<S: 'static, M: 'static> Users<S, M> {
@@ -187,7 +201,20 @@ impl<S: 'static, M: 'static> Users<S, M> {
     /// Runs a view. A panic counts as a failure.
     #[must_use]
     pub fn run(&self, name: &str, state: &S, caller: &Caller, arguments: &[Value]) -> ViewRun {
-        let viewer = Viewer { caller, was_read: Cell::new(false) };
+        self.run_in(None, name, state, caller, arguments)
+    }
+
+    /// Like [`run`](Self::run), for a view of one room. `state` is that of all rooms.
+    #[must_use]
+    pub fn run_in(
+        &self,
+        room: Option<&RoomName>,
+        name: &str,
+        state: &S,
+        caller: &Caller,
+        arguments: &[Value],
+    ) -> ViewRun {
+        let viewer = Viewer { caller, room, was_read: Cell::new(false) };
         let value = match self.views.iter().find(|(known, _)| **known == *name) {
             Some((_, view)) => panics::caught("the view", || view(state, &viewer, arguments))
                 .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
@@ -221,28 +248,26 @@ impl<S: 'static, M: 'static> Users<S, M> {
         self.is_revealing.as_ref().is_some_and(|is_revealing| is_revealing(method))
     }
 
-    /// Converts the rules for a wrapper with other types. `unwrap` and `method` return `None` for a value that the
-    /// inner container cannot represent; such a view fails, and such a method is not public.
+    /// Converts the rules for a wrapper with other types. `state` returns the inner state that a view sees. `disguise`
+    /// applies its argument to each inner state. `method` returns `None` for a method that the inner container does not
+    /// have, which is then not public.
     #[doc(hidden)]
     #[must_use]
     pub fn wrapped<T: 'static, N: 'static>(
         self,
-        unwrap: fn(&T) -> Option<&S>,
-        wrap: impl Fn(&T, S) -> T + Send + Sync + 'static,
+        state: impl for<'a> Fn(&'a T, Option<&RoomName>) -> Result<&'a S, Failure> + Copy + Send + Sync + 'static,
+        disguise: impl Fn(&T, &mut dyn FnMut(&S) -> Result<S, Failure>) -> Result<T, Failure> + Send + Sync + 'static,
         method: fn(&N) -> Option<M>,
     ) -> Users<T, N> {
-        let other = || Failure { message: "the state belongs to another version of the container".into(), at: None };
         let predicate =
             |inner: Predicate<M>| -> Predicate<N> { Arc::new(move |it| method(it).is_some_and(|it| inner(&it))) };
         let view = |inner: View<S>| -> View<T> {
-            Arc::new(move |state, viewer, arguments| {
-                inner(unwrap(state).ok_or_else(|| ViewError::Failed(other()))?, viewer, arguments)
+            Arc::new(move |outer, viewer, arguments| {
+                inner(state(outer, viewer.room).map_err(ViewError::Failed)?, viewer, arguments)
             })
         };
         let disguise = |inner: Disguise<S>| -> Disguise<T> {
-            Arc::new(move |state, caller, random| {
-                Ok(wrap(state, inner(unwrap(state).ok_or_else(other)?, caller, random)?))
-            })
+            Arc::new(move |outer, caller, random| disguise(outer, &mut |state| inner(state, caller, random)))
         };
         Users {
             is_public: self.is_public.map(predicate),

@@ -109,14 +109,43 @@ macro_rules! forward_container {
             $inner(self).users()
         }
 
+        fn effects(&self, state: &Self::State, effects: &mut $crate::Effects<Self::Method>) {
+            $inner(self).effects(state, effects);
+        }
+
+        fn presence(&self, state: &Self::State) -> Option<$crate::Presence<Self::Method>> {
+            $inner(self).presence(state)
+        }
+
+        fn ended(&self, state: &Self::State) -> bool {
+            $inner(self).ended(state)
+        }
+
+        fn rooms(&self) -> Option<&dyn $crate::room_access::RoomAccess<Self::State, Self::Method, Self::Action>> {
+            $inner(self).rooms()
+        }
+
+        fn agendas(
+            &self,
+            state: &Self::State,
+            rooms: &[Option<$crate::RoomName>],
+            is_whole: bool,
+        ) -> Vec<$crate::Agenda<Self::Method>> {
+            $inner(self).agendas(state, rooms, is_whole)
+        }
+
+        fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &::std::sync::Arc<str>) -> bool {
+            $inner(self).is_effect_open(state, method, id)
+        }
+
         fn decide_for(
             &self,
             state: &mut Self::State,
             batch: &$crate::BatchContext,
             calls: Vec<$crate::Call<Self::Method>>,
-            callers: &[Option<$crate::Caller>],
+            requesters: &[$crate::Requester],
         ) -> $crate::Decided<Self> {
-            let $crate::Decided { decisions, damaged } = $inner(self).decide_for(state, batch, calls, callers);
+            let $crate::Decided { decisions, damaged } = $inner(self).decide_for(state, batch, calls, requesters);
             $crate::Decided { decisions, damaged }
         }
 

@@ -59,11 +59,33 @@ pub enum Bug {
     /// An idle leader does not log the elapsed time, so the next leader resumes the clock from the last batch, and
     /// timers fire late.
     IdleTimeLost,
+    /// The leader runs a user's call without checking that its method is public.
+    LeaderAdmitsInternal,
+    /// The leader runs a browser tab's call before the tab's earlier calls.
+    PageCallsOutOfOrder,
+    /// A node serves a new browser tab before it has caught up with the leader, so views go back in time.
+    PageWithoutCatchUp,
+    /// A node without a leader keeps serving its browser tabs.
+    CutOffNodeServes,
+    /// A browser tab gets the answer to a call before the views that show the call's effect.
+    AnswerBeforeView,
+    /// The leader runs an effect that is only open in a state that is not committed yet.
+    EffectBeforeCommit,
+    /// The leader records the outcome of an effect that is no longer open.
+    ClosedEffectRecorded,
+    /// A new leader looks at a room only when it is called, so idle rooms lose their timers and effects.
+    IdleRoomsForgotten,
+    /// The leader removes a room that has ended but still has open effects.
+    RoomEndsWithEffects,
+    /// The leader ignores a gap in a node's reports of present users, so a lost report leaves a ghost.
+    PresenceGapIgnored,
+    /// A new leader does not wait for the reports of the nodes, so an election sends users away.
+    PresenceWithoutGrace,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 23] = [
+    pub const ALL: [Bug; 34] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -87,6 +109,17 @@ impl Bug {
         Bug::ApplyBeforeCommit,
         Bug::IncarnationOfTheName,
         Bug::IdleTimeLost,
+        Bug::LeaderAdmitsInternal,
+        Bug::PageCallsOutOfOrder,
+        Bug::PageWithoutCatchUp,
+        Bug::CutOffNodeServes,
+        Bug::AnswerBeforeView,
+        Bug::EffectBeforeCommit,
+        Bug::ClosedEffectRecorded,
+        Bug::IdleRoomsForgotten,
+        Bug::RoomEndsWithEffects,
+        Bug::PresenceGapIgnored,
+        Bug::PresenceWithoutGrace,
     ];
 }
 

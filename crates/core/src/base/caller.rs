@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use serde_json::{Map, Value};
 
 use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::failure::Failure;
 
 /// The maximum length of a caller's id, in bytes.
 const ID_BYTES_MAX: usize = 512;
@@ -100,24 +101,70 @@ impl fmt::Debug for Caller {
     }
 }
 
-/// The data about an end user that is sent to the leader with that user's call, but is not written to the log.
+/// The party that requested a call, as the leader passes it to the container.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Requester {
+    /// An operator, the application, or the leader itself.
+    #[default]
+    Operator,
+    /// An end user.
+    User(Caller),
+    /// The leader, with the outcome of the effect that has this id. If the state no longer lists that effect, the method
+    /// does not run and the call has nothing to do.
+    Effect(Arc<str>),
+}
+
+impl Requester {
+    /// Returns the end user, if there is one.
+    #[must_use]
+    pub fn caller(&self) -> Option<&Caller> {
+        if let Requester::User(caller) = self { Some(caller) } else { None }
+    }
+}
+
+impl From<Option<Caller>> for Requester {
+    fn from(caller: Option<Caller>) -> Requester {
+        caller.map_or(Requester::Operator, Requester::User)
+    }
+}
+
+/// The leader's reason not to run a user's call.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The call is logged as `Void`, and its browser tab repeats it.
+    Later,
+    /// The call fails.
+    Failed(Failure),
+}
+
+/// The data about a call's requester that the leader needs, and that is not written to the log.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserCall {
-    /// The user.
-    pub caller: Caller,
-    /// The lowest call number for which the user's browser tab still awaits an answer. `None` unless the request id is
-    /// a [`PageCall`](crate::ids::PageCall).
+    /// The requester. Only an end user is encoded; any other is decoded as an operator.
+    pub requester: Requester,
+    /// The lowest call number for which the browser tab still awaits an answer. `None` unless the request id is a
+    /// [`PageCall`](crate::ids::PageCall).
     pub oldest_open: Option<u64>,
+    /// A hash of the browser tab's network address. The leader postpones the calls from an address that blocks it.
+    pub source: u64,
+    /// Set by the leader, and never encoded.
+    pub refusal: Option<Refusal>,
 }
 
 impl UserCall {
     /// Appends the encoding to `bytes`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
-        bytes.put_bytes(self.caller.id().as_bytes());
-        bytes.put_bytes(self.caller.claims_json().as_bytes());
+        bytes.put_u8(u8::from(self.requester.caller().is_some()));
+        if let Some(caller) = self.requester.caller() {
+            bytes.put_bytes(caller.id().as_bytes());
+            bytes.put_bytes(caller.claims_json().as_bytes());
+        }
         // Pages count from 1.
         bytes.put_varint(self.oldest_open.unwrap_or(0));
+        bytes.put_varint(self.source);
     }
 
     /// Reads what [`encode`](Self::encode) wrote.
@@ -125,12 +172,17 @@ impl UserCall {
     /// # Errors
     /// Fails if the bytes are truncated or do not describe a caller.
     pub fn decode(reader: &mut Reader<'_>) -> Result<UserCall, CodecError> {
-        let id = reader.text("a caller", ID_BYTES_MAX)?;
-        let claims = reader.text("a caller's claims", CLAIMS_BYTES_MAX)?;
-        if id.is_empty() || !claims.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(claims).is_err() {
-            return Err(CodecError::invalid("a caller", "an empty id, or claims that are not a JSON object"));
-        }
+        let caller = reader.flag("whether a call has a caller")?.then(|| decode_caller(reader)).transpose()?;
         let oldest_open = Some(reader.varint("a page's oldest call")?).filter(|number| *number > 0);
-        Ok(UserCall { caller: Caller::of(id, claims), oldest_open })
+        Ok(UserCall { requester: caller.into(), oldest_open, source: reader.varint("a page's source")?, refusal: None })
     }
+}
+
+fn decode_caller(reader: &mut Reader<'_>) -> Result<Caller, CodecError> {
+    let id = reader.text("a caller", ID_BYTES_MAX)?;
+    let claims = reader.text("a caller's claims", CLAIMS_BYTES_MAX)?;
+    if id.is_empty() || !claims.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(claims).is_err() {
+        return Err(CodecError::invalid("a caller", "an empty id, or claims that are not a JSON object"));
+    }
+    Ok(Caller::of(id, claims))
 }

@@ -7,6 +7,7 @@ use crate::base::caller::Caller;
 use crate::base::ids::{CallNumber, Incarnation, Index, NodeName, SessionId};
 pub use crate::base::random::Random;
 use crate::base::random::Seed;
+use crate::base::room::RoomName;
 
 /// The two clocks of a batch, fixed before its methods run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +45,7 @@ pub struct Context<'a> {
     number: CallNumber,
     seed: Seed,
     caller: Option<&'a Caller>,
+    room: Option<&'a RoomName>,
 }
 
 impl Context<'static> {
@@ -72,7 +74,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn of(index: Index, stamps: Stamps, (session, number): (&'a SessionId, CallNumber), seed: Seed) -> Self {
-        Context { index, stamps, session, number, seed, caller: None }
+        Context { index, stamps, session, number, seed, caller: None, room: None }
     }
 
     /// Returns this context with a different index.
@@ -109,6 +111,18 @@ impl<'a> Context<'a> {
     #[must_use]
     pub fn caller(&self) -> Option<&'a Caller> {
         self.caller
+    }
+
+    /// Returns this context with a different [`room`](Context::room).
+    #[must_use]
+    pub fn with_room(self, room: impl Into<Option<&'a RoomName>>) -> Self {
+        Context { room: room.into(), ..self }
+    }
+
+    /// Returns the room of the call. Returns `None` outside of [`Rooms`](crate::Rooms), and always in a reducer.
+    #[must_use]
+    pub fn room(&self) -> Option<&'a RoomName> {
+        self.room
     }
 
     /// Returns the index that this call's action will have, if it produces one. In a reducer, returns the action's

@@ -13,4 +13,5 @@ pub mod long;
 pub mod panics;
 pub(crate) mod payload_error;
 pub(crate) mod random;
+pub(crate) mod room;
 pub mod text;

@@ -1,5 +1,6 @@
 //! The fork: the leader's working copy of the store, on which it runs methods and builds batches ahead of the commit.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use crate::api::container::{BatchContext, Call, Container, Decided, Decision};
 use crate::api::hints;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
-use crate::base::caller::{Caller, UserCall};
+use crate::base::bugs::{self, Bug};
+use crate::base::caller::{Refusal, Requester, UserCall};
 use crate::base::context::{Origin, Stamps};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
@@ -92,7 +94,7 @@ impl<C: Container> Request<C> {
 /// detects retries whose id may have expired: see [`Fork::batch_of_tries`].
 pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 
-/// The end user behind each call that has one, by session and call number: see [`Fork::batch_of_users`].
+/// The requester of each call that is not a plain operator's call, by session and call number: see [`Fork::batch_of_users`].
 #[doc(hidden)]
 pub type UserCalls = BTreeMap<(SessionKey, CallNumber), UserCall>;
 
@@ -296,12 +298,12 @@ impl<C: Container> Fork<C> {
             // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
             self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
         }
-        let Admitted { roster, opens, calls, callers, open, mut records } =
+        let Admitted { roster, opens, calls, requesters, open, mut records } =
             self.admit(requests, first_tries, user_calls);
         let context = BatchContext { base: self.store.index, stamps, seed };
         if !calls.is_empty() {
             let key = self.addendum.as_ref().map(|addendum| addendum.key);
-            let decided = random::scope(seed, key, || self.decide(&context, calls, &callers));
+            let decided = random::scope(seed, key, || self.decide(&context, calls, &requesters));
             if let Some(first) = open.get(decided.decisions.len()) {
                 // The container stopped before this call.
                 records.truncate(*first);
@@ -339,14 +341,15 @@ impl<C: Container> Fork<C> {
         &mut self,
         context: &BatchContext,
         mut calls: Vec<Call<C::Method>>,
-        callers: &[Option<Caller>],
+        requesters: &[Requester],
     ) -> Decided<C> {
         // The remaining calls will be resent.
         calls.truncate(self.nesting.calls_max());
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
-        let mut decided = match callers.get(..calls.len()).filter(|callers| callers.iter().any(Option::is_some)) {
-            Some(callers) => C::decide_for(&self.store.container, state, context, calls, callers),
+        let requesters = requesters.get(..calls.len()).filter(|all| all.iter().any(|it| *it != Requester::Operator));
+        let mut decided = match requesters {
+            Some(requesters) => C::decide_for(&self.store.container, state, context, calls, requesters),
             None => C::decide_batch(&self.store.container, state, context, calls),
         };
         if !decided.damaged && self.nesting.is_too_deep::<C>(state, &decided.decisions) {
@@ -375,14 +378,14 @@ impl<C: Container> Fork<C> {
 
     /// Selects the requests that may go into the next batch.
     fn admit(&self, requests: Vec<Request<C>>, first_tries: &FirstTries, user_calls: &UserCalls) -> Admitted<C> {
-        let users = (!user_calls.is_empty()).then(|| panics::caught("users", || self.store.container.users()));
+        let users = LazyCell::new(|| panics::caught("users", || self.store.container.users()));
         let sessions = &self.store.sessions;
         let most = requests.len();
         let mut admitted = Admitted {
             roster: None,
             opens: Vec::new(),
             calls: Vec::with_capacity(most),
-            callers: Vec::new(),
+            requesters: Vec::new(),
             open: Vec::with_capacity(most),
             // One more for the addendum.
             records: Vec::with_capacity(most + 1),
@@ -433,20 +436,24 @@ impl<C: Container> Fork<C> {
                         Some(if is_same_call(known?, chosen.call) { Verdict::Repeated } else { Verdict::Conflict })
                     });
                     if known.is_none() {
-                        let user = users.as_ref().and_then(|users| Some((users, user_calls.get(&(session, number))?)));
+                        let user = user_calls.get(&(session, number));
+                        let is_end_user = user.is_some_and(|user| user.requester.caller().is_some());
+                        let refusal = user.and_then(|user| user.refusal.as_ref());
                         if let Some(chosen) = &chosen {
                             let first_try = first_tries.get(&(session, number));
                             let is_forgotten =
                                 first_try.is_some_and(|first_try| *first_try < sessions.chosen_forgotten());
                             let remembered = sessions.chosen_count() + chosen_here.len();
                             // Users must not be able to fill the table for operators.
-                            let reserved = if user.is_some() { self.retention.chosen_ids_max / 4 } else { 0 };
+                            let reserved = if is_end_user { self.retention.chosen_ids_max / 4 } else { 0 };
                             let is_full = remembered + reserved >= self.retention.chosen_ids_max;
-                            let oldest_open = user.and_then(|(_, user)| user.oldest_open);
+                            let oldest_open =
+                                user.and_then(|user| user.oldest_open).filter(|_| !bugs::is(Bug::PageCallsOutOfOrder));
                             let is_early = oldest_open
                                 .is_some_and(|oldest| !sessions.chosen.is_next(&chosen_here, &chosen.id, oldest));
                             if is_forgotten
                                 || is_early
+                                || refusal == Some(&Refusal::Later)
                                 || (is_full && !sessions.chosen.replaces_one(&chosen_here, &chosen.id))
                             {
                                 admitted.records.push(Record::Void { session, number, floor });
@@ -454,13 +461,13 @@ impl<C: Container> Fork<C> {
                             }
                             chosen_here.insert(chosen.id.clone(), chosen.call);
                         }
-                        if let Some(Err(failure)) = user.map(|(users, _)| self.admit_user(users, &method)) {
+                        if is_end_user && let Err(failure) = self.admit_user(&users, &method, refusal) {
                             let verdict = Verdict::Failed(Arc::new(failure));
                             admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
                             continue;
                         }
-                        if users.is_some() {
-                            admitted.callers.push(user.map(|(_, user)| user.caller.clone()));
+                        if !user_calls.is_empty() {
+                            admitted.requesters.push(user.map(|user| user.requester.clone()).unwrap_or_default());
                         }
                         admitted.calls.push(Call { method, origin: Origin { session: by.id().clone(), number } });
                         admitted.open.push(admitted.records.len());
@@ -476,16 +483,23 @@ impl<C: Container> Fork<C> {
 
     /// Checks that an end user may call a method. The leader checks this itself, because the node that received the
     /// call may still run an earlier version of the container.
-    #[cold]
     fn admit_user(
         &self,
         users: &Result<Users<C::State, C::Method>, Failure>,
         method: &C::Method,
+        refusal: Option<&Refusal>,
     ) -> Result<(), Failure> {
         if self.addendum.is_none() {
             return Err(Failure { message: USERS_NEED_LEVEL.into(), at: None });
         }
-        users.as_ref().map_err(Failure::clone)?.allows(method)
+        if let Some(Refusal::Failed(failure)) = refusal {
+            return Err(failure.clone());
+        }
+        if bugs::is(Bug::LeaderAdmitsInternal) {
+            Ok(())
+        } else {
+            users.as_ref().map_err(Failure::clone)?.allows(method)
+        }
     }
 
     /// Looks up a call's outcome, including outcomes that are not committed yet.
@@ -499,8 +513,8 @@ struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
     calls: Vec<Call<C::Method>>,
-    /// The end user behind each entry of `calls`, or `None` if it has none. Empty if the batch has no calls from users.
-    callers: Vec<Option<Caller>>,
+    /// The requester of each entry of `calls`. Empty if all are plain operator's calls.
+    requesters: Vec<Requester>,
     /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,
     records: Vec<Record<C>>,

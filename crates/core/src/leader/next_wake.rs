@@ -1,12 +1,15 @@
-//! Finds the next timer that the leader's working copy of the state requests.
+//! Finds the timers and other work that the leader's working copy of the state requests.
 
 use std::time::Duration;
 
+use crate::api::agenda::Agenda;
 use crate::api::container::Container;
+use crate::api::effects::Effect;
 use crate::api::wake::Wake;
 use crate::base::context::Stamps;
 use crate::base::failure::Failure;
 use crate::base::panics;
+use crate::base::room::RoomName;
 use crate::leader::fork::Fork;
 use crate::log::batch::{Batch, Record};
 use crate::state::store::Halt;
@@ -24,7 +27,64 @@ pub fn next_wake<C: Container>(
     state: &C::State,
     elapsed: Duration,
 ) -> Result<Option<Wake<C::Method>>, Failure> {
-    match panics::caught("wake", || container.wake(state))? {
+    check_wake(panics::caught("wake", || container.wake(state))?, elapsed)
+}
+
+/// Returns the checked agenda of each of `rooms`: see [`Container::agendas`]. Runs the container's code.
+pub fn agendas<C: Container>(
+    container: &C,
+    state: &C::State,
+    (rooms, is_whole): (&[Option<RoomName>], bool),
+    elapsed: Duration,
+) -> Vec<Agenda<C::Method>> {
+    let failed = |failure: &Failure| Agenda {
+        wake: Err(failure.clone()),
+        effects: Err(failure.clone()),
+        presence: Err(failure.clone()),
+        is_ended: Err(failure.clone()),
+    };
+    let check = |agenda: Agenda<C::Method>| Agenda {
+        wake: agenda.wake.and_then(|wake| check_wake(wake, elapsed)),
+        effects: agenda.effects.and_then(|all| all.iter().try_for_each(|it| check_effect(it, elapsed)).map(|()| all)),
+        ..agenda
+    };
+    match panics::caught("wake", || container.agendas(state, rooms, is_whole)) {
+        Ok(agendas) => agendas.into_iter().map(check).collect(),
+        Err(failure) => rooms.iter().map(|_| failed(&failure)).collect(),
+    }
+}
+
+/// Checks that the container can compute the agenda of a state, or of each of its rooms.
+///
+/// # Errors
+/// Returns the first failure.
+pub fn check_agendas<C: Container>(container: &C, state: &C::State, elapsed: Duration) -> Result<(), Failure> {
+    let rooms = container.rooms().map_or_else(|| vec![None], |it| it.names(state).into_iter().map(Some).collect());
+    for rooms in rooms.chunks(256) {
+        for (room, agenda) in rooms.iter().zip(agendas(container, state, (rooms, true), elapsed)) {
+            let Some(Failure { message, at }) = agenda.failure().cloned() else { continue };
+            let prefix = room.as_ref().map(|room| format!("room {room:?}: ")).unwrap_or_default();
+            return Err(Failure { message: prefix + &message, at });
+        }
+    }
+    Ok(())
+}
+
+fn check_effect<M>(Effect { id, until, .. }: &Effect<M>, elapsed: Duration) -> Result<(), Failure> {
+    let is_valid =
+        |(at, byte): (usize, u8)| if [8, 13, 18, 23].contains(&at) { byte == b'-' } else { byte.is_ascii_hexdigit() };
+    let message = if id.len() != 36 || !id.bytes().enumerate().all(is_valid) {
+        format!("the id {:?} of an effect is not a UUID: draw it with `uuid()`", &id[..id.floor_char_boundary(80)])
+    } else if until.is_some_and(|until| until > elapsed.saturating_add(WAKE_MAX)) {
+        format!("`until` of the effect {id} is over 20 years ahead: it counts as `elapsed` does, not from 1970")
+    } else {
+        return Ok(());
+    };
+    Err(Failure { message, at: None })
+}
+
+fn check_wake<M>(wake: Option<Wake<M>>, elapsed: Duration) -> Result<Option<Wake<M>>, Failure> {
+    match wake {
         Some(ref wake @ Wake { at, .. }) if wake.time_ms().is_none() && at > elapsed.saturating_add(WAKE_MAX) => {
             let message = format!(
                 "wake asks for {} s, and `elapsed` is {} s: `at` counts from the beginning of the cluster, as `elapsed` does, and \

@@ -106,6 +106,9 @@ impl<C: Container> Store<C> {
     /// Fails if `migrate` fails. A trial also fails if `next` is older code or has a lower version, and an upgrade has
     /// converted the state since.
     pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
+        if next.rooms().is_some() != self.container.rooms().is_some() {
+            return Err(Failure { message: crate::api::room_access::ROOMS_CHANGED.into(), at: None });
+        }
         let Some(since) = self.returns_to(next) else {
             let (is, comes) = (self.container.version(), next.version());
             if is_trial && comes < is && self.editions.ran.iter().any(|edition| edition.has_converted) {

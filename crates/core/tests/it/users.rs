@@ -52,10 +52,7 @@ fn pages_cannot_grow_a_full_table_by_skipping_numbers() {
                 audit: None,
                 method: number,
             });
-            user_calls.insert(
-                (key, next),
-                UserCall { caller: Caller::new("anna").unwrap(), oldest_open: Some(numbers.start) },
-            );
+            user_calls.insert((key, next), user_call("anna", Some(numbers.start)));
             next = next.next();
         }
         leader.attach(Some(Addendum::new(RandomKey([1; 32]), Vec::new())));
@@ -64,6 +61,10 @@ fn pages_cannot_grow_a_full_table_by_skipping_numbers() {
             .unwrap();
     }
     assert_eq!((leader.store().state().len(), leader.store().sessions().chosen_count()), (6, 3));
+}
+
+fn user_call(user: &str, oldest_open: Option<u64>) -> UserCall {
+    UserCall { requester: Caller::new(user).ok().into(), oldest_open, ..UserCall::default() }
 }
 
 /// Pages are untrusted: they repeat, skip and reorder numbers, and reuse them for other calls.
@@ -82,8 +83,7 @@ fn any_numbers_from_pages_take_effect_once_in_order_and_halt_no_replica() {
                 let method = if random.below(10) == 0 { 0 } else { number };
                 requests.push(Request::Call { session: key, number: next, floor: next, chosen, audit: None, method });
                 let oldest_open = Some(number.saturating_sub(random.below(3)).max(1));
-                user_calls
-                    .insert((key, next), UserCall { caller: Caller::new(&page.to_string()).unwrap(), oldest_open });
+                user_calls.insert((key, next), user_call(&page.to_string(), oldest_open));
                 next = next.next();
             }
             leader.attach(Some(Addendum::new(RandomKey([1; 32]), Vec::new())));

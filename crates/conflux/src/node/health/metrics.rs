@@ -9,6 +9,7 @@ pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
 pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;
+pub use crate::node::effects::runner::EffectMetrics;
 pub use crate::raft::LogMetrics;
 use crate::raft::Role;
 use crate::wire::Stats;
@@ -43,6 +44,10 @@ pub struct Metrics {
     /// Whether this node leads but cannot run timers, because the container's `wake` function, which schedules them, or
     /// the scheduled call fails.
     pub is_wake_failing: bool,
+    /// The number of rooms in the committed state, or `None` if the container has no rooms.
+    pub rooms: Option<usize>,
+    /// The effects by kind: those that this node has a function for, and those that are open while it leads.
+    pub effects: Vec<EffectMetrics>,
     /// The metrics of the Raft log.
     pub log: LogMetrics,
     /// The calls made on this node, counted by outcome.
@@ -100,6 +105,8 @@ impl Metrics {
             parted: 0,
             format_level: None,
             is_wake_failing: false,
+            rooms: None,
+            effects: Vec::new(),
             log: LogMetrics::default(),
             answers: Answers::default(),
             calls_in_flight: 0,

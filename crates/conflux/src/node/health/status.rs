@@ -63,7 +63,7 @@ pub struct StatusWatch {
     look: Box<dyn Fn() -> Status + Send + Sync>,
     engine: Watcher,
     published: watch::Receiver<StateInfo>,
-    notices: [watch::Receiver<Option<String>>; 10],
+    notices: [watch::Receiver<Option<String>>; 11],
     seen: Option<Status>,
 }
 
@@ -72,7 +72,7 @@ impl StatusWatch {
         look: impl Fn() -> Status + Send + Sync + 'static,
         engine: Watcher,
         published: watch::Receiver<StateInfo>,
-        notices: [watch::Receiver<Option<String>>; 10],
+        notices: [watch::Receiver<Option<String>>; 11],
     ) -> Self {
         StatusWatch { look: Box::new(look), engine, published, notices, seen: None }
     }

@@ -13,7 +13,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, SessionId, SessionKey,
-    Stamps,
+    Stamps, Verdict,
 };
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
@@ -24,7 +24,8 @@ use crate::calls::trace;
 use crate::message::{Expect, Message, Predicted};
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
-use crate::node::propose::timer_budget::Waking;
+use crate::node::propose::planner::Planner;
+use crate::node::propose::screen::Screen;
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Made};
 use crate::stop::Stop;
@@ -37,10 +38,6 @@ const BATCH_CALLS_MIN: usize = 16;
 /// The leader delays a small batch to gather more calls only if commits are faster than this, and for at most this
 /// long.
 pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
-
-/// Caps each measurement in the average run time of the container's `wake` (which schedules timer calls), because a
-/// long one may only mean that the machine stalled.
-const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
 
@@ -79,9 +76,13 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) flights: VecDeque<(usize, Instant)>,
     /// Recent commit times, as a moving average.
     pub(crate) commit_time: Duration,
-    pub(crate) waking: &'a mut Waking,
-    /// The session that numbers the timer calls that the container's `wake` requests. No node queues these calls: the
-    /// next leader runs `wake` again.
+    pub(crate) planner: &'a mut Planner<C::Method>,
+    pub(crate) screen: &'a mut Screen,
+    /// The number of batches that were proposed on `fork`, and how many of the first of them were applied.
+    pub(crate) handed_in: u64,
+    pub(crate) applied: u64,
+    /// The session that numbers the leader's own calls, such as timers. No node queues these calls: the next leader asks
+    /// the state again.
     pub(crate) own_session: Option<SessionId>,
 }
 
@@ -94,12 +95,13 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: &'a CallQueue<C>,
         term: u64,
         compare_after: u64,
-        waking: &'a mut Waking,
+        (planner, screen): &'a mut (Planner<C::Method>, Screen),
     ) -> Self {
         let (store, resets) = {
             let store = local.store();
             (store.clone(), local.resets())
         };
+        planner.restart(&store);
         let since = Instant::now();
         let idle = proposer.node.published.clock().read(since).saturating_sub(store.stamps().elapsed);
         let idle = if bugs::is(Bug::IdleTimeLost) { Duration::ZERO } else { idle };
@@ -124,7 +126,10 @@ impl<'a, C: Container> Leadership<'a, C> {
             flights: VecDeque::new(),
             // Hold back no batch until a commit has been measured.
             commit_time: QUICK_COMMIT,
-            waking,
+            planner,
+            screen,
+            handed_in: 0,
+            applied: 0,
             own_session: None,
         }
     }
@@ -168,25 +173,14 @@ impl<'a, C: Container> Leadership<'a, C> {
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
         let batch = proposer.deciding.run_of(&container, || {
-            let batch = self.fork.batch_of_users(
-                counter,
-                stamps,
-                seed,
-                requests,
-                (&self.first_tries, &self.user_calls),
-                compare,
-            );
-            if !self.fork.is_damaged() {
-                let start = Instant::now();
-                self.fork.look_ahead();
-                self.wake_time = (self.wake_time * 7 + start.elapsed().min(WAKE_TIME_COUNTED_MAX)) / 8;
-            }
-            batch
+            self.fork.batch_of_users(counter, stamps, seed, requests, (&self.first_tries, &self.user_calls), compare)
         })?;
         let took = begun.elapsed();
         self.pace(calls, took);
         self.call_back(&asked);
         let Some(batch) = batch else { return Ok(()) };
+        self.screen.observe(&*container, &batch, &self.user_calls, took);
+        self.touch_rooms(&batch);
         if compare {
             proposer.divergence.comparison.begin();
             self.compare_due =
@@ -206,6 +200,19 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
     }
 
+    /// Notes the rooms that the actions of `batch` have changed.
+    fn touch_rooms(&mut self, batch: &Batch<C>) {
+        let Some(rooms) = self.fork.store().container().rooms() else { return self.planner.touch(None) };
+        for record in batch.records.iter() {
+            if let Record::Call { verdict: Verdict::Action(action), .. } = record
+                && let Some(room) = rooms.room_of_action(action)
+            {
+                self.screen.touch(room);
+                self.planner.touch(Some(room.clone()));
+            }
+        }
+    }
+
     /// Proposes a batch of `calls` calls to Raft. `over` is called with the proposal's result.
     pub(crate) async fn hand_in(
         &mut self,
@@ -223,6 +230,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         let (queued, proposed) = proposer.node.engine.propose(self.fork.term(), proposal);
         let queued = queued.await;
         meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);
+        self.handed_in += 1;
         self.flights.push_back((calls, made));
         self.in_flight.push_back(Box::pin(async move {
             let proposed = if queued { proposed.await } else { Proposed::Refused };
@@ -301,7 +309,7 @@ impl<C: Container> Leadership<'_, C> {
     /// A deliberate bug for testing the simulator: answers local calls that were rejected or had nothing to do, before
     /// their batch is committed.
     fn tell_early(&self, batch: &Batch<C>) {
-        use conflux_core::{Outcome, Verdict};
+        use conflux_core::Outcome;
         let mut index = batch.header.base;
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };

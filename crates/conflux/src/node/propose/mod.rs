@@ -2,9 +2,12 @@
 
 mod forward;
 mod leadership;
+mod own_calls;
+mod plan;
+mod planner;
+mod screen;
 pub(crate) mod sequencer;
 mod timer_budget;
-mod timers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -14,8 +17,10 @@ use crate::base::notice::Notice;
 use crate::base::offload::Offload;
 use crate::node::discovery::Discovery;
 use crate::node::divergence::Divergence;
+use crate::node::effects::EffectRunner;
 use crate::node::handle::Handle;
 use crate::node::mailbox::Mailbox;
+use crate::node::presence::Attendance;
 use crate::node::upgrade::Upgrades;
 
 /// The state that outlives a leader's term, shared by the tasks that forward calls and that decide them.
@@ -25,10 +30,14 @@ pub(crate) struct Proposer {
     divergence: Arc<Divergence>,
     upgrades: Arc<Upgrades>,
     discovery: Arc<Discovery>,
+    effects: Arc<EffectRunner>,
+    attendance: Arc<Attendance>,
     /// Runs methods on the leader without stalling the thread's other tasks.
     deciding: Offload,
+    /// Runs `wake` and the other functions that tell the leader what to do.
+    planning: Offload,
     pub(crate) meters: Arc<SequencerMeters>,
-    /// The status warning about problems with the timer calls that the container's `wake` requests.
+    /// The status warning about problems with the calls that the leader makes by itself, such as timers.
     pub(crate) waking_notice: Notice,
     /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
@@ -41,6 +50,8 @@ impl Proposer {
         divergence: Arc<Divergence>,
         upgrades: Arc<Upgrades>,
         discovery: Arc<Discovery>,
+        effects: Arc<EffectRunner>,
+        attendance: Arc<Attendance>,
     ) -> Proposer {
         Proposer {
             node,
@@ -48,7 +59,10 @@ impl Proposer {
             divergence,
             upgrades,
             discovery,
+            effects,
+            attendance,
             deciding: Offload::in_tasks(),
+            planning: Offload::in_tasks(),
             meters: Arc::default(),
             waking_notice: Notice::default(),
             is_wake_failing: AtomicBool::new(false),

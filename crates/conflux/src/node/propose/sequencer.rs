@@ -22,7 +22,9 @@ use crate::node::mailbox::ReadyUpgrade;
 use crate::node::mailbox::marks::{Mark, WantedMark};
 use crate::node::propose::Proposer;
 use crate::node::propose::leadership::{Leadership, QUICK_COMMIT};
-use crate::node::propose::timer_budget::{TICK, Waking};
+use crate::node::propose::planner::Planner;
+use crate::node::propose::screen::Screen;
+use crate::node::propose::timer_budget::TICK;
 use crate::raft::{Proposed, View, Watcher};
 use crate::replica::local::Local;
 use crate::stop::Stop;
@@ -47,6 +49,9 @@ enum End {
     Over,
 }
 
+/// The number of a term as the leader, and the state that lasts for all of it.
+type Term<M> = (u64, (Planner<M>, Screen));
+
 pub(crate) struct Sequencer<C: Container> {
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) local: Arc<Local<C>>,
@@ -58,10 +63,12 @@ impl<C: Container> Sequencer<C> {
     pub(crate) async fn propose_batches(self) -> Result<(), Stop> {
         let mut watcher = self.proposer.node.engine.watch();
         let mut was_damaged = false;
-        let mut waking = Waking::default();
+        let mut led: Option<Term<C::Method>> = None;
         loop {
             let _ = watcher.view();
-            let Some(term) = self.proposer.node.engine.leading() else {
+            let leading = self.proposer.node.engine.leading();
+            led.take_if(|(term, _)| Some(*term) != leading || self.proposer.node.engine.is_diverged());
+            let Some(term) = leading else {
                 self.proposer.waking_notice.say(None);
                 self.proposer.is_wake_failing.store(false, Ordering::Relaxed);
                 if watcher.changed().await.is_err() {
@@ -80,7 +87,7 @@ impl<C: Container> Sequencer<C> {
                 }
                 continue;
             }
-            let ended = self.lead(term, &mut watcher, &mut was_damaged, &mut waking).await;
+            let ended = self.lead(term, &mut watcher, &mut was_damaged, &mut led).await;
             // Resend this leadership's unfinished calls to the next leader.
             self.calls.rewind(None, None);
             if matches!(ended?, End::Over) {
@@ -96,7 +103,7 @@ impl<C: Container> Sequencer<C> {
         term: u64,
         watcher: &mut Watcher,
         was_damaged: &mut bool,
-        waking: &mut Waking,
+        led: &mut Option<Term<C::Method>>,
     ) -> Result<End, Stop> {
         let heartbeat = self.proposer.node.options.timing.heartbeat;
         let fork_point = tokio::select! {
@@ -116,8 +123,13 @@ impl<C: Container> Sequencer<C> {
         }
         self.proposer.meters.forks.fetch_add(1, Ordering::Relaxed);
         self.proposer.meters.in_flight.store(0, Ordering::Relaxed);
+        let Proposer { node, effects, attendance, .. } = &*self.proposer;
+        let (_, lasting) = led.get_or_insert_with(|| {
+            let planner = Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation);
+            (term, (planner, Screen::new(&node.options)))
+        });
         let mut leadership =
-            Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after(), waking);
+            Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after(), lasting);
         leadership.starts_at_highest_level = starts_at_highest_level;
         if *was_damaged {
             leadership.fork.find_out();
@@ -146,8 +158,6 @@ impl<C: Container> Sequencer<C> {
 impl<C: Container> Leadership<'_, C> {
     async fn serve(&mut self, watcher: &mut Watcher) -> Result<End, Stop> {
         let (heartbeat, tick) = (self.proposer.node.options.timing.heartbeat, Duration::from_secs(1));
-        let container = self.fork.store().container().clone();
-        self.proposer.deciding.run_of(&container, || self.fork.look_ahead());
         let mut parted = self.proposer.node.engine.watch_diverged();
         // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
         // includes all that were applied.
@@ -185,12 +195,16 @@ impl<C: Container> Leadership<'_, C> {
             if (has_failed || self.fork.is_damaged()) && self.in_flight.is_empty() {
                 return Ok(End::Again);
             }
+            if !has_failed && !self.fork.is_damaged() {
+                self.work_in_background();
+            }
+            let until_due = self.until_due().map_or(tick, |until| until.clamp(Duration::from_millis(1), tick));
             let pause = if is_held {
                 QUICK_COMMIT
             } else if self.parked {
                 heartbeat
             } else {
-                self.sleeps(tick)
+                until_due
             };
             tokio::select! {
                 biased;
@@ -201,6 +215,7 @@ impl<C: Container> Leadership<'_, C> {
                     }
                     self.quiet_since = Instant::now();
                     has_failed |= proposed != Proposed::Applied;
+                    self.applied += u64::from(!has_failed);
                     self.unpark();
                 }
                 changed = watcher.changed() => {
@@ -217,16 +232,26 @@ impl<C: Container> Leadership<'_, C> {
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
                     // Even without calls, expiry or a state comparison may be due.
-                    let stamps @ Stamps { elapsed, .. } = self.stamps();
+                    let Stamps { elapsed, .. } = self.stamps();
                     self.compare_if_idle(elapsed);
-                    if self.fork.is_due(elapsed) || self.proposer.divergence.comparison.is_wanted() || self.due(stamps).is_some() {
+                    if self.fork.is_due(elapsed) || self.proposer.divergence.comparison.is_wanted() || self.until_due() == Some(Duration::ZERO) {
                         self.propose(Vec::new()).await?;
-                    } else if self.awaits_a_time() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
+                    } else if self.planner.awaits_elapsed() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
                         self.mark(Mark::default(), None).await?;
                     }
                 }
             }
         }
+    }
+
+    /// Does a bounded part of the work that no call waits for.
+    fn work_in_background(&mut self) {
+        self.planner.ask_some();
+        if self.screen.until_due(Instant::now()) == Some(Duration::ZERO) {
+            let store = self.fork.store();
+            self.proposer.planning.run_of(&**store.container(), || self.screen.measure(store));
+        }
+        self.look_ahead();
     }
 
     /// Has the replicas compare their state digests if the cluster has gone idle with actions not yet compared.
@@ -409,17 +434,16 @@ impl<C: Container> Leadership<'_, C> {
                     proposer.node.me().name,
                     begun.elapsed()
                 );
-                let told = move |proposed| {
+                let notify = move |proposed| {
                     if proposed == Proposed::Applied {
                         let _ = answer.send(Ok(()));
                     }
                 };
-                // The upgrade may have fixed a failing `wake`.
-                *self.waking = Waking::default();
+                self.planner.forget_backoffs();
                 proposer.waking_notice.say(None);
                 // Compare the converted states at once.
                 proposer.divergence.comparison.want();
-                self.hand_in(batch, 0, told).await.map(|()| true)
+                self.hand_in(batch, 0, notify).await.map(|()| true)
             }
             Err(failure) => {
                 let _ = answer.send(Err(failure.to_string()));

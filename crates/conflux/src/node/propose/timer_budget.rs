@@ -29,8 +29,12 @@ pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
     (wake.at, wake.method.digest().ok())
 }
 
-/// The rate limit and backoff of timer calls. It outlives the leader's working copy of the state, so that a call that
-/// made one copy unusable is not retried at once on the next.
+/// Returns the backoff that follows `last`.
+pub(crate) fn next_pause(last: Option<Duration>) -> Duration {
+    last.map_or(PAUSE_MIN, |last| (last * 2).min(PAUSE_MAX))
+}
+
+/// The rate limit and backoff of one room's timer calls.
 #[derive(Default)]
 pub(crate) struct Waking {
     /// The time at which the rate limit's budget will have paid for all timer calls made so far.
@@ -74,7 +78,7 @@ impl Waking {
     /// Delays a timer call that failed or is still due after it ran. The delay doubles with each repeat.
     pub(crate) fn stood_still(&mut self, key: Key, now: Instant, why: String) {
         let before = self.stuck.take().filter(|stuck| stuck.key == key);
-        let pause = before.map_or(PAUSE_MIN, |stuck| (stuck.pause * 2).min(PAUSE_MAX));
+        let pause = next_pause(before.map(|stuck| stuck.pause));
         self.stuck = Some(Stuck { key, pause, again: now + pause, why });
     }
 }

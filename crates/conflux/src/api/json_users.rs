@@ -1,0 +1,109 @@
+//! The implementation of `JsonUsers` for `Node`.
+
+use std::sync::Arc;
+
+use conflux_core::level::USERS_NEED_LEVEL;
+use conflux_core::{
+    CallError, Caller, Container, FORMAT_LEVEL, Failure, Owed, RoomName, UserCall, Users, ViewError, ViewRun,
+};
+use futures_core::future::BoxFuture;
+use futures_core::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
+use serde_json::Value;
+
+use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
+use crate::api::json_node::{comparable, heard};
+use crate::api::node::Node;
+use crate::api::rooms::{check_room, method_in};
+
+struct Views<C: Container> {
+    container: Arc<C>,
+    users: Users<C::State, C::Method>,
+    state: Arc<C::State>,
+    version: StateVersion,
+}
+
+impl<C: Container> JsonViews for Views<C> {
+    fn version(&self) -> StateVersion {
+        self.version
+    }
+
+    fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun {
+        match check_room(&*self.container, room) {
+            Ok(()) => self.users.run_in(room, name, &self.state, caller, arguments),
+            Err(why) => ViewError::failed(why).into(),
+        }
+    }
+
+    fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState> {
+        comparable(&*self.container, self.state.clone(), room)
+    }
+}
+
+impl<C: Container> JsonUsers for Node<C> {
+    fn obstacle(&self) -> Option<String> {
+        if self.container().users().views().next().is_none() {
+            return Some("the cluster's container has no views, so it admits no users".into());
+        }
+        self.format_level().is_some_and(|level| level < FORMAT_LEVEL).then(|| USERS_NEED_LEVEL.into())
+    }
+
+    fn perform_as(
+        &self,
+        caller: Option<&Caller>,
+        (room, name, arguments): (Option<&RoomName>, &str, Vec<Value>),
+        order: Option<PageOrder>,
+        wants_action: bool,
+    ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
+        let container = self.container();
+        let method = method_in(&*container, room, name, arguments)?;
+        if caller.is_some() {
+            // The leader checks again. Refusing here as well makes an internal method look like one that does not exist.
+            let refused = |failure: Failure| CallError::Arguments { name: name.into(), message: failure.message };
+            container.users().allows(&method).map_err(refused)?;
+        }
+        let (oldest_open, source) = (order.map(|it| it.oldest_open), order.map_or(0, |it| it.source));
+        let user = UserCall { requester: caller.cloned().into(), oldest_open, source, refusal: None };
+        let mut perform = Node::perform(self, method).user(user);
+        if let Some(PageOrder { call, first_try, .. }) = order {
+            perform = perform.request_id(call.to_string()).first_tried(first_try);
+        }
+        let outcome = perform.start().heard().map(move |mut outcome| {
+            if let (Ok(Ok(done)), false) = (&mut outcome, wants_action) {
+                done.action = None;
+            }
+            heard::<C>(outcome)
+        });
+        Ok(outcome.boxed())
+    }
+
+    fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews> {
+        let store = self.local().store();
+        let (container, state) = (store.container().clone(), store.state().clone());
+        let version = (store.index(), self.local().resets());
+        let changed = match (since, container.rooms()) {
+            (Some(since), _) if since == version => Some(Vec::new()),
+            (Some((index, resets)), Some(rooms)) => match self.local().since(index, Some(resets), usize::MAX).0 {
+                Owed::Changes(actions) => actions.iter().map(|it| rooms.room_of_action(&it.action).cloned()).collect(),
+                Owed::Nothing | Owed::Reset => None,
+            },
+            _ => None,
+        };
+        on_changes(changed.as_deref(), &|page| store.sessions().last_of_page(page));
+        drop(store);
+        Box::new(Views { users: container.users(), container, state, version })
+    }
+
+    fn is_new_room(&self, room: &RoomName) -> bool {
+        let store = self.local().store();
+        store.container().rooms().is_some_and(|rooms| !rooms.contains(store.state(), room))
+    }
+
+    fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool) {
+        self.core().attendance.count_view((room.cloned(), user.into()), is_granted);
+    }
+
+    fn changes(&self) -> BoxStream<'static, ()> {
+        self.watch_state().map(drop).boxed()
+    }
+}

@@ -1,0 +1,174 @@
+//! Runs the effects of the committed state on the leader.
+//!
+//! The sequencer [adds](EffectRunner::add) each open effect once its state is committed, and records the outcomes by
+//! calls. Nothing here is durable: the next leader finds the open effects in the state.
+
+mod queue;
+pub(crate) mod runner;
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use conflux_core::Failure;
+use conflux_core::text::one_line;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use serde_json::Value;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::base::notice::Notice;
+use crate::base::process;
+use crate::node::effects::queue::Queue;
+use crate::node::effects::runner::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, Runner};
+use crate::node::handle::Handle;
+
+pub(crate) use queue::{Finished, Ticket};
+
+/// The status warning follows the queue with at most this delay.
+const NOTICE_PAUSE: Duration = Duration::from_millis(250);
+
+pub(crate) struct EffectRunner {
+    node: Arc<Handle>,
+    queue: Mutex<Queue>,
+    changed: Notify,
+    /// The status warning about effects that are stuck.
+    pub(crate) notice: Notice,
+}
+
+/// An attempt in a task of its own, so that the application's function cannot delay the queue. Dropping aborts it.
+struct Attempt {
+    ticket: Ticket,
+    kind: Arc<str>,
+    task: JoinHandle<Result<Value, EffectError>>,
+}
+
+impl Attempt {
+    fn begin(ticket: Ticket, call: EffectCall, runner: &Runner) -> Attempt {
+        let (kind, runner) = (call.kind.clone(), runner.clone());
+        let task = process::spawn(async move {
+            let late = |_| EffectError::retry(format!("no answer within {EFFECT_ATTEMPT_MAX:?}"));
+            timeout(EFFECT_ATTEMPT_MAX, runner(call)).await.map_err(late).flatten()
+        });
+        Attempt { ticket, kind, task }
+    }
+}
+
+impl Future for Attempt {
+    type Output = (Ticket, Arc<str>, Result<Value, EffectError>);
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = ready!(self.task.poll_unpin(context)).unwrap_or_else(|error| {
+            Err(match error.try_into_panic() {
+                Ok(panic) => EffectError::retry(Failure::of_panic("the function", &*panic)),
+                Err(error) => EffectError::retry(error),
+            })
+        });
+        Poll::Ready((self.ticket, self.kind.clone(), result))
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl EffectRunner {
+    pub(crate) fn new(node: Arc<Handle>) -> EffectRunner {
+        let mut queue = Queue::default();
+        queue.running_max = node.options.effects_running_max;
+        node.options.effects.iter().for_each(|(kind, runner)| queue.register(kind, runner.clone()));
+        EffectRunner { node, queue: Mutex::new(queue), changed: Notify::new(), notice: Notice::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change<R>(&self, change: impl FnOnce(&mut Queue) -> R) -> R {
+        let result = change(&mut self.lock());
+        self.changed.notify_one();
+        result
+    }
+
+    pub(crate) fn register(&self, kind: &str, runner: Runner) {
+        self.change(|queue| queue.register(kind, runner));
+    }
+
+    /// Forgets all effects, at the start or end of a term as the leader of the history `generation`.
+    pub(crate) fn reset(&self, generation: u64) {
+        let is_released = generation == 0 || self.node.options.released_generation == Some(generation);
+        self.change(|queue| {
+            queue.clear();
+            queue.held = (!is_released).then_some(generation);
+        });
+    }
+
+    /// Runs an effect until it has an outcome, or until it is cancelled.
+    pub(crate) fn add(&self, call: EffectCall, until: Option<Instant>) -> Ticket {
+        self.change(|queue| queue.add(call, until, Instant::now()))
+    }
+
+    pub(crate) fn cancel(&self, ticket: Ticket) {
+        self.change(|queue| queue.remove(ticket));
+    }
+
+    pub(crate) fn take_finished(&self) -> Vec<Finished> {
+        std::mem::take(&mut self.lock().finished)
+    }
+
+    pub(crate) fn metrics(&self) -> Vec<EffectMetrics> {
+        self.lock().metrics(Instant::now())
+    }
+
+    /// The task that makes the attempts.
+    pub(crate) async fn run_effects(self: Arc<Self>) {
+        let (mut attempts, mut notice_at) = (FuturesUnordered::new(), None);
+        loop {
+            let again = {
+                let mut queue = self.lock();
+                let begin = |ticket, call, runner: &Runner| attempts.push(Attempt::begin(ticket, call, runner));
+                let again = queue.advance(Instant::now(), begin);
+                if !queue.finished.is_empty() {
+                    self.node.wake.notify_one();
+                }
+                again.into_iter().chain(notice_at).min()
+            };
+            tokio::select! {
+                biased;
+                () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {
+                    if notice_at.take_if(|at| *at <= Instant::now()).is_some() {
+                        self.update_notice();
+                        continue;
+                    }
+                }
+                Some(first) = attempts.next() => {
+                    let others = std::iter::from_fn(|| attempts.next().now_or_never().flatten());
+                    let mut queue = self.lock();
+                    for (ticket, kind, result) in std::iter::once(first).chain(others) {
+                        queue.end(ticket, &kind, result, Instant::now());
+                    }
+                }
+                () = self.changed.notified() => {}
+            }
+            notice_at.get_or_insert(Instant::now() + NOTICE_PAUSE);
+        }
+    }
+
+    fn update_notice(&self) {
+        let describe = |EffectMetrics { kind, stuck, problem, .. }| {
+            let effects = if stuck == 1 { "effect is" } else { "effects are" };
+            Some(format!("{stuck} {effects} stuck, of the kind {:?}: {}", one_line(&kind), problem?))
+        };
+        let notice = self.metrics().into_iter().filter_map(describe).take(4).reduce(|all, next| all + "; " + &next);
+        if let (None, Some(notice)) = (self.notice.get(), &notice) {
+            tracing::warn!(target: "conflux::effects", node = &*self.node.me().name, "{notice}");
+        }
+        self.notice.say(notice);
+    }
+}

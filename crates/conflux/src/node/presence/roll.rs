@@ -1,0 +1,145 @@
+//! The leader's record of which users are present at which nodes. It does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{NodeName, RoomName};
+use tokio::time::Instant;
+
+use crate::message::{PresenceReport, Visit};
+
+/// A user stays present for this long after their last view closed, or after the last report of their node. A new
+/// leader lets no user leave for this long.
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
+
+/// The users at one node, as of its last report.
+struct NodeList {
+    start: u64,
+    number: u64,
+    heard: Instant,
+    visits: BTreeSet<Visit>,
+}
+
+struct Seen {
+    /// The number of nodes that list the user.
+    nodes: usize,
+    /// The end of the grace period, which counts only while `nodes` is 0.
+    until: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Roll {
+    nodes: BTreeMap<NodeName, NodeList>,
+    rooms: BTreeMap<Option<RoomName>, BTreeMap<Arc<str>, Seen>>,
+    leaving: BTreeSet<(Instant, Visit)>,
+    /// The rooms whose users have changed.
+    pub(super) changed: BTreeSet<Option<RoomName>>,
+}
+
+impl Roll {
+    pub(super) fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.rooms.is_empty()
+    }
+
+    pub(super) fn users(&self, room: &Option<RoomName>) -> impl Iterator<Item = &Arc<str>> {
+        self.rooms.get(room).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// Applies a node's report. Returns `false` if earlier reports are missing, so that the whole list is needed.
+    pub(super) fn hear(&mut self, from: &NodeName, report: PresenceReport, now: Instant) -> bool {
+        let PresenceReport { start, number, is_whole, present, mut absent } = report;
+        let last = self.nodes.get(from).filter(|list| list.start == start).map(|list| list.number);
+        match last {
+            Some(last) if number <= last => return true,
+            Some(last) if number == last + 1 || bugs::is(Bug::PresenceGapIgnored) => {}
+            _ if is_whole => {}
+            _ => return false,
+        }
+        let mut visits = self.nodes.remove(from).map(|list| list.visits).unwrap_or_default();
+        if is_whole {
+            absent = visits.difference(&present.iter().cloned().collect()).cloned().collect();
+        }
+        for visit in absent.into_iter().filter(|visit| visits.remove(visit)) {
+            self.subtract(visit, now + GRACE);
+        }
+        for (room, user) in present.into_iter().filter(|visit| visits.insert(visit.clone())) {
+            let new = || {
+                self.changed.insert(room.clone());
+                Seen { nodes: 0, until: now }
+            };
+            self.rooms.entry(room.clone()).or_default().entry(user).or_insert_with(new).nodes += 1;
+        }
+        self.nodes.insert(from.clone(), NodeList { start, number, heard: now, visits });
+        true
+    }
+
+    fn subtract(&mut self, visit: Visit, until: Instant) {
+        let seen = self.rooms.get_mut(&visit.0).and_then(|users| users.get_mut(&visit.1));
+        let seen = seen.expect("a node's users are counted");
+        (seen.nodes, seen.until) = (seen.nodes - 1, seen.until.max(until));
+        if seen.nodes == 0 {
+            self.leaving.insert((seen.until, visit));
+        }
+    }
+
+    /// Removes the users of silent nodes, and the users whose grace period is over.
+    pub(super) fn expire(&mut self, now: Instant) {
+        let silent: Vec<_> = self.nodes.extract_if(.., |_, list| list.heard + GRACE <= now).collect();
+        for visit in silent.into_iter().flat_map(|(_, list)| list.visits) {
+            self.subtract(visit, now);
+        }
+        while self.leaving.first().is_some_and(|(until, _)| *until <= now) {
+            let Some((_, (room, user))) = self.leaving.pop_first() else { break };
+            let Some(users) = self.rooms.get_mut(&room) else { continue };
+            if users.get(&user).is_some_and(|seen| seen.nodes == 0 && seen.until <= now) {
+                users.remove(&user);
+                if users.is_empty() {
+                    self.rooms.remove(&room);
+                }
+                self.changed.insert(room);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(number: u64, is_whole: bool, present: &[&str], absent: &[&str]) -> PresenceReport {
+        let visits = |users: &[&str]| users.iter().map(|user| (None, Arc::from(*user))).collect();
+        PresenceReport { start: 1, number, is_whole, present: visits(present), absent: visits(absent) }
+    }
+
+    fn users(roll: &mut Roll, now: Instant) -> String {
+        roll.expire(now);
+        roll.users(&None).map(|user| &**user).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_gap_needs_the_whole_list_and_repeats_are_ignored() {
+        let (mut roll, node, now) = (Roll::default(), NodeName::from("a"), Instant::now());
+        assert!(!roll.hear(&node, report(1, false, &["anna"], &[]), now));
+        assert!(roll.hear(&node, report(2, true, &["anna", "bob"], &[]), now));
+        assert!(!roll.hear(&node, report(4, false, &[], &[]), now));
+        assert!(roll.hear(&node, report(5, true, &["bob"], &[]), now));
+        assert!(roll.hear(&node, report(2, true, &["anna", "bob"], &[]), now));
+        assert!(roll.hear(&node, report(6, false, &[], &[]), now + GRACE / 2));
+        assert_eq!(users(&mut roll, now + GRACE / 2), "anna bob");
+        assert_eq!(users(&mut roll, now + GRACE), "bob");
+        assert_eq!(users(&mut roll, now + GRACE * 2), "");
+        assert!(roll.is_empty());
+    }
+
+    #[test]
+    fn a_user_who_moves_between_nodes_stays() {
+        let (mut roll, now) = (Roll::default(), Instant::now());
+        roll.hear(&"a".into(), report(1, true, &["anna"], &[]), now);
+        roll.changed.clear();
+        roll.hear(&"a".into(), report(2, false, &[], &["anna"]), now);
+        roll.hear(&"b".into(), report(1, true, &["anna"], &[]), now + GRACE / 2);
+        assert_eq!((users(&mut roll, now + GRACE), roll.changed.len()), ("anna".into(), 0));
+    }
+}

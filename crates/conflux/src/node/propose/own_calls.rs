@@ -1,0 +1,142 @@
+//! Makes the calls that the state asks the leader for: timers, outcomes of effects, presence, and the removal of rooms.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conflux_core::{
+    CallNumber, Container, Found, Outcome, Payload, Request, Requester, SessionId, SessionKey, Stamps, UserCall,
+};
+use tokio::time::Instant;
+
+use crate::node::propose::leadership::Leadership;
+use crate::node::propose::plan::{Job, Now};
+use crate::node::propose::planner::{OwnCall, Room};
+use crate::stop::Stop;
+
+/// Maximum time that due timer calls may delay other calls.
+const HOLD_MAX: Duration = Duration::from_millis(250);
+
+const SLOW: Duration = Duration::from_millis(10);
+
+/// Caps each measurement in the average run time of `wake`, because a long one may only mean that the machine stalled.
+const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
+
+const TOO_SLOW: &str = "`wake` takes more than 10 ms, and every call waits for it. Keep the timers ordered by their time, so that it \
+                        reads only the first";
+
+impl<C: Container> Leadership<'_, C> {
+    /// Builds a batch from `requests` and submits it. The due timers of their rooms run first, so that, for example, an
+    /// expired lock is not renewed. One batch of the leader's other calls also goes first.
+    pub(crate) async fn propose(&mut self, requests: Vec<Request<C>>) -> Result<(), Stop> {
+        let (stamps, begun, rooms) = (self.stamps(), Instant::now(), self.rooms_of(&requests));
+        for round in 0.. {
+            if self.fork.is_damaged() {
+                // The origins resend the calls at the next fork.
+                return Ok(());
+            }
+            self.planner.ask_now(&rooms);
+            self.look_ahead();
+            let now = Now { instant: Instant::now(), stamps };
+            let urgent = self.planner.with_due_timer(&rooms, now);
+            if now.instant - begun > HOLD_MAX && round > 0 {
+                self.planner.exhaust_timers(&urgent, now);
+                break;
+            }
+            if urgent.is_empty() && round > 0 {
+                break;
+            }
+            let calls = self.planner.take_due(self.fork.store(), &urgent, now, self.batch_calls_max);
+            if calls.is_empty() {
+                break;
+            }
+            self.propose_own(calls, stamps).await?;
+        }
+        self.screen.refuse(self.fork.store(), &requests, &mut self.user_calls);
+        self.propose_at(requests, stamps).await
+    }
+
+    fn rooms_of(&self, requests: &[Request<C>]) -> BTreeSet<Room> {
+        let Some(rooms) = self.fork.store().container().rooms() else { return BTreeSet::from([None]) };
+        if !self.planner.has_plans() {
+            return BTreeSet::new();
+        }
+        let room = |request: &Request<C>| match request {
+            Request::Call { method, .. } => rooms.room_of_method(method).cloned().map(Some),
+            _ => None,
+        };
+        requests.iter().filter_map(room).collect()
+    }
+
+    /// Updates the plans of the rooms that have changed, and the status warning. Runs the container's code.
+    pub(crate) fn look_ahead(&mut self) {
+        let (proposer, now) = (self.proposer, Now { instant: Instant::now(), stamps: self.stamps() });
+        if self.planner.collect_changes(now) {
+            let store = self.fork.store();
+            let rooms = proposer.planning.run_of(&**store.container(), || self.planner.ask(store, self.handed_in, now));
+            let each = (now.instant.elapsed() / rooms.max(1) as u32).min(WAKE_TIME_COUNTED_MAX);
+            // The time to list many effects or users is paced separately.
+            if !self.planner.has_long_lists() {
+                self.wake_time = (self.wake_time * 7 + each) / 8;
+            }
+        }
+        self.planner.start_effects(self.applied, now);
+        proposer.is_wake_failing.store(self.planner.is_wake_failing(), Ordering::Relaxed);
+        let notice = self.planner.problem().or_else(|| self.screen.problem());
+        let notice = notice.or_else(|| (self.wake_time > SLOW).then(|| TOO_SLOW.into()));
+        if proposer.waking_notice.say(notice.clone())
+            && let Some(notice) = notice
+        {
+            tracing::warn!(target: "conflux::wake", node = &*proposer.node.me().name, "{notice}");
+        }
+    }
+
+    /// Returns how long until the leader has a call of its own to make, or other background work.
+    pub(crate) fn until_due(&self) -> Option<Duration> {
+        let now = Now { instant: Instant::now(), stamps: self.stamps() };
+        self.planner.until_due(now).into_iter().chain(self.screen.until_due(now.instant)).min()
+    }
+
+    /// Returns the open session that numbers the leader's own calls.
+    async fn own_session(&mut self, stamps: Stamps) -> Result<Option<(SessionId, SessionKey)>, Stop> {
+        if self.own_session.as_ref().is_none_or(|id| self.fork.store().sessions().key(id).is_none()) {
+            let me = self.proposer.node.me();
+            // Set the top bit. Callers' session numbers begin with the start count, which never gets that high.
+            let number = self.proposer.node.next_batch().1 | 1 << 63;
+            let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
+            self.own_session = Some(id.clone());
+            self.propose_at(vec![Request::Open { id, as_of: stamps.elapsed }], stamps).await?;
+        }
+        Ok(self.own_session.clone().and_then(|id| self.fork.store().sessions().key(&id).map(|key| (id, key))))
+    }
+
+    /// Performs the leader's own calls in one batch.
+    async fn propose_own(&mut self, calls: Vec<OwnCall<C::Method>>, stamps: Stamps) -> Result<(), Stop> {
+        let Some((id, session)) = self.own_session(stamps).await? else { return Ok(()) };
+        let floor = self.fork.next(session).expect("the session is open");
+        let numbers = (floor.0..).map(CallNumber);
+        let mut requests = Vec::with_capacity(calls.len());
+        for (number, call) in numbers.clone().zip(&calls) {
+            if let Job::Outcome(effect) = &call.job {
+                let requester = Requester::Effect(effect.clone());
+                self.user_calls.insert((session, number), UserCall { requester, ..UserCall::default() });
+            }
+            let method = call.method.clone();
+            requests.push(Request::Call { session, number, floor, chosen: None, audit: None, method });
+        }
+        self.propose_at(requests, stamps).await?;
+        for (number, OwnCall { room, job, method }) in numbers.zip(calls) {
+            self.user_calls.remove(&(session, number));
+            let why = match self.fork.find(&id, number) {
+                Found::Decided(Outcome::Failed { failure, .. }) => format!("it failed: {failure}"),
+                Found::Decided(Outcome::Rejected { rejection, .. }) => format!("it was rejected: {rejection}"),
+                Found::Decided(_) => "the state asks for the same call again".into(),
+                // The container ended the batch before this call.
+                _ => continue,
+            };
+            let describe = move || (method.to_json().unwrap_or_default(), why);
+            self.planner.record_try(room, job, Box::new(describe));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! The leader's plan for one room: which calls its state asks for, and when each may be made.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::text::one_line;
+use conflux_core::{Digest, Effect, EffectOutcome, Failure, Payload, Presence, Stamps, Wake};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::node::effects::Ticket;
+use crate::node::propose::timer_budget::{Key, TOO_MANY, Waking, key, next_pause};
+
+/// A presence call names at most this many users who arrived, and as many who left.
+const USERS_PER_CALL_MAX: usize = 1000;
+
+/// A room with more effects and present users than this is not listed after every batch, but after `LIST_PAUSE` for
+/// each. A backlog of effects then takes only a bounded share of the leader's time.
+const SHORT_LIST: usize = 64;
+const LIST_PAUSE: Duration = Duration::from_micros(40);
+
+/// The current time by the monotonic clock and by the cluster's clocks.
+#[derive(Clone, Copy)]
+pub(super) struct Now {
+    pub(super) instant: Instant,
+    pub(super) stamps: Stamps,
+}
+
+/// The purpose of a call that the leader makes by itself.
+pub(super) enum Job {
+    Timer(Key),
+    /// Records the outcome of the effect with this id.
+    Outcome(Arc<str>),
+    /// Updates the present users, or removes the room.
+    Upkeep(Key),
+}
+
+/// Returns a call as JSON, and the reason to report if it turns out to have had no effect.
+pub(super) type Try = Box<dyn FnOnce() -> (Value, String) + Send + Sync>;
+
+pub(super) enum Stage {
+    /// The effect waits for the commit of the state that lists it.
+    Uncommitted,
+    Running(Ticket),
+    /// The outcome is not recorded yet. `pause` is the last backoff, and `tried` the last call since the room was listed.
+    Finished {
+        outcome: EffectOutcome,
+        pause: Option<Duration>,
+        tried: Option<Try>,
+    },
+}
+
+pub(super) struct OpenEffect<M> {
+    pub(super) effect: Effect<M>,
+    pub(super) stage: Stage,
+}
+
+/// A kind of call that is repeated until it changes the state, with its rate limit and backoff.
+#[derive(Default)]
+pub(super) struct Repeated {
+    pub(super) waking: Waking,
+    pub(super) tried: Option<(Key, Try)>,
+}
+
+impl Repeated {
+    /// Backs off if the state still asks for the call that was tried last.
+    fn settle(&mut self, wanted: Option<Key>, asker: &str, now: Instant) {
+        match self.tried.take() {
+            Some((key, tried)) if wanted == Some(key) => self.waking.stood_still(key, now, no_effect(tried, asker)),
+            Some((key, _)) => self.waking.went_on(key),
+            None => {}
+        }
+    }
+}
+
+fn no_effect(tried: Try, asker: &str) -> String {
+    let (call, why) = tried();
+    let mut call = call.to_string();
+    call.truncate(call.floor_char_boundary(400));
+    one_line(&format!("the call {call} that `{asker}` asks for had no effect, and is retried later: {why}"))
+        .into_owned()
+}
+
+/// When a room next needs the leader, and why a call is delayed.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct Schedule {
+    pub(super) at: Option<Instant>,
+    /// A timer's wall-clock time, which is not converted because that clock may jump.
+    pub(super) time_ms: Option<u64>,
+    /// Whether the room waits for an elapsed time.
+    pub(super) awaits_elapsed: bool,
+    pub(super) problem: Option<String>,
+    pub(super) is_wake_failing: bool,
+}
+
+pub(super) struct Plan<M> {
+    wake: Result<Option<Wake<M>>, Failure>,
+    pub(super) timer: Repeated,
+    pub(super) effects: BTreeMap<Arc<str>, OpenEffect<M>>,
+    /// The finished effects, by the time at which their outcome may be recorded.
+    pub(super) outcomes: BTreeSet<(Instant, Arc<str>)>,
+    pub(super) presence: Option<Presence<M>>,
+    /// The users who have arrived and left since the state recorded them.
+    pub(super) moved: (Vec<String>, Vec<String>),
+    pub(super) is_ended: bool,
+    pub(super) upkeep: Repeated,
+    /// Whether `effects`, `presence` and `is_ended` describe the present state. The timer always does.
+    pub(super) is_listed: bool,
+    /// The earliest time for the next listing, if the last one was long.
+    pub(super) list_at: Option<Instant>,
+    /// Why the last listing failed, or why an outcome could not be recorded.
+    pub(super) list_problem: Option<String>,
+    pub(super) outcome_problem: Option<String>,
+    pub(super) schedule: Schedule,
+}
+
+impl<M> Default for Plan<M> {
+    fn default() -> Self {
+        Plan {
+            wake: Ok(None),
+            timer: Repeated::default(),
+            effects: BTreeMap::new(),
+            outcomes: BTreeSet::new(),
+            presence: None,
+            moved: Default::default(),
+            is_ended: false,
+            upkeep: Repeated::default(),
+            is_listed: false,
+            list_at: None,
+            list_problem: None,
+            outcome_problem: None,
+            schedule: Schedule::default(),
+        }
+    }
+}
+
+impl<M: Payload + Clone> Plan<M> {
+    /// Returns whether the state asks for nothing.
+    pub(super) fn is_empty(&self) -> bool {
+        let has_lists = !self.effects.is_empty() || self.presence.is_some() || self.list_problem.is_some();
+        matches!(self.wake, Ok(None)) && self.is_listed && !has_lists && !self.is_ended
+    }
+
+    pub(super) fn set_wake(&mut self, wake: Result<Option<Wake<M>>, Failure>, now: Instant) {
+        self.wake = wake;
+        if self.timer.tried.is_some() {
+            self.timer.settle(self.wake.as_ref().ok().and_then(|wake| wake.as_ref().map(key)), "wake", now);
+        }
+    }
+
+    /// Replaces the open effects. Returns the ids of those that wait for a commit, and the tickets of those that were
+    /// closed while they ran.
+    pub(super) fn set_effects(&mut self, listed: Vec<Effect<M>>, now: Instant) -> (Vec<Arc<str>>, Vec<Ticket>) {
+        let (mut before, mut new) = (std::mem::take(&mut self.effects), Vec::new());
+        for effect in listed {
+            if self.effects.contains_key(&effect.id) {
+                continue;
+            }
+            let mut stage = before.remove(&effect.id).map(|open| open.stage).unwrap_or_else(|| {
+                new.push(effect.id.clone());
+                Stage::Uncommitted
+            });
+            if let Stage::Finished { pause, tried, .. } = &mut stage
+                && let Some(tried) = tried.take()
+            {
+                self.outcome_problem = Some(no_effect(tried, "effects"));
+                self.outcomes.insert((now + *pause.insert(next_pause(*pause)), effect.id.clone()));
+            }
+            self.effects.insert(effect.id.clone(), OpenEffect { effect, stage });
+        }
+        if bugs::is(Bug::ClosedEffectRecorded) {
+            self.effects.extend(before.extract_if(.., |_, open| matches!(open.stage, Stage::Running(_))));
+        }
+        self.outcomes.retain(|(_, id)| !before.contains_key(id));
+        let is_stuck = |open: &OpenEffect<M>| matches!(open.stage, Stage::Finished { pause: Some(_), .. });
+        self.outcome_problem.take_if(|_| !self.effects.values().any(is_stuck));
+        let ticket = |open: OpenEffect<M>| if let Stage::Running(ticket) = open.stage { Some(ticket) } else { None };
+        (new, before.into_values().filter_map(ticket).collect())
+    }
+
+    /// Marks the lists as current, and sets the time for the next listing.
+    pub(super) fn end_listing(&mut self, now: Instant) {
+        let length = self.effects.len() + self.presence.as_ref().map_or(0, |presence| presence.users.len());
+        self.list_at = (length > SHORT_LIST).then(|| now + LIST_PAUSE * length as u32);
+        self.is_listed = true;
+    }
+
+    /// Returns the timer, if it is due and may run.
+    pub(super) fn due_timer(&self, now: Now) -> Option<&Wake<M>> {
+        let wake = self.wake.as_ref().ok()?.as_ref()?;
+        let is_due = wake.remaining(now.stamps.time_ms, now.stamps.elapsed).is_zero();
+        (is_due && self.timer.waking.waits(key(wake), now.instant).is_none()).then_some(wake)
+    }
+
+    /// Returns the users for the next presence call. No user leaves before `leaves_from`.
+    pub(super) fn presence_change(&self, now: Instant, leaves_from: Instant) -> (&[String], &[String]) {
+        let [arrived, left] = [&self.moved.0, &self.moved.1].map(|users| &users[..users.len().min(USERS_PER_CALL_MAX)]);
+        (arrived, if now >= leaves_from { left } else { &[] })
+    }
+
+    pub(super) fn wants_removal(&self) -> bool {
+        let has_effects = !self.effects.is_empty() || self.list_problem.is_some();
+        self.is_ended && (!has_effects || bugs::is(Bug::RoomEndsWithEffects))
+    }
+
+    /// Identifies the removal or presence call that the state asks for.
+    pub(super) fn wanted_upkeep(&self, now: Instant, leaves_from: Instant) -> Option<Key> {
+        match self.presence_change(now, leaves_from) {
+            _ if !self.is_listed => None,
+            _ if self.wants_removal() => Some((Duration::ZERO, None)),
+            ([], []) => None,
+            change => Some((Duration::ZERO, Some(Digest::of_bytes(format!("{change:?}").as_bytes())))),
+        }
+    }
+
+    pub(super) fn next_schedule(&mut self, now: Now, leaves_from: Instant) -> Schedule {
+        let (mut schedule, instant) = (Schedule::default(), now.instant);
+        let mut times = vec![self.outcomes.first().map(|(at, _)| *at)];
+        match &self.wake {
+            Ok(Some(wake)) => {
+                let remaining = wake.remaining(now.stamps.time_ms, now.stamps.elapsed);
+                schedule.awaits_elapsed = wake.time_ms().is_none();
+                if remaining.is_zero() {
+                    let (pause, why) = self.timer.waking.waits(key(wake), instant).unzip();
+                    times.push(Some(instant + pause.unwrap_or_default()));
+                    schedule.is_wake_failing = why.is_some_and(|why| why != TOO_MANY);
+                    schedule.problem = why.map(str::to_owned);
+                } else {
+                    schedule.time_ms = wake.time_ms();
+                    times.push(schedule.awaits_elapsed.then(|| instant + remaining));
+                }
+            }
+            Ok(None) => {}
+            Err(failure) => {
+                schedule.is_wake_failing = true;
+                schedule.problem = Some(one_line(&failure.to_string()).into_owned());
+            }
+        }
+        let upkeep = self.wanted_upkeep(instant, leaves_from);
+        if self.is_listed {
+            self.upkeep.settle(upkeep, "present", instant);
+        }
+        let (pause, why) = upkeep.and_then(|key| self.upkeep.waking.waits(key, instant)).unzip();
+        times.push(upkeep.map(|_| instant + pause.unwrap_or_default()));
+        times.push((!self.moved.1.is_empty() && instant < leaves_from).then_some(leaves_from));
+        let why = why.filter(|why| *why != TOO_MANY);
+        let other = self.list_problem.as_deref().or(self.outcome_problem.as_deref()).or(why);
+        schedule.problem = schedule.problem.or_else(|| other.map(str::to_owned));
+        schedule.awaits_elapsed |= !self.effects.is_empty();
+        Schedule { at: times.into_iter().flatten().min(), ..schedule }
+    }
+}

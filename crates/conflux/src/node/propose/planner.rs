@@ -1,0 +1,400 @@
+//! Keeps the leader's [`Plan`] for every room whose state asks for something, and orders the rooms by their next call.
+//!
+//! A container without rooms is the single room `None`. The plans describe the leader's working copy of the state. A room
+//! is asked again only after it has changed, so the work for a batch does not depend on the number of rooms.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::text::one_line;
+use conflux_core::{Agenda, Container, Effect, Payload, RoomName, Store, agendas, panics};
+use tokio::time::Instant;
+
+use crate::node::effects::runner::EffectCall;
+use crate::node::effects::{EffectRunner, Finished};
+use crate::node::presence::{Attendance, GRACE};
+use crate::node::propose::plan::{Job, Now, OpenEffect, Plan, Repeated, Schedule, Stage, Try};
+use crate::node::propose::timer_budget::key;
+
+pub(super) type Room = Option<RoomName>;
+
+/// The number of rooms that a new leader asks between two batches.
+const BACKGROUND_ROOMS: usize = 128;
+
+/// A call that the leader makes by itself.
+pub(super) struct OwnCall<M> {
+    pub(super) room: Room,
+    pub(super) job: Job,
+    pub(super) method: M,
+}
+
+/// Lasts for one term as the leader. It outlives the working copies of the state, so that a call that made one copy
+/// unusable is not retried at once on the next, and running effects are not started again.
+pub(crate) struct Planner<M> {
+    effects: Arc<EffectRunner>,
+    attendance: Arc<Attendance>,
+    /// No user leaves before this time, so that all nodes can report to a new leader first.
+    leaves_from: Instant,
+    plans: BTreeMap<Room, Plan<M>>,
+    /// The rooms that were not asked on this working copy yet. Their plans are not used.
+    unasked: BTreeSet<Room>,
+    /// The rooms to ask before the next batch.
+    changed: BTreeSet<Room>,
+    /// The changed rooms whose long lists are read later.
+    deferred: BTreeSet<(Instant, Room)>,
+    /// New effects as they were first listed, each with the number of batches that must be applied before it runs, and
+    /// with its `until`.
+    uncommitted: VecDeque<(u64, EffectCall, Option<Duration>)>,
+    /// Indexes of the plans' [`Schedule`]s.
+    by_instant: BTreeSet<(Instant, Room)>,
+    by_wall_clock: BTreeSet<(u64, Room)>,
+    with_problem: BTreeSet<Room>,
+    awaiting_elapsed: usize,
+    failing_wakes: usize,
+}
+
+impl<M> Drop for Planner<M> {
+    fn drop(&mut self) {
+        self.effects.reset(0);
+        self.attendance.reset(false);
+    }
+}
+
+impl<M: Payload + Clone> Planner<M> {
+    pub(super) fn new(effects: Arc<EffectRunner>, attendance: Arc<Attendance>, generation: u64) -> Planner<M> {
+        effects.reset(generation);
+        attendance.reset(true);
+        let grace = if bugs::is(Bug::PresenceWithoutGrace) { Duration::ZERO } else { GRACE };
+        Planner {
+            effects,
+            attendance,
+            leaves_from: Instant::now() + grace,
+            plans: BTreeMap::new(),
+            unasked: BTreeSet::new(),
+            changed: BTreeSet::new(),
+            deferred: BTreeSet::new(),
+            uncommitted: VecDeque::new(),
+            by_instant: BTreeSet::new(),
+            by_wall_clock: BTreeSet::new(),
+            with_problem: BTreeSet::new(),
+            awaiting_elapsed: 0,
+            failing_wakes: 0,
+        }
+    }
+
+    /// Starts on a new working copy of the state.
+    pub(super) fn restart<C: Container<Method = M>>(&mut self, store: &Store<C>) {
+        let names = store.container().rooms().map(|rooms| rooms.names(store.state()));
+        self.unasked = names.map_or_else(|| BTreeSet::from([None]), |names| names.into_iter().map(Some).collect());
+        for room in Vec::from_iter(self.plans.keys().cloned()) {
+            self.set_schedule(&room, Schedule::default());
+            self.unasked.insert(room);
+        }
+        for plan in self.plans.values_mut() {
+            plan.list_at = None;
+            plan.effects.retain(|_, open| !matches!(open.stage, Stage::Uncommitted));
+        }
+        self.uncommitted.clear();
+        self.deferred.clear();
+        self.changed.clear();
+    }
+
+    /// Clears the backoffs and rate limits, because an upgrade may have fixed a failing call.
+    pub(super) fn forget_backoffs(&mut self) {
+        for plan in self.plans.values_mut() {
+            (plan.timer, plan.upkeep) = (Repeated::default(), Repeated::default());
+        }
+    }
+
+    /// Returns whether any room may ask for something.
+    pub(super) fn has_plans(&self) -> bool {
+        !self.plans.is_empty() || !self.unasked.is_empty() || !self.changed.is_empty()
+    }
+
+    pub(super) fn has_long_lists(&self) -> bool {
+        self.plans.get(&None).is_some_and(|plan| plan.list_at.is_some())
+    }
+
+    pub(super) fn awaits_elapsed(&self) -> bool {
+        self.awaiting_elapsed > 0
+    }
+
+    pub(super) fn is_wake_failing(&self) -> bool {
+        self.failing_wakes > 0
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let room = self.with_problem.first()?;
+        let problem = self.plans.get(room)?.schedule.problem.as_ref()?;
+        Some(match (room, self.with_problem.len() - 1) {
+            (None, _) => problem.clone(),
+            (Some(room), 0) => format!("room {room:?}: {problem}"),
+            (Some(room), more) => format!("room {room:?} (and {more} more): {problem}"),
+        })
+    }
+
+    /// Records that an action has changed a room.
+    pub(super) fn touch(&mut self, room: Room) {
+        self.changed.insert(room);
+    }
+
+    /// Has `rooms` asked next, if they were not asked yet.
+    pub(super) fn ask_now(&mut self, rooms: &BTreeSet<Room>) {
+        self.changed.extend(rooms.iter().filter(|room| self.unasked.contains(room)).cloned());
+    }
+
+    /// Has some more of the rooms asked that were not asked yet.
+    pub(super) fn ask_some(&mut self) {
+        let is_forgotten = |room: &&Room| room.is_some() && bugs::is(Bug::IdleRoomsForgotten);
+        self.changed.extend(self.unasked.iter().take(BACKGROUND_ROOMS).filter(|room| !is_forgotten(room)).cloned());
+    }
+
+    /// Takes in finished effects and users who arrived or left. Returns whether there are rooms to [`ask`](Self::ask).
+    pub(super) fn collect_changes(&mut self, now: Now) -> bool {
+        let mut rooms = self.attendance.take_changed();
+        for room in &rooms {
+            if let Some(Plan { presence: Some(presence), moved, .. }) = self.plans.get_mut(room) {
+                *moved = self.attendance.differences(room, &presence.users);
+            }
+        }
+        for Finished { ticket, room, id, outcome } in self.effects.take_finished() {
+            let Some(plan) = self.plans.get_mut(&room) else { continue };
+            if let Some(OpenEffect { stage, .. }) = plan.effects.get_mut(&id)
+                && matches!(stage, Stage::Running(running) if *running == ticket)
+            {
+                *stage = Stage::Finished { outcome, pause: None, tried: None };
+                plan.outcomes.insert((now.instant, id));
+                rooms.insert(room);
+            }
+        }
+        rooms.iter().for_each(|room| self.reschedule(room, now));
+        while self.deferred.first().is_some_and(|(at, _)| *at <= now.instant) {
+            self.changed.extend(self.deferred.pop_first().map(|(_, room)| room));
+        }
+        !self.changed.is_empty()
+    }
+
+    /// Updates the plans of the changed rooms from `store`, which is the result of the first `batches` batches on this
+    /// working copy. Returns the number of rooms.
+    pub(super) fn ask<C: Container<Method = M>>(&mut self, store: &Store<C>, batches: u64, now: Now) -> usize {
+        let (container, state) = (&**store.container(), &**store.state());
+        let (mut whole, mut timer_only, count) = (Vec::new(), Vec::new(), self.changed.len());
+        for room in std::mem::take(&mut self.changed) {
+            self.unasked.remove(&room);
+            let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
+            if container.rooms().zip(room.as_ref()).is_some_and(|(rooms, room)| !rooms.contains(state, room)) {
+                self.update(room, Agenda::default(), true, batches, now);
+            } else if let Some(at) = list_at {
+                self.deferred.insert((at, room.clone()));
+                timer_only.push(room);
+            } else {
+                whole.push(room);
+            }
+        }
+        for (rooms, is_whole) in [(whole, true), (timer_only, false)].into_iter().filter(|(rooms, _)| !rooms.is_empty())
+        {
+            let agendas = agendas(container, state, (&rooms, is_whole), store.stamps().elapsed);
+            rooms.into_iter().zip(agendas).for_each(|(room, agenda)| self.update(room, agenda, is_whole, batches, now));
+        }
+        count
+    }
+
+    fn update(&mut self, room: Room, mut agenda: Agenda<M>, is_whole: bool, batches: u64, now: Now) {
+        if room.is_none() {
+            agenda.is_ended = Ok(false);
+        }
+        if !self.plans.contains_key(&room) && agenda.is_empty() {
+            return;
+        }
+        let plan = self.plans.entry(room.clone()).or_default();
+        plan.set_wake(std::mem::replace(&mut agenda.wake, Ok(None)), now.instant);
+        plan.is_listed = false;
+        if is_whole {
+            plan.list_problem = agenda.failure().map(|failure| one_line(&failure.to_string()).into_owned());
+            // After a failure, the effects that are already known continue.
+            if let Ok(effects) = agenda.effects {
+                let (new, closed) = plan.set_effects(effects, now.instant);
+                closed.into_iter().for_each(|ticket| self.effects.cancel(ticket));
+                for id in new {
+                    let Effect { kind, arguments, until, .. } = &plan.effects[&id].effect;
+                    let (kind, arguments, room) = (kind.clone(), arguments.as_str().into(), room.clone());
+                    self.uncommitted.push_back((batches, EffectCall { id, kind, room, arguments, attempt: 0 }, *until));
+                }
+            }
+            plan.presence = agenda.presence.unwrap_or_default();
+            let moved = plan.presence.as_ref().map(|presence| self.attendance.differences(&room, &presence.users));
+            plan.moved = moved.unwrap_or_default();
+            plan.is_ended = agenda.is_ended.unwrap_or_default();
+            plan.end_listing(now.instant);
+        }
+        self.reschedule(&room, now);
+        // The single room keeps its plan, and with it the rate limit of its timers.
+        if room.is_some() && self.plans[&room].is_empty() {
+            self.plans.remove(&room);
+        }
+    }
+
+    /// Runs the effects that were listed by a committed state. `applied` counts this working copy's applied batches.
+    pub(super) fn start_effects(&mut self, applied: u64, now: Now) {
+        let is_committed = |(batches, ..): &mut (u64, _, _)| *batches <= applied || bugs::is(Bug::EffectBeforeCommit);
+        while let Some((_, call, until)) = self.uncommitted.pop_front_if(is_committed) {
+            let open = self.plans.get_mut(&call.room).and_then(|plan| plan.effects.get_mut(&call.id));
+            if let Some(OpenEffect { stage: stage @ Stage::Uncommitted, .. }) = open {
+                let until = until.map(|until| now.instant + until.saturating_sub(now.stamps.elapsed));
+                *stage = Stage::Running(self.effects.add(call, until));
+            }
+        }
+    }
+
+    fn reschedule(&mut self, room: &Room, now: Now) {
+        if self.unasked.contains(room) {
+            self.changed.insert(room.clone());
+        } else if let Some(plan) = self.plans.get_mut(room) {
+            let schedule = plan.next_schedule(now, self.leaves_from);
+            self.set_schedule(room, schedule);
+        }
+    }
+
+    fn set_schedule(&mut self, room: &Room, new: Schedule) {
+        let Some(Plan { schedule: old, .. }) = self.plans.get_mut(room).filter(|plan| plan.schedule != new) else {
+            return;
+        };
+        old.at.map(|at| self.by_instant.remove(&(at, room.clone())));
+        old.time_ms.map(|at| self.by_wall_clock.remove(&(at, room.clone())));
+        self.by_instant.extend(new.at.map(|at| (at, room.clone())));
+        self.by_wall_clock.extend(new.time_ms.map(|at| (at, room.clone())));
+        if new.problem.is_some() {
+            self.with_problem.insert(room.clone());
+        } else {
+            self.with_problem.remove(room);
+        }
+        self.awaiting_elapsed =
+            self.awaiting_elapsed + usize::from(new.awaits_elapsed) - usize::from(old.awaits_elapsed);
+        self.failing_wakes = self.failing_wakes + usize::from(new.is_wake_failing) - usize::from(old.is_wake_failing);
+        *old = new;
+    }
+
+    /// Returns how long until a room may have a call to make or must be asked.
+    pub(super) fn until_due(&self, now: Now) -> Option<Duration> {
+        let instants = self.by_instant.first().into_iter().chain(self.deferred.first());
+        let by_instant = instants.map(|(at, _)| at.saturating_duration_since(now.instant));
+        let by_wall_clock = self.by_wall_clock.first().map(|(at, _)| at.saturating_sub(now.stamps.time_ms));
+        let is_asking = !self.changed.is_empty() || (!self.unasked.is_empty() && !bugs::is(Bug::IdleRoomsForgotten));
+        by_instant.chain(by_wall_clock.map(Duration::from_millis)).chain(is_asking.then_some(Duration::ZERO)).min()
+    }
+
+    /// Returns those of `rooms` whose timer may run now.
+    pub(super) fn with_due_timer(&self, rooms: &BTreeSet<Room>, now: Now) -> Vec<Room> {
+        let is_due = |room: &&Room| self.plans.get(room).is_some_and(|plan| plan.due_timer(now).is_some());
+        rooms.iter().filter(is_due).cloned().collect()
+    }
+
+    /// Uses up the rate limit of the timers of `rooms`, because they have delayed other calls for too long.
+    pub(super) fn exhaust_timers(&mut self, rooms: &[Room], now: Now) {
+        for room in rooms {
+            self.plans.entry(room.clone()).and_modify(|plan| plan.timer.waking.exhaust(now.instant));
+            self.reschedule(room, now);
+        }
+    }
+
+    /// Returns up to `most` due calls for one batch, first those of the `urgent` rooms. A room makes either one call, or
+    /// several that record outcomes, so each call meets the state that asked for it.
+    pub(super) fn take_due<C: Container<Method = M>>(
+        &mut self,
+        store: &Store<C>,
+        urgent: &[Room],
+        now: Now,
+        most: usize,
+    ) -> Vec<OwnCall<M>> {
+        let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant).map(|(_, room)| room);
+        let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
+        let due = by_instant.take(most).chain(by_wall_clock.map(|(_, room)| room).take(most));
+        let mut seen = BTreeSet::new();
+        let rooms: Vec<Room> = urgent.iter().chain(due).filter(|room| seen.insert(*room)).cloned().collect();
+        let mut calls = Vec::new();
+        for room in rooms {
+            let free = most.saturating_sub(calls.len());
+            if free == 0 {
+                break;
+            }
+            // Building a call runs the application's code.
+            match panics::caught("building a call", || self.calls_of(store, &room, now, free)) {
+                Ok(own) => {
+                    calls.extend(own.into_iter().map(|(job, method)| OwnCall { room: room.clone(), job, method }))
+                }
+                Err(failure) => {
+                    self.set_schedule(&room, Schedule { problem: Some(failure.to_string()), ..Schedule::default() });
+                    continue;
+                }
+            }
+            self.reschedule(&room, now);
+        }
+        calls
+    }
+
+    fn calls_of<C: Container<Method = M>>(
+        &self,
+        store: &Store<C>,
+        room: &Room,
+        now: Now,
+        most: usize,
+    ) -> Vec<(Job, M)> {
+        let Some(plan) = self.plans.get(room) else { return Vec::new() };
+        if let Some(wake) = plan.due_timer(now) {
+            return vec![(Job::Timer(key(wake)), wake.method.clone())];
+        }
+        let outcome = |(_, id): &(Instant, Arc<str>)| match plan.effects.get(id)? {
+            OpenEffect { effect, stage: Stage::Finished { outcome, .. } } => {
+                Some((Job::Outcome(id.clone()), (effect.method)(outcome.clone())))
+            }
+            _ => None,
+        };
+        // Presence goes first, because outcomes may never run out.
+        let upkeep = plan.wanted_upkeep(now.instant, self.leaves_from);
+        let Some(key) = upkeep.filter(|key| plan.upkeep.waking.waits(*key, now.instant).is_none()) else {
+            return plan
+                .outcomes
+                .iter()
+                .take_while(|(at, _)| *at <= now.instant)
+                .take(most)
+                .filter_map(outcome)
+                .collect();
+        };
+        let method = match store.container().rooms().zip(room.as_ref()).filter(|_| plan.wants_removal()) {
+            Some((rooms, room)) => Some(rooms.removal(room)),
+            None => {
+                let (arrived, left) = plan.presence_change(now.instant, self.leaves_from);
+                plan.presence.as_ref().map(|presence| (presence.method)(arrived.to_vec(), left.to_vec()))
+            }
+        };
+        method.map(|method| (Job::Upkeep(key), method)).into_iter().collect()
+    }
+
+    /// Records that a call was decided. The room's next agenda shows whether it had an effect.
+    pub(super) fn record_try(&mut self, room: Room, job: Job, tried: Try) {
+        let Some(plan) = self.plans.get_mut(&room) else { return };
+        let now = Instant::now();
+        match job {
+            Job::Timer(key) => {
+                plan.timer.waking.spend(now);
+                plan.timer.tried = Some((key, tried));
+            }
+            Job::Upkeep(key) => {
+                plan.upkeep.waking.spend(now);
+                plan.upkeep.tried = Some((key, tried));
+            }
+            Job::Outcome(id) => {
+                // Calls are taken from the front, in order.
+                plan.outcomes.extract_if(.., |(_, ready)| *ready == id).next();
+                if let Some(Stage::Finished { tried: last, .. }) = plan.effects.get_mut(&id).map(|open| &mut open.stage)
+                {
+                    *last = Some(tried);
+                }
+            }
+        }
+        plan.is_listed = false;
+        self.changed.insert(room);
+    }
+}

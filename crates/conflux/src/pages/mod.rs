@@ -1,0 +1,242 @@
+//! Serves browser tabs (*pages*), independent of the transport: their calls in order, and the updates of their views.
+//!
+//! `conflux-http` connects a [`Page`] to a WebSocket, and the simulation drives it directly.
+//! `docs/reference/users-socket.md` describes the updates.
+
+mod hub;
+mod tab;
+mod update;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::ids::PageCall;
+use conflux_core::{Caller, RoomName};
+use futures_util::FutureExt;
+use serde_json::Value;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
+
+use crate::api::json::{JsonNode, PageOrder};
+use crate::calls::cluster_time::ClusterTime;
+use crate::pages::hub::{Command, Hub};
+use crate::pages::tab::Link;
+use crate::pages::update::{ViewKey, answer};
+
+pub use tab::Account;
+
+/// The time that a new page waits for its node to catch up with the leader.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
+
+/// The maximum total size of the arguments of one page's open views. They are parsed again for every state.
+pub const VIEW_ARGUMENT_BYTES_MAX: usize = 64 << 10;
+
+/// The pages of one node and port.
+pub struct Pages {
+    node: Arc<dyn JsonNode>,
+    /// The queue of the task that computes updates. The task ends when no page is left, or when it cannot serve.
+    hub: Mutex<Option<tokio::sync::mpsc::WeakUnboundedSender<Command>>>,
+    last_id: AtomicU64,
+}
+
+/// The identity of a new page.
+pub struct Hello {
+    /// Identifies the page in request ids. It must be a hash that includes the user.
+    pub key: u128,
+    /// The user, or `None` for an operator, who sees the state itself, indexes, actions and failures.
+    pub caller: Option<Caller>,
+    /// The highest number among the unanswered calls that the page has sent on earlier connections.
+    pub sent: u64,
+    /// See [`PageOrder::source`].
+    pub source: u64,
+    /// Is charged for the page's work. It is held until the page's calls have ended, even after the page is dropped.
+    pub account: Arc<dyn Account>,
+}
+
+/// A call from a page. The fields are those of the message `call`.
+#[expect(missing_docs, reason = "the reference describes the message")]
+pub struct Call {
+    pub number: u64,
+    pub oldest: u64,
+    pub since: ClusterTime,
+    pub again: bool,
+    pub room: Option<RoomName>,
+    pub method: String,
+    pub args: Vec<Value>,
+}
+
+/// One connection of a browser tab. Dropping it closes its views; its calls continue.
+pub struct Page {
+    id: u64,
+    node: Arc<dyn JsonNode>,
+    hub: UnboundedSender<Command>,
+    link: Arc<Link>,
+    caller: Option<Caller>,
+    source: u64,
+    /// The size of the arguments of each open view.
+    views: BTreeMap<u32, usize>,
+    /// Whether `next` has returned an update since it was last polled.
+    has_update_out: bool,
+}
+
+impl Pages {
+    /// Creates an empty set of pages. This needs no runtime.
+    #[must_use]
+    pub fn new(node: Arc<dyn JsonNode>) -> Pages {
+        Pages { node, hub: Mutex::default(), last_id: AtomicU64::new(0) }
+    }
+
+    /// Connects a page, once this node has everything that was committed before. The page may come from another node,
+    /// and must not see an older state here.
+    ///
+    /// # Errors
+    /// Fails if the node cannot serve the page now. The text is safe to show to a user.
+    pub async fn open(&self, Hello { key, caller, sent, source, account }: Hello) -> Result<Page, &'static str> {
+        let users = self.node.users().ok_or("users are not supported")?;
+        if !bugs::is(Bug::PageWithoutCatchUp) {
+            self.node.serves(CATCH_UP_TIME).await.map_err(|_| hub::NO_LEADER)?;
+        }
+        if let Some(why) = caller.as_ref().and_then(|_| users.obstacle()) {
+            account.log("user_unavailable", &why);
+            return Err("this cluster admits no users now");
+        }
+        let (id, link) = (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(key, sent, account)));
+        let mut known = self.hub.lock().unwrap_or_else(PoisonError::into_inner);
+        let running = known.as_ref().and_then(|hub| hub.upgrade()).filter(|hub| !hub.is_closed());
+        let hub = running.unwrap_or_else(|| Hub::start(self.node.clone()));
+        *known = Some(hub.downgrade());
+        hub.send(Command::Open { id, link: link.clone(), caller: caller.clone() }).map_err(|_| hub::NO_LEADER)?;
+        let (node, views) = (self.node.clone(), BTreeMap::new());
+        Ok(Page { id, node, hub, link, caller, source, views, has_update_out: false })
+    }
+}
+
+impl Page {
+    fn send(&self, command: Command) {
+        // A task that has ended has also ended its pages.
+        let _ = self.hub.send(command);
+    }
+
+    /// Returns the user, or `None` for an operator.
+    #[must_use]
+    pub fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
+    }
+
+    /// Replaces the user's claims, and runs the views again. Returns `false`, and does nothing, if `caller` is another
+    /// user.
+    #[must_use]
+    pub fn renew(&mut self, caller: Caller) -> bool {
+        if self.caller.as_ref().map(Caller::id) != Some(caller.id()) {
+            return false;
+        }
+        self.caller = Some(caller.clone());
+        self.send(Command::Renew { id: self.id, caller });
+        true
+    }
+
+    /// Returns the number of open views.
+    #[must_use]
+    pub fn view_count(&self) -> usize {
+        self.views.len()
+    }
+
+    /// Opens a view. An operator's only view is `state`. Returns `false`, and does nothing, if `view` is open already.
+    #[must_use]
+    pub fn open_view(&mut self, view: u32, room: Option<RoomName>, name: String, arguments: Vec<Value>) -> bool {
+        if self.views.contains_key(&view) {
+            return false;
+        }
+        let used: usize = self.views.values().sum();
+        let key = Some(ViewKey::new(room, name, arguments)).filter(|key| used + key.bytes() <= VIEW_ARGUMENT_BYTES_MAX);
+        self.views.insert(view, key.as_ref().map_or(0, ViewKey::bytes));
+        self.send(Command::OpenView { id: self.id, view, key });
+        true
+    }
+
+    /// Closes a view, if it is open.
+    pub fn close_view(&mut self, view: u32) {
+        if self.views.remove(&view).is_some() {
+            self.send(Command::CloseView { id: self.id, view });
+        }
+    }
+
+    /// Queues a call. Its answer comes in an update. Returns `false` if the call was not queued: it is queued already, the
+    /// page has too many calls, or the call is invalid.
+    pub fn call(&mut self, Call { number, oldest, since, again, room, method, args }: Call) -> bool {
+        let refuse = |text: String| {
+            self.send(Command::Answer { id: self.id, text });
+            false
+        };
+        {
+            let mut shared = self.link.lock();
+            // The queued copy's answer serves for the repeat.
+            if shared.open_calls.contains(&number) {
+                return false;
+            }
+            // Only calls that the page has given up on can fill the window.
+            if shared.open_calls.len() as u64 >= PageCall::WINDOW {
+                return refuse(answer(number, "retry"));
+            }
+            shared.open_calls.insert(number);
+            shared.highest = shared.highest.max(number);
+        }
+        let call = PageCall { page: self.link.key, number };
+        let order = PageOrder { call, oldest_open: oldest, first_try: since, source: self.source };
+        let users = self.node.users().expect("a page is only opened on a node with users");
+        match users.perform_as(self.caller(), (room.as_ref(), &method, args), Some(order), self.caller.is_none()) {
+            Ok(outcome) => {
+                let (id, link, queued, is_operator) =
+                    (self.id, self.link.clone(), Instant::now(), self.caller.is_none());
+                let answer =
+                    outcome.map(move |outcome| (id, link.answer(number, outcome, queued.elapsed(), is_operator)));
+                self.send(Command::Await(answer.boxed()));
+                true
+            }
+            Err(error) => {
+                self.link.lock().open_calls.remove(&number);
+                self.link.account.charge_failure(&error.to_string(), Duration::ZERO);
+                // An earlier copy may have taken effect before an upgrade removed the method.
+                refuse(update::invalid_call(number, again, self.caller.is_none().then_some(&error)))
+            }
+        }
+    }
+
+    /// Waits for the next update, as the JSON text of its message. The one after it is computed only once this is called
+    /// again, so a slow page skips states. Safe to cancel.
+    ///
+    /// # Errors
+    /// Fails if the node can no longer serve the page. The text is safe to show to a user.
+    pub async fn next(&mut self) -> Result<String, &'static str> {
+        poll_fn(|context| {
+            let mut shared = self.link.lock();
+            if std::mem::take(&mut self.has_update_out) {
+                shared.is_busy = false;
+                if std::mem::take(&mut shared.was_skipped) {
+                    self.send(Command::Ready { id: self.id });
+                }
+            }
+            if let Some(why) = shared.end {
+                return Poll::Ready(Err(why));
+            }
+            let Some(update) = shared.update.take() else {
+                shared.waker = Some(context.waker().clone());
+                return Poll::Pending;
+            };
+            self.has_update_out = true;
+            Poll::Ready(Ok(update))
+        })
+        .await
+    }
+}
+
+impl Drop for Page {
+    fn drop(&mut self) {
+        self.send(Command::Close { id: self.id });
+    }
+}

@@ -1,0 +1,104 @@
+//! The state of one page's connection.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+use std::time::Duration;
+
+use conflux_core::Caller;
+use tokio::time::Instant;
+
+use crate::api::json::JsonOutcome;
+use crate::pages::update::{self, OpenView};
+
+/// The limits that a page's work counts against. The default methods impose none.
+pub trait Account: Send + Sync {
+    /// Is called when a call has failed, `took` after it was queued. The reason is for the operator.
+    fn charge_failure(&self, why: &str, took: Duration) {
+        let _ = (why, took);
+    }
+
+    /// Adds time that was spent on views. Returns the time until which no more may run, if there is one.
+    fn charge_views(&self, spent: Duration) -> Option<Instant> {
+        let _ = spent;
+        None
+    }
+
+    /// Is called with a problem of which the user learns no details. `code` names its kind.
+    fn log(&self, code: &'static str, message: &str) {
+        let _ = (code, message);
+    }
+}
+
+/// The part of a page that its connection and the task that computes updates share.
+pub(super) struct Link {
+    pub(super) key: u128,
+    pub(super) account: Arc<dyn Account>,
+    shared: Mutex<Shared>,
+}
+
+#[derive(Default)]
+pub(super) struct Shared {
+    /// The numbers of the calls that this node has queued and not answered.
+    pub(super) open_calls: BTreeSet<u64>,
+    /// The highest number among the page's calls. It is raised before the call is queued.
+    pub(super) highest: u64,
+    pub(super) update: Option<String>,
+    /// Whether an update has yet to be written to the connection.
+    pub(super) is_busy: bool,
+    /// Whether the page missed an update because `is_busy` was set.
+    pub(super) was_skipped: bool,
+    pub(super) end: Option<&'static str>,
+    pub(super) waker: Option<Waker>,
+}
+
+impl Link {
+    pub(super) fn new(key: u128, highest: u64, account: Arc<dyn Account>) -> Link {
+        Link { key, account, shared: Mutex::new(Shared { highest, ..Shared::default() }) }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn notify(&self, change: impl FnOnce(&mut Shared)) {
+        let mut shared = self.lock();
+        change(&mut shared);
+        let waker = shared.waker.take();
+        drop(shared);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    pub(super) fn deliver(&self, update: String) {
+        self.notify(|shared| (shared.update, shared.is_busy) = (Some(update), true));
+    }
+
+    pub(super) fn end(&self, why: &'static str) {
+        self.notify(|shared| shared.end = Some(why));
+    }
+
+    /// Ends a call, and returns the JSON of its answer.
+    pub(super) fn answer(&self, number: u64, outcome: JsonOutcome, took: Duration, is_operator: bool) -> String {
+        self.lock().open_calls.remove(&number);
+        match &outcome {
+            JsonOutcome::Failed(failure) => self.account.charge_failure(&failure.to_string(), took),
+            JsonOutcome::Conflict { .. } => self.account.charge_failure(update::CONFLICT, Duration::ZERO),
+            _ => {}
+        }
+        update::answer_of(number, outcome, is_operator)
+    }
+}
+
+/// The part of a page that belongs to the task that computes updates.
+pub(super) struct Tab {
+    pub(super) link: Arc<Link>,
+    pub(super) caller: Option<Caller>,
+    pub(super) views: BTreeMap<u32, OpenView>,
+    /// Answers to calls, held back until they can be sent with views that show the calls' effects.
+    pub(super) answers: Vec<String>,
+    /// The number of the latest call that an update has reported as included in the views.
+    pub(super) last: u64,
+    pub(super) served_at: Instant,
+    /// Whether the page waits for its account.
+    pub(super) is_postponed: bool,
+}

@@ -1,0 +1,274 @@
+//! Computes a page's views of one state, and builds the message with their changes and the answers to its calls.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::json_patch::patch_between_texts;
+use conflux_core::{CallError, Caller, Index, RoomName, VIEW_BYTES_MAX, ViewError};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews};
+use crate::pages::tab::Account;
+
+/// The maximum total size of one page's view results. The node keeps their last values to compute patches.
+const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
+
+/// The time limit for computing all views of one page on one state. After that, its remaining views fail.
+const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// A value of at most this size is sent whole. Its patch would be about as long, and takes longer to compute.
+const SHORT_VALUE: usize = 256;
+
+pub(super) const CONFLICT: &str = "the page used one number for two calls";
+
+/// A view's room, its name and its arguments as JSON text. Parsed arguments would take many times the memory.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ViewKey(Arc<(Option<RoomName>, String, String)>);
+
+impl ViewKey {
+    pub(super) fn new(room: Option<RoomName>, name: String, arguments: Vec<Value>) -> ViewKey {
+        ViewKey(Arc::new((room, name, Value::Array(arguments).to_string())))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0.2.len()
+    }
+}
+
+/// A view's result.
+enum Rendered {
+    /// The JSON of a user's view.
+    Value(String),
+    /// The JSON of the error.
+    Error(String),
+    /// The state itself, for an operator.
+    State(Arc<dyn JsonState>),
+}
+
+/// The JSON field (`value`, `patch` or `error`) that updates a view's previous result, or `None` if it is unchanged.
+type Change = Option<String>;
+
+type CachedChange = (Option<Arc<Rendered>>, Change);
+
+pub(super) struct OpenView {
+    /// `None` if the arguments were too large to keep, in which case the view fails.
+    key: Option<ViewKey>,
+    /// The last result that was sent.
+    sent: Option<Arc<Rendered>>,
+    /// Whether the view must run again.
+    pub(super) is_stale: bool,
+}
+
+impl OpenView {
+    pub(super) fn new(key: Option<ViewKey>) -> OpenView {
+        OpenView { key, sent: None, is_stale: true }
+    }
+
+    pub(super) fn room(&self) -> Option<&RoomName> {
+        self.key.as_ref()?.0.0.as_ref()
+    }
+
+    /// Returns whether the last result was a value for a user.
+    pub(super) fn is_granted(&self) -> bool {
+        matches!(self.sent.as_deref(), Some(Rendered::Value(_)))
+    }
+
+    fn bytes(&self) -> usize {
+        if let Some(Rendered::Value(text) | Rendered::Error(text)) = self.sent.as_deref() { text.len() } else { 0 }
+    }
+}
+
+/// Computes the views of many pages on one state, and reuses results that do not depend on the user.
+pub(super) struct Round<'a> {
+    state: Box<dyn JsonViews>,
+    users: &'a dyn JsonUsers,
+    /// The results that are the same for all users, or for all operators (`true`).
+    shared: BTreeMap<(bool, ViewKey), Arc<Rendered>>,
+    /// Caches the change from an old result to a new shared one, keyed by their pointers. The entry holds the old
+    /// result, so that its pointer is not reused.
+    changes: BTreeMap<(usize, usize), CachedChange>,
+}
+
+fn failed() -> Arc<Rendered> {
+    Arc::new(Rendered::Error(r#"{"code":"failed"}"#.into()))
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers) -> Round<'a> {
+        Round { state, users, shared: BTreeMap::new(), changes: BTreeMap::new() }
+    }
+
+    /// Runs the stale views, stores their results, and returns the JSON items for those that changed.
+    pub(super) fn changes(
+        &mut self,
+        caller: Option<&Caller>,
+        views: &mut BTreeMap<u32, OpenView>,
+        account: &dyn Account,
+        begun: Instant,
+    ) -> String {
+        let mut items = String::new();
+        let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
+        for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
+            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.elapsed() > PAGE_TIME_MAX);
+            let result = view.key.as_ref().filter(|_| !is_over).map(|key| self.run(key, caller, account));
+            let was_granted = view.is_granted();
+            let before = std::mem::replace(&mut view.sent, result.as_ref().map(|(now, _)| now.clone()));
+            bytes += view.bytes();
+            let (now, is_shared) = result.filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
+                account.log("user_view", "the views of one page exceed the limit for their size, arguments or time");
+                (view.sent.insert(failed()).clone(), false)
+            });
+            view.is_stale = false;
+            if let Some(caller) = caller.filter(|_| view.is_granted() != was_granted) {
+                self.users.count_view(view.room(), caller.id(), !was_granted);
+            }
+            let own;
+            let change = if is_shared {
+                let key = (before.as_ref().map_or(0, |it| Arc::as_ptr(it).addr()), Arc::as_ptr(&now).addr());
+                &self.changes.entry(key).or_insert_with(|| (before.clone(), change(before.as_deref(), &now))).1
+            } else {
+                own = change(before.as_deref(), &now);
+                &own
+            };
+            if let Some(change) = change {
+                let comma = if items.is_empty() { "" } else { "," };
+                items.reserve(change.len() + 20);
+                let _ = write!(items, r#"{comma}{{"id":{id},{change}}}"#);
+            }
+        }
+        items
+    }
+
+    /// Returns a view's result, and whether other pages share it.
+    fn run(&mut self, key: &ViewKey, caller: Option<&Caller>, account: &dyn Account) -> (Arc<Rendered>, bool) {
+        let shared_key = (caller.is_none(), key.clone());
+        if let Some(shared) = self.shared.get(&shared_key) {
+            return (shared.clone(), true);
+        }
+        let (room, name, arguments) = &*key.0;
+        let (rendered, is_shared) = match caller {
+            Some(caller) => {
+                let Ok(arguments) = serde_json::from_str::<Vec<Value>>(arguments) else { return (failed(), false) };
+                let run = self.state.run(room.as_ref(), name, caller, &arguments);
+                (render(name, run.value, account), run.is_shared)
+            }
+            None if name == "state" => (Arc::new(Rendered::State(self.state.state(room.as_ref()))), true),
+            None => (failed(), false),
+        };
+        if is_shared {
+            self.shared.insert(shared_key, rendered.clone());
+        }
+        (rendered, is_shared)
+    }
+}
+
+fn render(name: &str, value: Result<String, ViewError>, account: &dyn Account) -> Arc<Rendered> {
+    match value {
+        Ok(json) => Arc::new(Rendered::Value(json)),
+        Err(ViewError::Rejected(rejection)) => {
+            let mut error = json!({"code": "rejected", "message": rejection.message});
+            if let Some(data) = rejection.data {
+                error["data"] = data;
+            }
+            Arc::new(Rendered::Error(error.to_string()))
+        }
+        Err(error) => {
+            account.log("user_view", &format!("the view {name:?} failed: {error}"));
+            failed()
+        }
+    }
+}
+
+fn change(before: Option<&Rendered>, now: &Rendered) -> Change {
+    let field = |name: &str, json: &[u8]| Some(["\"", name, "\":", &String::from_utf8_lossy(json)].concat());
+    let patch = match (before, now) {
+        (Some(Rendered::Value(old)), Rendered::Value(new)) | (Some(Rendered::Error(old)), Rendered::Error(new))
+            if old == new =>
+        {
+            return None;
+        }
+        (Some(Rendered::Value(old)), Rendered::Value(new)) if new.len() > SHORT_VALUE => {
+            // Prefer a patch that is slightly longer, because the page applies it faster.
+            patch_between_texts(old, new).filter(|patch| patch.len() <= new.len() + 1024)
+        }
+        (Some(Rendered::State(old)), Rendered::State(new)) => new.patch_from(&**old),
+        _ => None,
+    };
+    match (patch, now) {
+        (Some(patch), _) => field("patch", &patch),
+        (None, Rendered::Value(value)) => field("value", value.as_bytes()),
+        (None, Rendered::Error(error)) => field("error", error.as_bytes()),
+        (None, Rendered::State(state)) => {
+            let mut text = Vec::new();
+            state.write(&mut text);
+            field("value", &text)
+        }
+    }
+}
+
+pub(super) fn answer(number: u64, outcome: &str) -> String {
+    format!(r#"{{"number":{number},"outcome":"{outcome}"}}"#)
+}
+
+/// Returns the answer to a call that could not be queued. Only an operator gets the `error`.
+pub(super) fn invalid_call(number: u64, is_repeat: bool, error: Option<&CallError>) -> String {
+    let outcome = if is_repeat { "unknown" } else { "failed" };
+    let Some(error) = error else { return answer(number, outcome) };
+    let code = if matches!(error, CallError::UnknownMethod { .. }) { "unknown_method" } else { "bad_arguments" };
+    json!({"number": number, "outcome": outcome, "code": code, "message": error.to_string()}).to_string()
+}
+
+/// Returns the JSON of an answer. For a user, it must never include an index, an action or the reason for a failure.
+pub(super) fn answer_of(number: u64, outcome: JsonOutcome, is_operator: bool) -> String {
+    let mut fields = match outcome {
+        JsonOutcome::Committed { .. } if !is_operator => return answer(number, "done"),
+        JsonOutcome::Committed { index, action } => json!({"outcome": "done", "index": index.0, "action": action}),
+        JsonOutcome::Rejected { index, message, rejection } if is_operator => {
+            json!({"outcome": "rejected", "message": message, "rejection": rejection, "index": index.0})
+        }
+        JsonOutcome::Rejected { message, rejection, .. } => {
+            let mut fields = json!({"outcome": "rejected", "message": message});
+            // A `Reject` repeats its message. A container's own type of rejection is the data.
+            let is_reject = rejection.as_object().is_some_and(|own| {
+                own.get("message") == Some(&fields["message"]) && own.keys().all(|it| it == "message" || it == "data")
+            });
+            if let Some(data) = if is_reject { rejection.get("data") } else { Some(&rejection) } {
+                fields["data"] = data.clone();
+            }
+            fields
+        }
+        JsonOutcome::Failed(_) | JsonOutcome::Conflict { .. } if !is_operator => return answer(number, "failed"),
+        JsonOutcome::Failed(failure) => json!({"outcome": "failed", "message": failure.message, "at": failure.at}),
+        JsonOutcome::Conflict { .. } => json!({"outcome": "failed", "code": "conflict", "message": CONFLICT}),
+        JsonOutcome::Forgotten => return answer(number, "unknown"),
+        JsonOutcome::NeverProposed(_)
+        | JsonOutcome::Unknown { .. }
+        | JsonOutcome::NotVisible { .. }
+        | JsonOutcome::Undecided { .. }
+        | JsonOutcome::Closed { .. } => return answer(number, "retry"),
+    };
+    fields["number"] = number.into();
+    fields.to_string()
+}
+
+/// Builds the `update` message from the JSON of changed views and of answers. `last` is the number of the page's latest
+/// call that the views include, if it has changed. `index` is given only for an operator.
+pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index: Option<Index>) -> String {
+    let mut text = String::with_capacity(views.len() + answers.len() * 40 + 64);
+    text.push_str(r#"{"type":"update""#);
+    if !views.is_empty() {
+        text.extend([r#","views":["#, views, "]"]);
+    }
+    if !answers.is_empty() {
+        text.extend([r#","answers":["#, &answers.join(","), "]"]);
+    }
+    for (name, number) in [("last", last), ("index", index.map(|index| index.0))] {
+        if let Some(number) = number {
+            let _ = write!(text, r#","{name}":{number}"#);
+        }
+    }
+    text + "}"
+}

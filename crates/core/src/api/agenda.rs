@@ -1,0 +1,78 @@
+//! The agenda of a state: everything that it asks the leader to do without a caller.
+
+use crate::api::effects::Effect;
+use crate::api::wake::Wake;
+use crate::base::failure::Failure;
+
+/// The users whom a state records as present. See [`Container::presence`](crate::Container::presence).
+pub struct Presence<M> {
+    #[doc(hidden)]
+    pub users: Vec<String>,
+    #[doc(hidden)]
+    pub method: Box<dyn Fn(Vec<String>, Vec<String>) -> M + Send + Sync>,
+}
+
+impl<M> Presence<M> {
+    /// Takes the ids of the users whom the state records as present. When other users are present, the leader performs
+    /// `method(arrived, left)`, whose action must update the record.
+    pub fn new(
+        users: impl IntoIterator<Item = impl Into<String>>,
+        method: impl Fn(Vec<String>, Vec<String>) -> M + Send + Sync + 'static,
+    ) -> Presence<M> {
+        Presence { users: users.into_iter().map(Into::into).collect(), method: Box::new(method) }
+    }
+}
+
+/// The timer, open effects, present users and end of one room, or of the whole state of a container without rooms. Each
+/// part can fail without affecting the others.
+#[doc(hidden)]
+pub struct Agenda<M> {
+    /// The next timer.
+    pub wake: Result<Option<Wake<M>>, Failure>,
+    /// The open effects.
+    pub effects: Result<Vec<Effect<M>>, Failure>,
+    /// The present users, if the container tracks them.
+    pub presence: Result<Option<Presence<M>>, Failure>,
+    /// Whether the room may be removed once it has no open effects.
+    pub is_ended: Result<bool, Failure>,
+}
+
+impl<M> Default for Agenda<M> {
+    fn default() -> Self {
+        Agenda { wake: Ok(None), effects: Ok(Vec::new()), presence: Ok(None), is_ended: Ok(false) }
+    }
+}
+
+impl<M: 'static> Agenda<M> {
+    /// Converts the methods for a wrapper with another method type.
+    #[must_use]
+    pub fn map<N>(self, wrap: impl Fn(M) -> N + Clone + Send + Sync + 'static) -> Agenda<N> {
+        let effect = |Effect { id, kind, arguments, until, method }: Effect<M>| {
+            let wrap = wrap.clone();
+            Effect { id, kind, arguments, until, method: Box::new(move |outcome| wrap(method(outcome))) }
+        };
+        let presence = |Presence { users, method }: Presence<M>| {
+            let wrap = wrap.clone();
+            Presence { users, method: Box::new(move |arrived, left| wrap(method(arrived, left))) }
+        };
+        Agenda {
+            wake: self.wake.map(|wake| wake.map(|Wake { at, method }| Wake { at, method: wrap(method) })),
+            effects: self.effects.map(|effects| effects.into_iter().map(effect).collect()),
+            presence: self.presence.map(|it| it.map(presence)),
+            is_ended: self.is_ended,
+        }
+    }
+
+    /// Returns whether the state asks for nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Agenda { wake: Ok(None), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false) } if effects.is_empty())
+    }
+
+    /// Returns the failure of the first part that failed.
+    #[must_use]
+    pub fn failure(&self) -> Option<&Failure> {
+        let Agenda { wake, effects, presence, is_ended } = self;
+        wake.as_ref().err().or(effects.as_ref().err()).or(presence.as_ref().err()).or(is_ended.as_ref().err())
+    }
+}

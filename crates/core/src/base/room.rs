@@ -1,0 +1,104 @@
+//! The names of rooms, and their encoding in calls and actions.
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::ops::Deref;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use crate::base::payload_error::PayloadError;
+use crate::base::random::Random;
+
+const NAME_BYTES_MAX: usize = 128;
+
+/// The first byte of a payload that belongs to a room. Neither JSON nor MessagePack starts with it.
+pub(crate) const ROOM_MARK: u8 = 0xC1;
+
+/// The name of a room: 1 to 128 bytes of text without control characters. Cloning is cheap.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RoomName(Arc<str>);
+
+/// The error for a text that is not a valid name for a room.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct RoomNameError(String);
+
+impl RoomName {
+    /// Checks a name.
+    ///
+    /// # Errors
+    /// Fails if the name is empty, is longer than 128 bytes, or has a control character.
+    pub fn new(name: &str) -> Result<RoomName, RoomNameError> {
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+            let bytes = name.len();
+            return Err(RoomNameError(format!("a room's name must have 1 to {NAME_BYTES_MAX} bytes, got {bytes}")));
+        }
+        // Names are keys in the state's JSON, and serde_json misreads an object with one of its private keys.
+        if name.contains(char::is_control) || name.starts_with("$serde_json::") {
+            return Err(RoomNameError(format!(
+                "the room's name {name:?} has a control character or a reserved prefix"
+            )));
+        }
+        Ok(RoomName(name.into()))
+    }
+
+    /// Draws one of the three rooms that simulations use.
+    #[doc(hidden)]
+    pub fn sample(random: &mut Random) -> RoomName {
+        RoomName(format!("r{}", 1 + random.below(3)).into())
+    }
+
+    /// Appends the prefix that assigns the following payload to this room.
+    #[doc(hidden)]
+    pub fn encode_prefix(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&[ROOM_MARK, self.len() as u8]);
+        bytes.extend_from_slice(self.as_bytes());
+    }
+
+    /// Splits a payload into its room, if it has one, and the rest. An empty rest means the removal of the room.
+    ///
+    /// # Errors
+    /// Fails if the prefix is truncated or its name is invalid.
+    #[doc(hidden)]
+    pub fn decode_prefix(bytes: &[u8]) -> Result<(Option<RoomName>, &[u8]), PayloadError> {
+        let Some(bytes) = bytes.strip_prefix(&[ROOM_MARK]) else { return Ok((None, bytes)) };
+        let parts = bytes.split_first().and_then(|(length, rest)| rest.split_at_checked(usize::from(*length)));
+        let (name, rest) = parts.ok_or_else(|| PayloadError::new("the name of a room is truncated"))?;
+        let name = RoomName::new(std::str::from_utf8(name).map_err(PayloadError::new)?).map_err(PayloadError::new)?;
+        Ok((Some(name), rest))
+    }
+}
+
+impl FromStr for RoomName {
+    type Err = RoomNameError;
+
+    fn from_str(name: &str) -> Result<RoomName, RoomNameError> {
+        RoomName::new(name)
+    }
+}
+
+impl Deref for RoomName {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Borrow<str> for RoomName {
+    fn borrow(&self) -> &str {
+        self
+    }
+}
+
+impl fmt::Display for RoomName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&*self.0, f)
+    }
+}
+
+impl fmt::Debug for RoomName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&*self.0, f)
+    }
+}

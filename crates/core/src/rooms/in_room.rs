@@ -1,0 +1,106 @@
+//! Calls and actions that belong to a room.
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+use crate::base::digest::Digest;
+use crate::base::payload_error::PayloadError;
+use crate::base::room::RoomName;
+use crate::reflect::call::CallError;
+use crate::reflect::shape::Shape;
+use crate::value::payload::Payload;
+
+/// A method or action of one room. See [`Rooms`](crate::Rooms).
+#[derive(Clone, PartialEq, Eq)]
+pub struct InRoom<T> {
+    /// `None` only for a method that was built from its name, and is not assigned to a room yet.
+    pub(super) room: Option<RoomName>,
+    /// `None` for the removal of the room.
+    pub(super) value: Option<T>,
+}
+
+impl<T> InRoom<T> {
+    /// Assigns a method to a room.
+    pub fn new(room: &RoomName, method: T) -> InRoom<T> {
+        InRoom { room: Some(room.clone()), value: Some(method) }
+    }
+
+    /// Returns the call that removes a room, even if it has not ended or has open effects.
+    #[must_use]
+    pub fn removal(room: &RoomName) -> InRoom<T> {
+        InRoom { room: Some(room.clone()), value: None }
+    }
+
+    /// Returns the room. Every action has one.
+    pub fn room(&self) -> Option<&RoomName> {
+        self.room.as_ref()
+    }
+
+    /// Returns the method or action, or `None` if this removes the room.
+    pub fn value(&self) -> Option<&T> {
+        self.value.as_ref()
+    }
+
+    /// Combines the room with the digest of the value.
+    pub(super) fn digest_by(
+        &self,
+        digest: impl FnOnce(&T) -> Result<Digest, PayloadError>,
+    ) -> Result<Digest, PayloadError> {
+        let mut bytes = Vec::new();
+        self.room.iter().for_each(|room| room.encode_prefix(&mut bytes));
+        bytes.extend(self.value.as_ref().map(digest).transpose()?.into_iter().flat_map(|it| it.0.to_le_bytes()));
+        Ok(Digest::of_bytes(&bytes))
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for InRoom<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Some(value) => value.fmt(f)?,
+            None => f.write_str("removal")?,
+        }
+        self.room.iter().try_for_each(|room| write!(f, " in {room:?}"))
+    }
+}
+
+impl<T: Payload> Payload for InRoom<T> {
+    fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.room.iter().for_each(|room| room.encode_prefix(bytes));
+        self.value.iter().try_for_each(|value| value.encode(bytes))
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
+        let (room, rest) = RoomName::decode_prefix(bytes)?;
+        let value = if room.is_some() && rest.is_empty() { None } else { Some(T::decode(rest)?) };
+        Ok(InRoom { room, value })
+    }
+
+    fn to_json(&self) -> Result<Value, PayloadError> {
+        let room = self.room.as_deref();
+        Ok(match &self.value {
+            Some(value) => json!({"room": room, "action": value.to_json()?}),
+            None => json!({"room": room, "removed": true}),
+        })
+    }
+
+    fn digest(&self) -> Result<Digest, PayloadError> {
+        self.digest_by(T::digest)
+    }
+
+    fn variants() -> Vec<String> {
+        T::variants()
+    }
+
+    fn shape() -> Shape {
+        T::shape()
+    }
+
+    fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
+        self.value.as_ref()?.extent(levels_max)
+    }
+
+    fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
+        Ok(InRoom { room: None, value: Some(T::from_call(name, arguments)?) })
+    }
+}

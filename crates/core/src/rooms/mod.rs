@@ -1,0 +1,269 @@
+//! Rooms: many independent states of one container, in one log.
+
+mod in_room;
+mod states;
+
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::api::agenda::Agenda;
+use crate::api::container::{Container, holds, sampled};
+use crate::api::hints;
+use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
+use crate::api::users::Users;
+use crate::base::context::{Context, Random};
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::panics;
+use crate::base::payload_error::PayloadError;
+use crate::base::room::RoomName;
+use crate::reflect::call::CallError;
+use crate::reflect::shape::Shape;
+use crate::value::payload::Payload;
+
+pub use in_room::InRoom;
+pub use states::RoomStates;
+
+/// Mixed into the code digest, so that a container and its rooms refuse each other's nodes and data.
+const CODE_MARK: u128 = u128::from_be_bytes(*b"conflux rooms v1");
+
+/// Runs a container once for each room. Every call names its room, and sees and changes only that room's state.
+///
+/// The first action in a room creates it from the initial state. The leader removes a room once it has
+/// [ended](Container::ended). Timers, effects, presence and views work for each room separately, and the cost of an
+/// action does not depend on the number of rooms.
+///
+/// To upgrade, wrap [`After`](crate::After) in `Rooms`. The container's own
+/// [`decide_batch`](Container::decide_batch) and [`reduce_batch`](Container::reduce_batch) are not used.
+/// `docs/guide/rooms.md` has an example.
+pub struct Rooms<C: Container> {
+    inner: C,
+    initial: Arc<C::State>,
+}
+
+impl<C: Container> Rooms<C> {
+    /// Creates the container of all rooms from that of one room.
+    ///
+    /// # Panics
+    /// Panics if `container` has rooms already.
+    pub fn new(container: C) -> Rooms<C> {
+        assert!(container.rooms().is_none(), "Rooms::new: the container has rooms already");
+        Rooms { initial: Arc::new(container.initial()), inner: container }
+    }
+}
+
+fn needs_room() -> Failure {
+    Failure { message: NEEDS_ROOM.into(), at: None }
+}
+
+impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C::Action>> for Rooms<C> {
+    fn room_of_method<'a>(&self, method: &'a InRoom<C::Method>) -> Option<&'a RoomName> {
+        method.room()
+    }
+
+    fn room_of_action<'a>(&self, action: &'a InRoom<C::Action>) -> Option<&'a RoomName> {
+        action.room()
+    }
+
+    fn in_room(&self, room: &RoomName, method: InRoom<C::Method>) -> InRoom<C::Method> {
+        InRoom { room: Some(room.clone()), ..method }
+    }
+
+    fn removal(&self, room: &RoomName) -> InRoom<C::Method> {
+        InRoom::removal(room)
+    }
+
+    fn count(&self, state: &RoomStates<C::State>) -> usize {
+        state.len()
+    }
+
+    fn contains(&self, state: &RoomStates<C::State>, room: &RoomName) -> bool {
+        state.get(room).is_some()
+    }
+
+    fn names(&self, state: &RoomStates<C::State>) -> Vec<RoomName> {
+        state.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    fn write_room(
+        &self,
+        state: &RoomStates<C::State>,
+        room: &RoomName,
+        text: &mut Vec<u8>,
+    ) -> Result<(), PayloadError> {
+        state.get(room).unwrap_or(&self.initial).write_json(text)
+    }
+}
+
+impl<C: Container> Container for Rooms<C> {
+    type State = RoomStates<C::State>;
+    type Method = InRoom<C::Method>;
+    type Action = InRoom<C::Action>;
+    type Rejection = C::Rejection;
+
+    fn initial(&self) -> Self::State {
+        RoomStates::new(Some(self.initial.clone()))
+    }
+
+    fn decide(
+        &self,
+        state: &Self::State,
+        method: Self::Method,
+        context: &Context<'_>,
+    ) -> Result<Option<Self::Action>, C::Rejection> {
+        self.judge(state, method, context).unwrap_or_else(|failure| panic!("{failure}"))
+    }
+
+    fn judge(
+        &self,
+        state: &Self::State,
+        InRoom { room, value }: Self::Method,
+        context: &Context<'_>,
+    ) -> Result<Result<Option<Self::Action>, C::Rejection>, Failure> {
+        let room = room.ok_or_else(needs_room)?;
+        let own = state.get(&room);
+        let Some(method) = value else { return Ok(Ok(own.map(|_| InRoom::removal(&room)))) };
+        let decided = self.inner.judge(own.unwrap_or(&self.initial), method, &context.with_room(&room))?;
+        Ok(decided.map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action) })))
+    }
+
+    fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>) {
+        let room = action.room().expect("the action has no room: it belongs to a container without rooms");
+        match action.value() {
+            Some(action) => self.inner.reduce(state.get_mut(room, &self.initial), action, context),
+            None => state.remove(room),
+        }
+    }
+
+    fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
+        Some(self)
+    }
+
+    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
+        let agenda = |room: &Option<RoomName>| {
+            let room = room.clone()?;
+            let agenda = self.inner.agendas(state.get(&room)?, &[None], is_whole).pop()?;
+            Some(agenda.map(move |method| InRoom::new(&room, method)))
+        };
+        rooms.iter().map(|room| agenda(room).unwrap_or_default()).collect()
+    }
+
+    fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {
+        let state = method.room().and_then(|room| state.get(room));
+        state.zip(method.value()).is_some_and(|(state, method)| self.inner.is_effect_open(state, method, id))
+    }
+
+    fn users(&self) -> Users<Self::State, Self::Method> {
+        self.inner.users().wrapped(
+            |states: &Self::State, room| room.and_then(|room| states.get_or_initial(room)).ok_or_else(needs_room),
+            |states, disguise| states.try_map(disguise),
+            |method: &Self::Method| method.value.clone(),
+        )
+    }
+
+    fn invariant(&self, state: &Self::State) -> Result<(), String> {
+        state
+            .iter()
+            .try_for_each(|(name, state)| holds(&self.inner, state).map_err(|why| format!("room {name:?}: {why}")))
+    }
+
+    fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
+        let room = RoomName::sample(random);
+        Ok(sampled(&self.inner, random)?.map(|method| InRoom::new(&room, method)))
+    }
+
+    fn version(&self) -> u32 {
+        self.inner.version()
+    }
+
+    fn migrate(&self, from_version: u32, states: &mut Self::State) {
+        let migrate = |state: &C::State| {
+            let mut state = state.clone();
+            panics::caught("migrate", || self.inner.migrate(from_version, &mut state)).map(|()| state)
+        };
+        *states = states.try_map(migrate).unwrap_or_else(|failure| panic!("{failure}")).with_initial(&self.initial);
+    }
+
+    fn take_over(&self, before: &Self, states: &mut Self::State, is_trial: bool) -> Result<(), Failure> {
+        let take_over = |state: &C::State| {
+            let mut state = state.clone();
+            self.inner.take_over(&before.inner, &mut state, is_trial).map(|()| state)
+        };
+        *states = states.try_map(take_over)?.with_initial(&self.initial);
+        Ok(())
+    }
+
+    fn methods(&self) -> Vec<String> {
+        self.inner.methods()
+    }
+
+    fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Self::Method, CallError> {
+        Ok(InRoom { room: None, value: Some(self.inner.method(name, arguments)?) })
+    }
+
+    fn save(&self, state: &Self::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {
+        state.write_by(output, |state, bytes| self.inner.save(state, bytes))
+    }
+
+    fn restore(&self, input: &mut dyn Read) -> Result<Self::State, PayloadError> {
+        Ok(RoomStates::read_by(input, |mut bytes| self.inner.restore(&mut bytes))?.with_initial(&self.initial))
+    }
+
+    fn code(&self) -> Digest {
+        Digest(self.inner.code().0 ^ CODE_MARK)
+    }
+
+    fn earlier_codes(&self) -> Vec<Digest> {
+        self.inner.earlier_codes().into_iter().map(|code| Digest(code.0 ^ CODE_MARK)).collect()
+    }
+
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        self.inner.edition()
+    }
+
+    fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
+        let inner = self.inner.of_edition(edition)?;
+        if inner.rooms().is_some() { Err("the code has rooms of its own".into()) } else { Ok(Rooms::new(inner)) }
+    }
+
+    fn other_version(&self) -> Option<Self> {
+        self.inner.other_version().map(Rooms::new)
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        self.inner.for_history(version, Digest(code.0 ^ CODE_MARK)).map(Rooms::new)
+    }
+
+    fn fingerprint(&self, method: &Self::Method) -> Result<Digest, PayloadError> {
+        method.digest_by(|method| self.inner.fingerprint(method))
+    }
+
+    fn shape(&self) -> Shape {
+        self.inner.shape()
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        self.inner.ignored_version()
+    }
+
+    fn may_take_long(&self) -> bool {
+        hints::may_take_long(&self.inner)
+    }
+
+    fn tells_when_long(&self) -> bool {
+        hints::tells_when_long(&self.inner)
+    }
+
+    fn migrates(&self) -> bool {
+        hints::migrates(&self.inner)
+    }
+
+    fn extends(&self, earlier: &Self::State, states: &Self::State) -> bool {
+        let extends = |(name, earlier): (&RoomName, _)| {
+            states.get(name).is_some_and(|state| hints::extends(&self.inner, earlier, state))
+        };
+        earlier.iter().all(extends)
+    }
+}

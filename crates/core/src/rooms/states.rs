@@ -1,0 +1,206 @@
+//! The states of all rooms.
+
+use std::fmt;
+use std::io::{Read, Write};
+use std::sync::{Arc, OnceLock};
+
+use imbl::OrdMap;
+use serde_json::Value;
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::base::codec::{Reader, Writer};
+use crate::base::digest::Digest;
+use crate::base::failure::Failure;
+use crate::base::payload_error::PayloadError;
+use crate::base::room::{ROOM_MARK, RoomName};
+use crate::reflect::call::CallError;
+use crate::reflect::shape::Shape;
+use crate::value::payload::Payload;
+
+/// The states of all rooms, by name. Cloning takes constant time, and clones share their unchanged rooms.
+pub struct RoomStates<S> {
+    rooms: OrdMap<RoomName, Arc<Room<S>>>,
+    /// The state of a room that does not exist. `None` in a value that was decoded without its container.
+    initial: Option<Arc<S>>,
+}
+
+struct Room<S> {
+    state: S,
+    /// The cached result of [`Payload::extent`], so that the leader's depth check only visits changed rooms.
+    extent: OnceLock<Option<(usize, usize)>>,
+}
+
+impl<S> Room<S> {
+    fn new(state: S) -> Arc<Room<S>> {
+        Arc::new(Room { state, extent: OnceLock::new() })
+    }
+}
+
+impl<S: Clone> Clone for Room<S> {
+    fn clone(&self) -> Self {
+        Room { state: self.state.clone(), extent: OnceLock::new() }
+    }
+}
+
+impl<S> Clone for RoomStates<S> {
+    fn clone(&self) -> Self {
+        RoomStates { rooms: self.rooms.clone(), initial: self.initial.clone() }
+    }
+}
+
+impl<S> RoomStates<S> {
+    pub(super) fn new(initial: Option<Arc<S>>) -> RoomStates<S> {
+        RoomStates { rooms: OrdMap::new(), initial }
+    }
+
+    /// Returns the state of a room, or `None` if the room does not exist.
+    #[must_use]
+    pub fn get(&self, room: &str) -> Option<&S> {
+        self.rooms.get(room).map(|room| &room.state)
+    }
+
+    /// Returns the number of rooms.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.rooms.len()
+    }
+
+    /// Returns whether there are no rooms.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rooms.is_empty()
+    }
+
+    /// Iterates over the rooms in the order of their names.
+    pub fn iter(&self) -> impl Iterator<Item = (&RoomName, &S)> {
+        self.rooms.iter().map(|(name, room)| (name, &room.state))
+    }
+
+    pub(super) fn get_or_initial(&self, room: &str) -> Option<&S> {
+        self.get(room).or(self.initial.as_deref())
+    }
+
+    pub(super) fn remove(&mut self, room: &RoomName) {
+        self.rooms.remove(room);
+    }
+
+    /// Converts each room's state. A failure names its room.
+    pub(super) fn try_map(&self, mut convert: impl FnMut(&S) -> Result<S, Failure>) -> Result<Self, Failure> {
+        let mut converted = RoomStates::new(self.initial.clone());
+        for (name, state) in self.iter() {
+            let named =
+                |failure: Failure| Failure { message: format!("room {name:?}: {}", failure.message), ..failure };
+            converted.rooms.insert(name.clone(), Room::new(convert(state).map_err(named)?));
+        }
+        Ok(converted)
+    }
+
+    pub(super) fn with_initial(self, initial: &Arc<S>) -> Self {
+        RoomStates { initial: Some(initial.clone()), ..self }
+    }
+
+    /// Writes the mark, then each room's name and bytes with their lengths. Returns the digest of all rooms.
+    pub(super) fn write_by(
+        &self,
+        output: &mut dyn Write,
+        write: impl Fn(&S, &mut Vec<u8>) -> Result<Digest, PayloadError>,
+    ) -> Result<Digest, PayloadError> {
+        output.write_all(&[ROOM_MARK]).map_err(PayloadError::new)?;
+        let (mut hasher, mut head, mut bytes) = (Xxh3::new(), Vec::new(), Vec::new());
+        for (name, state) in self.iter() {
+            head.clear();
+            bytes.clear();
+            head.put_bytes(name.as_bytes());
+            hasher.update(&head);
+            hasher.update(&write(state, &mut bytes)?.0.to_le_bytes());
+            head.put_varint(bytes.len() as u64);
+            output.write_all(&head).and_then(|()| output.write_all(&bytes)).map_err(PayloadError::new)?;
+        }
+        Ok(Digest(hasher.digest128()))
+    }
+
+    /// Reads what [`write_by`](Self::write_by) wrote.
+    pub(super) fn read_by(
+        input: &mut dyn Read,
+        read: impl Fn(&[u8]) -> Result<S, PayloadError>,
+    ) -> Result<Self, PayloadError> {
+        let mut bytes = Vec::new();
+        input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
+        let plain = || PayloadError::new("the state has no rooms, but the container does");
+        let mut reader = Reader::new(bytes.strip_prefix(&[ROOM_MARK]).ok_or_else(plain)?);
+        let mut states = RoomStates::new(None);
+        while reader.left() > 0 {
+            let name = reader.text("a room's name", u8::MAX.into()).map_err(PayloadError::new)?;
+            let name = RoomName::new(name).map_err(PayloadError::new)?;
+            let state = read(reader.bytes("a room").map_err(PayloadError::new)?);
+            let state = state.map_err(|error| PayloadError::new(format!("room {name:?}: {error}")))?;
+            states.rooms.insert(name, Room::new(state));
+        }
+        Ok(states)
+    }
+}
+
+impl<S: Clone> RoomStates<S> {
+    /// Returns a room's state for a change. A room that does not exist is created from `initial`.
+    pub(super) fn get_mut(&mut self, room: &RoomName, initial: &S) -> &mut S {
+        let room = Arc::make_mut(self.rooms.entry(room.clone()).or_insert_with(|| Room::new(initial.clone())));
+        room.extent.take();
+        &mut room.state
+    }
+}
+
+impl<S: fmt::Debug> fmt::Debug for RoomStates<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl<S: Payload> Payload for RoomStates<S> {
+    fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.write(bytes).map(drop)
+    }
+
+    fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
+        self.write_by(output, |state, bytes| state.write(bytes))
+    }
+
+    fn decode(mut bytes: &[u8]) -> Result<Self, PayloadError> {
+        RoomStates::read_by(&mut bytes, S::decode)
+    }
+
+    fn to_json(&self) -> Result<Value, PayloadError> {
+        let rooms = self.iter().map(|(name, state)| Ok((name.to_string(), state.to_json()?)));
+        rooms.collect::<Result<_, PayloadError>>().map(Value::Object)
+    }
+
+    fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        text.push(b'{');
+        for (nth, (name, state)) in self.iter().enumerate() {
+            text.extend((nth > 0).then_some(b','));
+            serde_json::to_writer(&mut *text, &**name).map_err(PayloadError::new)?;
+            text.push(b':');
+            state.write_json(text)?;
+        }
+        text.push(b'}');
+        Ok(())
+    }
+
+    fn digest(&self) -> Result<Digest, PayloadError> {
+        self.write_by(&mut std::io::sink(), |state, _| state.digest())
+    }
+
+    fn shape() -> Shape {
+        S::shape()
+    }
+
+    fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
+        self.rooms.values().try_fold((0, 0), |(levels, values), room| {
+            let (own_levels, own_values) = (*room.extent.get_or_init(|| room.state.extent(levels_max)))?;
+            Some((own_levels.max(levels), values + own_values))
+        })
+    }
+
+    fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {
+        Err(CallError::Arguments { name: name.into(), message: "a state is made by reducing, not by a call".into() })
+    }
+}
