@@ -6,6 +6,7 @@
  *     const mine = client.view('mine', [])
  *     mine.subscribe(() => console.log(mine.get()))
  *     await client.perform('book', [12], { predict: { mine: (seats) => [...seats, 12] } })
+ *     await client.room('table-7').perform('play', ['QH'])
  *
  * One WebSocket carries all views and calls. `docs/reference/users-socket.md` describes its messages.
  */
@@ -30,12 +31,13 @@ import { copied, isObject, settled } from './values.js'
 /**
  * @typedef {object} Call a perform without a final answer
  * @property {string} method
- * @property {any[]} args
+ * @property {string | undefined} room
+ * @property {string} body the fields `room`, `method` and `args`, as a JSON object
  * @property {number} number 0 until it is first sent, so that a call that never leaves makes no gap
  * @property {string} since the cluster's time when it was first sent
  * @property {boolean} isDue whether it must be sent again
  * @property {Predict} predict
- * @property {WeakMap<View, { before: any, after: any } | null>} runs the last run of `predict` for each view; `null` if it threw
+ * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
  * @property {(error?: ConfluxError) => void} settle
  */
 
@@ -43,16 +45,19 @@ import { copied, isObject, settled } from './values.js'
  * @typedef {object} Link one attempt to connect, and its socket
  * @property {any} socket `null` while the token is awaited
  * @property {boolean} isWelcomed
+ * @property {number} heardAt when the timer for silence was last set, by `performance.now`
  * @property {Set<number>} stale the ids of the views that still show a value from an earlier socket
  * @property {any[]} held the updates that wait for those views, so that all views change together
  */
 
 // The node's limits. It closes a socket that exceeds one.
 const CALLS_MAX = 16
-const VIEWS_MAX = 64
 const NAME_BYTES_MAX = 256
-/** A message has at most 64 KiB. The rest is reserved for its other fields. */
-const PAYLOAD_BYTES_MAX = 64 * 1024 - 256
+const ROOM_BYTES_MAX = 128
+/** A token is sent before the node has stated its limits. */
+const TOKEN_BYTES_MAX = 64 * 1024 - 256
+/** The part of a message that is reserved for its numbers and times. */
+const ENVELOPE_BYTES = 256
 
 /** The default timeout. It is longer than `SILENCE_MS`, so that a call survives a dead socket. */
 const CALL_MS = 30_000
@@ -111,9 +116,11 @@ class View {
   snapshot = Object.freeze({ value: undefined, status: 'loading', error: null })
   #wasPredicted = false
 
-  /** @param {number} id @param {string} name @param {any[]} args */
-  constructor(id, name, args) {
+  /** @param {number} id @param {string | undefined} room @param {string} name @param {any[]} args */
+  constructor(id, room, name, args) {
     this.id = id
+    this.room = room
+    this.bytes = bytesOf(JSON.stringify(args))
     this.name = name
     this.args = args
   }
@@ -121,7 +128,7 @@ class View {
   /** Applies an item of an update. @param {{ value?: any, patch?: any[], error?: any }} item */
   receive({ value, patch, error }) {
     if (error) this.committed = undefined
-    else this.committed = patch ? patched(this.committed, patch) : reusing(this.committed, frozen(value))
+    else this.committed = patch ? patched(this.committed, patch) : adopted(this.committed, value)
     this.error = error ? refusalOf(`the view ${this.name}`, error.code, error) : null
     this.isLive = true
   }
@@ -183,8 +190,12 @@ class Client {
   #predicting = new Set()
   /** Ids are not reused, so a late item for a closed view is ignored. */
   #lastId = 0
-  /** By the JSON of name and arguments. @type {Map<string, View>} */
+  /** By `keyOf`. @type {Map<string, View>} */
   #views = new Map()
+  /** The views that the current socket has opened. @type {Map<number, View>} */
+  #viewsById = new Map()
+  /** The limits in the last `welcome`. Until then, views and calls wait unchecked. */
+  #limits = { views: Infinity, messageBytes: Infinity, argumentBytes: Infinity }
 
   /** @param {Parameters<typeof connect>[0]} addresses @param {Options} [options] */
   constructor(addresses, options = {}) {
@@ -253,9 +264,11 @@ class Client {
    *
    * @param {string} name
    * @param {any[]} [args]
+   * @param {{ room?: string }} [options]
    */
-  view = (name, args = []) => {
-    const view = this.#openView(name, checkedArguments('view', name, args))
+  view = (name, args = [], options = {}) => {
+    checkOptions('view', options, ['room'])
+    const view = this.#openView(roomOf(options), name, checkedArguments('view', name, args))
     /** @type {Snapshot | null} */
     let closed = null
     /** @type {Set<() => void>} */
@@ -290,20 +303,37 @@ class Client {
    *
    * @param {string} name
    * @param {any[]} [args]
+   * @param {{ room?: string }} [options]
    */
-  peek = (name, args = []) => this.#views.get(JSON.stringify([name, args]))?.snapshot
+  peek = (name, args = [], options = {}) => this.#views.get(keyOf(options.room, name, args))?.snapshot
+
+  /** Returns `view` and `perform` for one room. This sends nothing. @param {string} room */
+  room = (room) => {
+    checkedRoom(room)
+    const inRoom = (/** @type {string} */ action, /** @type {object} */ options, /** @type {string[]} */ names) => {
+      checkOptions(action, options, names)
+      return { ...options, room }
+    }
+    return {
+      name: room,
+      view: (/** @type {string} */ name, /** @type {any[]} */ args = []) => this.view(name, args, { room }),
+      perform: async (/** @type {string} */ method, /** @type {any[]} */ args = [], options = {}) =>
+        this.perform(method, args, inRoom("a room's perform", options, ['predict', 'timeout'])),
+    }
+  }
 
   /**
    * Performs a method, after all earlier calls of this client. Resolves once the views include its effect.
    *
    * @param {string} method
    * @param {any[]} [args]
-   * @param {{ predict?: Predict, timeout?: number }} [options]
+   * @param {{ room?: string, predict?: Predict, timeout?: number }} [options]
    * @returns {Promise<void>}
    */
   perform = (method, args = [], options = {}) => new Promise((resolve, reject) => {
     args = checkedArguments('perform', method, args)
-    checkOptions('perform', options, ['predict', 'timeout'])
+    checkOptions('perform', options, ['room', 'predict', 'timeout'])
+    const room = roomOf(options)
     const { predict = {}, timeout = this.#timeout } = options
     if (!isObject(predict) || Object.values(predict).some((run) => run !== undefined && typeof run !== 'function')) {
       throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
@@ -322,12 +352,12 @@ class Client {
       else resolve()
     }
     /** @type {Call} */
-    const call = { method, args, number: 0, since: '', isDue: false, predict: { ...predict }, runs: new WeakMap(), settle }
+    const call = { method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict: { ...predict }, runs: null, settle }
+    const isPredicted = Object.keys(predict).length > 0
+    if (isPredicted) this.#predicting.add(call)
     this.#queued.add(call)
     this.#sendCalls()
-    if (Object.keys(predict).length === 0) return
-    this.#predicting.add(call)
-    this.#show()
+    if (isPredicted) this.#show()
   })
 
   #start() {
@@ -342,7 +372,7 @@ class Client {
 
   async #connect() {
     /** @type {Link} */
-    const link = this.#link = { socket: null, isWelcomed: false, stale: new Set(), held: [] }
+    const link = this.#link = { socket: null, isWelcomed: false, heardAt: 0, stale: new Set(), held: [] }
     this.#expect('the token function did not return', SILENCE_MS)
     try {
       // The token function may use the client, which `connect` has not returned yet.
@@ -365,8 +395,8 @@ class Client {
     const token = await this.#token() ?? null
     if (token === null) return null
     if (typeof token !== 'string') throw invalid(`the token function must return a string or null, got ${kindOf(token)}`)
-    if (token === '' || !token.isWellFormed() || bytesOf(JSON.stringify(token)) > PAYLOAD_BYTES_MAX) {
-      throw invalid(`a token must be well-formed text of 1 to ${PAYLOAD_BYTES_MAX} bytes, got ${bytesOf(token)} bytes; return null for a guest`)
+    if (token === '' || !token.isWellFormed() || bytesOf(JSON.stringify(token)) > TOKEN_BYTES_MAX) {
+      throw invalid(`a token must be well-formed text of 1 to ${TOKEN_BYTES_MAX} bytes, got ${bytesOf(token)} bytes; return null for a guest`)
     }
     return token
   }
@@ -385,9 +415,14 @@ class Client {
       this.#send({ type: 'hello', page: this.#page, ...credentials, sent: Math.max(0, ...this.#sent.keys()) })
     })
     on('message', ({ data }) => {
-      this.#expect('the node was silent', SILENCE_MS)
       try {
-        this.#receive(link, JSON.parse(data))
+        const [message, now] = [JSON.parse(data), performance.now()]
+        // Updates can be too frequent to set a timer for each.
+        if (message.type !== 'update' || now - link.heardAt > 1000) {
+          link.heardAt = now
+          this.#expect('the node was silent', SILENCE_MS)
+        }
+        this.#receive(link, message)
       } catch (error) {
         this.#lose(`a message could not be read: ${messageOf(error)}`)
       }
@@ -408,15 +443,15 @@ class Client {
       case 'update':
         this.#failures = 0
         link.held.push(message)
-        for (const { id } of message.views ?? []) link.stale.delete(id)
+        if (link.stale.size > 0) for (const { id } of message.views ?? []) link.stale.delete(id)
         return this.#applyUpdates(link)
       case 'error':
         return this.#endedByNode(message)
     }
   }
 
-  /** @param {Link} link @param {{ caller: string, time: string, expires: number | null }} welcome */
-  #welcome(link, { caller, time, expires }) {
+  /** @param {Link} link @param {{ caller: string, time: string, expires: number | null, limits?: object }} welcome */
+  #welcome(link, { caller, time, expires, limits }) {
     if (this.#caller !== null && this.#caller !== caller) return this.#changeUser(caller)
     this.#caller = caller
     this.#time = time
@@ -424,10 +459,13 @@ class Client {
     if (link.isWelcomed) return
     link.isWelcomed = true
     this.#status = 'ready'
+    this.#limits = { ...this.#limits, ...limits }
     // Views go first, so that they include every call that is answered.
-    for (const { id, name, args, committed } of this.#views.values()) {
-      if (committed !== undefined) link.stale.add(id)
-      this.#send({ type: 'view', id, name, args })
+    for (const view of this.#views.values()) {
+      const error = this.#excessOf(view)
+      if (error !== null) Object.assign(view, { committed: undefined, error })
+      else this.#sendView(view)
+      if (view.committed !== undefined) link.stale.add(view.id)
     }
     for (const call of this.#sent.values()) call.isDue = true
     this.#sendCalls()
@@ -518,6 +556,7 @@ class Client {
     for (const timer of this.#timers.values()) clearTimeout(timer)
     this.#timers.clear()
     for (const view of this.#views.values()) view.isLive = false
+    this.#viewsById.clear()
     // `close` of the package `ws` waits 30 s for a dead peer, and keeps the process alive.
     if (socket?.terminate) socket.terminate()
     else socket?.close()
@@ -537,19 +576,19 @@ class Client {
     }, ms))
   }
 
-  /** @param {object} message */
+  /** @param {object | string} message an object, or its JSON */
   #send(message) {
     const socket = this.#link?.socket
     // A socket that is closing reports that by an event.
-    if (socket?.readyState === 1) socket.send(JSON.stringify(message))
+    if (socket?.readyState === 1) socket.send(typeof message === 'string' ? message : JSON.stringify(message))
   }
 
   /** Sends the repeats that are due, and then as many new calls as the node allows. */
   #sendCalls() {
     if (!this.#link?.isWelcomed || this.#timers.has('retry')) return
     const [oldest = this.#lastNumber + 1] = this.#sent.keys()
-    const send = (/** @type {Call} */ { number, since, isDue, method, args }) => {
-      this.#send({ type: 'call', number, oldest, since, again: isDue, method, args })
+    const send = (/** @type {Call} */ { number, since, isDue, body }) => {
+      this.#send(`{"type":"call","number":${number},"oldest":${oldest},"since":${JSON.stringify(since)},"again":${isDue},${body.slice(1)}`)
     }
     for (const call of this.#sent.values()) {
       if (call.isDue) send(call)
@@ -557,6 +596,12 @@ class Client {
     }
     for (const call of this.#queued) {
       if (this.#lastNumber + 1 >= oldest + CALLS_MAX) break
+      const error = this.#sizeError(call.method, call.body)
+      if (error !== null) {
+        call.settle(error)
+        queueMicrotask(() => this.#show())
+        continue
+      }
       call.number = ++this.#lastNumber
       call.since = this.#time
       this.#queued.delete(call)
@@ -590,13 +635,12 @@ class Client {
   /** @param {Link} link */
   #applyUpdates(link) {
     if (link.stale.size > 0 || link.held.length === 0) return
-    const byId = new Map(Array.from(this.#views.values(), (view) => [view.id, view]))
     for (const { views = [], answers = [], last = 0 } of link.held.splice(0)) {
-      for (const item of views) byId.get(item.id)?.receive(item)
-      for (const call of this.#sent.values()) if (call.number <= last) this.#predicting.delete(call)
+      for (const item of views) this.#viewsById.get(item.id)?.receive(item)
+      for (const call of this.#predicting) if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
       for (const answer of answers) this.#answer(answer)
     }
-    this.#sendCalls()
+    if (this.#queued.size > 0) this.#sendCalls()
     this.#show()
   }
 
@@ -610,22 +654,45 @@ class Client {
     } else call.settle(answer.outcome === 'done' ? undefined : refusalOf(`the method ${call.method}`, answer.outcome, answer))
   }
 
-  /** @param {string} name @param {any[]} args */
-  #openView(name, args) {
+  /** @param {string | undefined} room @param {string} name @param {any[]} args */
+  #openView(room, name, args) {
     if (this.#status === 'closed') throw this.#stopped
     this.#start()
-    const key = JSON.stringify([name, args])
-    if (!this.#views.has(key) && this.#views.size >= VIEWS_MAX) this.#closeUnusedViews()
+    const key = keyOf(room, name, args)
     let view = this.#views.get(key)
     if (view === undefined) {
-      if (this.#views.size >= VIEWS_MAX) throw invalid(`the view ${name} cannot be opened: ${VIEWS_MAX} views are open; close one, or combine some`)
-      view = new View(++this.#lastId, name, frozen(args))
+      view = new View(++this.#lastId, room, name, frozen(args))
+      if (this.#excessOf(view) !== null) this.#closeUnusedViews()
+      const error = this.#excessOf(view)
+      if (error !== null) throw error
       this.#views.set(key, view)
       this.#refresh(view)
-      if (this.#link?.isWelcomed) this.#send({ type: 'view', id: view.id, name, args })
+      if (this.#link?.isWelcomed) this.#sendView(view)
     }
     view.handles += 1
     return view
+  }
+
+  /** @param {View} view */
+  #sendView(view) {
+    const { id, room, name, args } = view
+    this.#viewsById.set(id, view)
+    this.#send({ type: 'view', id, room, name, args })
+  }
+
+  /** Returns an error if the node would not accept this view beside the open ones. @param {View} view */
+  #excessOf({ room, name, args, bytes }) {
+    const { views, argumentBytes } = this.#limits
+    if (this.#viewsById.size >= views) return invalid(`the view ${name} cannot be opened: ${views} views are open; close one, or combine some`)
+    for (const other of this.#viewsById.values()) bytes += other.bytes
+    if (bytes <= argumentBytes) return this.#sizeError(name, keyOf(room, name, args))
+    return invalid(`the view ${name} cannot be opened: the arguments of all open views would have ${bytes} bytes; the limit is ${argumentBytes}`)
+  }
+
+  /** Returns an error if a message would make the node close the socket. @param {string} name @param {string} json */
+  #sizeError(name, json) {
+    const max = this.#limits.messageBytes - ENVELOPE_BYTES
+    return fits(json, max) ? null : invalid(`the arguments of ${name} have ${bytesOf(json)} bytes as JSON; send at most ${max} at a time`)
   }
 
   #closeUnusedViews() {
@@ -633,19 +700,20 @@ class Client {
     for (const [key, { id, handles }] of this.#views) {
       if (handles > 0) continue
       this.#views.delete(key)
-      if (!link?.isWelcomed) continue
-      this.#send({ type: 'close', id })
-      link.stale.delete(id)
+      if (this.#viewsById.delete(id)) this.#send({ type: 'close', id })
+      link?.stale.delete(id)
     }
     if (link !== null) this.#applyUpdates(link)
   }
 
   /** Brings all views up to date, and only then runs the listeners. */
   #show() {
-    const changed = [...this.#views.values()].filter((view) => this.#refresh(view))
-    const [status, caller] = this.#announced
-    this.#announced = [this.#status, this.#caller]
-    if (status !== this.#status || caller !== this.#caller) this.#notify(this.#listeners)
+    const changed = []
+    for (const view of this.#views.values()) if (this.#refresh(view)) changed.push(view)
+    if (this.#announced[0] !== this.#status || this.#announced[1] !== this.#caller) {
+      this.#announced = [this.#status, this.#caller]
+      this.#notify(this.#listeners)
+    }
     for (const view of changed) this.#notify(view.listeners)
   }
 
@@ -658,10 +726,12 @@ class Client {
   }
 
   /** Returns a view's value after a call, or the same value if the prediction fails. @param {Call} call @param {View} view @param {any} before */
-  #predicted({ predict, runs }, view, before) {
-    const run = Object.hasOwn(predict, view.name) ? predict[view.name] : undefined
+  #predicted(call, view, before) {
+    const run = call.room === view.room && Object.hasOwn(call.predict, view.name) ? call.predict[view.name] : undefined
+    if (run === undefined) return before
+    const runs = call.runs ??= new Map()
     const last = runs.get(view)
-    if (run === undefined || last === null) return before
+    if (last === null) return before
     if (last !== undefined && last.before === before) return last.after
     try {
       const after = settled(run(before, view.args), before, 'value')
@@ -676,7 +746,7 @@ class Client {
 
   /** @param {Set<() => void>} listeners */
   #notify(listeners) {
-    for (const listener of new Set(listeners)) {
+    for (const listener of Array.from(listeners)) {
       try {
         if (listeners.has(listener)) listener()
       } catch (error) {
@@ -702,6 +772,22 @@ const messageOf = (error) => (isObject(error) ? error.message ?? 'an error witho
 
 /** @param {string} text */
 const bytesOf = (text) => new TextEncoder().encode(text).length
+
+/** Encoding is slow, and a UTF-16 unit takes at most 3 bytes. @param {string} text @param {number} bytes */
+const fits = (text, bytes) => text.length * 3 <= bytes || bytesOf(text) <= bytes
+
+/** @param {string | undefined} room @param {string} name @param {any[]} args */
+const keyOf = (room, name, args) => JSON.stringify([room, name, args])
+
+/** @param {{ room?: string }} options */
+const roomOf = ({ room }) => (room === undefined ? undefined : checkedRoom(room))
+
+/** @param {unknown} room */
+function checkedRoom(room) {
+  if (typeof room === 'string' && room.isWellFormed() && /^\P{Cc}+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.includes('$serde_json::')) return room
+  const got = typeof room === 'string' ? JSON.stringify(room.slice(0, 140)) : kindOf(room)
+  throw invalid(`a room's name must be text of 1 to ${ROOM_BYTES_MAX} bytes without control characters, got ${got}`)
+}
 
 /** Spreads out the pages that lost the same node. @param {number} ms */
 const jittered = (ms) => ms * (0.5 + Math.random() / 2)
@@ -750,26 +836,22 @@ function checkedTimeout(timeout) {
 }
 
 /**
- * Returns a copy of the arguments. Throws for those that JSON would change, and for those that would make the node close the socket.
+ * Returns a copy of the arguments. Throws for those that JSON would change.
  *
  * @param {'view' | 'perform'} action @param {string} name @param {any[]} args @returns {any[]}
  */
 function checkedArguments(action, name, args) {
   if (typeof name !== 'string') throw invalid(`${action} takes a name and an array of arguments, got ${kindOf(name)} as the name`)
-  if (!name.isWellFormed() || bytesOf(name) > NAME_BYTES_MAX) {
+  if (!name.isWellFormed() || !fits(name, NAME_BYTES_MAX)) {
     throw invalid(`a name must be well-formed text of at most ${NAME_BYTES_MAX} bytes, got ${JSON.stringify(name.slice(0, 40))}...`)
   }
   if (!Array.isArray(args)) throw invalid(`the arguments of ${name} must be an array, got ${kindOf(args)}`)
-  let copy
   try {
     // This also limits the nesting, to less than the 128 levels of the node's parser.
-    copy = copied(args, 'args')
+    return copied(args, 'args')
   } catch (error) {
     throw invalid(`${name} cannot be called with ${messageOf(error)}`)
   }
-  const bytes = bytesOf(JSON.stringify([name, copy]))
-  if (bytes > PAYLOAD_BYTES_MAX) throw invalid(`the arguments of ${name} have ${bytes} bytes as JSON; send at most ${PAYLOAD_BYTES_MAX} at a time`)
-  return copy
 }
 
 /** @param {string} subject @param {string} code @param {{ message?: string, data?: unknown }} details */
@@ -831,6 +913,38 @@ function reusing(last, next) {
     if (part !== next[name]) setMember(copy ??= isList ? [...next] : { ...next }, name, part)
   }
   return isSame ? last : copy === null ? next : Object.freeze(copy)
+}
+
+/** Lists up to this length are searched for an item that has moved. */
+const SHORT_LIST = 32
+
+/** Freezes `next`, which was just parsed, with the equal parts of `last` in place of its own. @param {any} last @param {any} next @returns {any} */
+function adopted(last, next) {
+  if (!isObject(next)) return next
+  if (!isObject(last) || Array.isArray(last) !== Array.isArray(next)) return frozen(next)
+  if (isEqual(last, next)) return last
+  if (!Array.isArray(next)) {
+    for (const name of Object.keys(next)) {
+      if (isObject(next[name])) setMember(next, name, adopted(Object.hasOwn(last, name) ? last[name] : undefined, next[name]))
+    }
+    return Object.freeze(next)
+  }
+  for (let i = 0; i < next.length; i++) {
+    const item = next[i]
+    if (!isObject(item)) continue
+    const candidates = last.length <= SHORT_LIST ? last : [last[i + last.length - next.length]]
+    next[i] = isEqual(last[i], item) ? last[i] : candidates.find((/** @type {any} */ old) => isEqual(old, item)) ?? adopted(last[i], item)
+  }
+  return Object.freeze(next)
+}
+
+/** Compares JSON values. The order of keys counts. @param {any} one @param {any} other @returns {boolean} */
+function isEqual(one, other) {
+  if (!isObject(one) || !isObject(other)) return one === other
+  if (Array.isArray(one)) return Array.isArray(other) && one.length === other.length && one.every((item, i) => isEqual(item, other[i]))
+  if (Array.isArray(other)) return false
+  const [names, otherNames] = [Object.keys(one), Object.keys(other)]
+  return names.length === otherNames.length && names.every((name, i) => name === otherNames[i] && isEqual(one[name], other[name]))
 }
 
 /** The objects that a patch has copied. Each has its new members, by the key that they precede. @typedef {Map<any, Map<string, [string, any]>>} Copies */

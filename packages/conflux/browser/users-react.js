@@ -37,13 +37,14 @@ export function useClient() {
  *
  * @param {string} name
  * @param {any[]} [args]
+ * @param {{ room?: string }} [options]
  * @returns {Snapshot}
  */
-export function useView(name, args = []) {
+export function useView(name, args = [], options = {}) {
   const client = useClient()
   let [json, problem] = ['', '']
   try {
-    json = JSON.stringify(copied(args, 'args'))
+    json = JSON.stringify([copied(args, 'args'), copied(options, 'options')])
   } catch (error) {
     problem = `${name} cannot be called with ${/** @type {Error} */ (error).message}`
   }
@@ -56,12 +57,13 @@ export function useView(name, args = []) {
  * Returns a function that performs a method with its arguments.
  *
  * @param {string} name
- * @param {{ predict?: (...args: any[]) => import('./users.js').Predict, timeout?: number }} [options]
+ * @param {{ room?: string, predict?: (...args: any[]) => import('./users.js').Predict, timeout?: number }} [options]
  * @returns {(...args: any[]) => Promise<void>}
  */
 export function usePerform(name, options = {}) {
   const client = useClient()
   const latest = useRef(options)
+  const { room } = options
   // This runs before all other effects, which may perform.
   useInsertionEffect(() => { latest.current = options })
   return useCallback(async (...args) => {
@@ -70,8 +72,8 @@ export function usePerform(name, options = {}) {
       const example = '(seat) => ({ mine: (seats) => [...seats, seat] })'
       throw new ConfluxError(`the option predict of usePerform must be a function of the call's arguments, as in ${example}`, 'invalid')
     }
-    return client.perform(name, args, { ...rest, predict: predict?.(...args) })
-  }, [client, name])
+    return client.perform(name, args, { ...rest, room, predict: predict?.(...args) })
+  }, [client, name, room])
 }
 
 /** Returns the user's id, or `null` until a node has signed the user in. */
@@ -83,15 +85,15 @@ export function useCaller() {
 /**
  * Only `subscribe` opens the view, because React may discard a render, and a server never unmounts.
  *
- * @param {Client} client @param {string} name @param {string} json the arguments @param {string} problem why they are not JSON, or empty
+ * @param {Client} client @param {string} name @param {string} json arguments and options @param {string} problem why they are not JSON, or empty
  */
 function sourceOf(client, name, json, problem) {
-  const args = problem ? [] : JSON.parse(json)
+  const [args, options] = problem ? [] : JSON.parse(json)
   let refusal = problem ? refused(new ConfluxError(problem, 'invalid')) : null
   const subscribe = (/** @type {() => void} */ listener) => {
     if (problem) return () => {}
     try {
-      const view = client.view(name, args)
+      const view = client.view(name, args, options)
       refusal = null
       view.subscribe(listener)
       return view.close
@@ -101,7 +103,7 @@ function sourceOf(client, name, json, problem) {
       return () => {}
     }
   }
-  return { subscribe, get: () => refusal ?? client.peek(name, args) ?? LOADING }
+  return { subscribe, get: () => refusal ?? client.peek(name, args, options ?? {}) ?? LOADING }
 }
 
 /** @param {ConfluxError} error @returns {Snapshot} */

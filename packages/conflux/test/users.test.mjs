@@ -6,6 +6,8 @@ import { test } from 'node:test'
 import { setImmediate as settle } from 'node:timers/promises'
 import { connect } from 'conflux/users'
 
+const LIMITS = { views: 64, messageBytes: 65_536, argumentBytes: 65_536 }
+
 /** Returns a client whose sockets the test plays. @param {import('node:test').TestContext} t @param {any} [options] @param {string[]} [addresses] */
 function scripted(t, options, addresses = ['http://a']) {
   t.mock.timers.enable({ apis: ['setTimeout'] })
@@ -54,7 +56,7 @@ function scripted(t, options, addresses = ['http://a']) {
     socket.readyState = 1
     socket.dispatchEvent(new Event('open'))
     socket.hello = socket.sent.shift()
-    socket.say({ type: 'welcome', caller: 'anna', time: 't-1', expires: null, ...answer })
+    socket.say({ type: 'welcome', caller: 'anna', time: 't-1', expires: null, limits: LIMITS, ...answer })
     return socket
   }
   /** Advances the clock while a socket gets its pings. @param {any} socket @param {number} seconds */
@@ -270,6 +272,43 @@ test('the 65th view is refused until another one closes', async (t) => {
   views[0].close()
   client.view('item', [64])
   assert.deepEqual(socket.take().slice(64).map((/** @type {any} */ { type }) => type), ['close', 'view'])
+})
+
+test('views and calls that wait for a welcome get its limits', async (t) => {
+  const { client, accept } = scripted(t)
+  const views = [['x'.repeat(50)], [1], [2], [3]].map((args) => client.view('item', args))
+  const outcomes = ['x'.repeat(800), 'x'].map((text) => outcomeOf(client.perform('add', [text])))
+  const socket = await accept({ limits: { views: 2, messageBytes: 1000, argumentBytes: 40 } })
+  assert.deepEqual(views.map((view) => view.error()?.code), ['invalid', undefined, undefined, 'invalid'])
+  assert.deepEqual(socket.take().map((/** @type {any} */ { args }) => args), [[1], [2], ['x']])
+  socket.update({ answers: [answer(1)] })
+  assert.deepEqual(await Promise.all(outcomes), ['invalid', 'done'])
+})
+
+test('each room has its own views and predictions', async (t) => {
+  const { client, accept } = scripted(t)
+  const views = [client.room('a').view('list'), client.view('list', [], { room: 'b' })]
+  const socket = await accept()
+  socket.update({ views: [1, 2].map((id) => ({ id, value: [] })) })
+  outcomeOf(client.room('b').perform('add', [], appending('x')))
+  assert.deepEqual(socket.take().map((/** @type {any} */ { type, room }) => `${type} ${room}`), ['view a', 'view b', 'call b'])
+  assert.deepEqual([...views.map((view) => view.get()), client.peek('list', [], { room: 'b' })?.value], [[], ['x'], ['x']])
+  for (const room of /** @type {any[]} */ (['', 'é'.repeat(65), 'a\n', '\ud800', 7, null])) {
+    assert.throws(() => client.room(room), { code: 'invalid', message: /room's name/ })
+    await assert.rejects(client.perform('add', [], { room }), { code: 'invalid' })
+  }
+})
+
+test('a whole value keeps the identity of unchanged and moved parts', async (t) => {
+  const { client, accept } = scripted(t)
+  const view = client.view('all')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: { hand: [{ n: 1 }, { n: 2 }], rules: {}, turn: 1 } }] })
+  const before = view.get()
+  socket.update({ views: [{ id: 1, value: { hand: [{ n: 2 }, { n: 3 }], rules: {}, turn: 2 } }] })
+  const after = view.get()
+  assert.deepEqual(after, { hand: [{ n: 2 }, { n: 3 }], rules: {}, turn: 2 })
+  assert.ok(after.rules === before.rules && after.hand[0] === before.hand[1] && [after, after.hand, after.hand[1]].every(Object.isFrozen))
 })
 
 test('a call that the node would not accept fails alone', async (t) => {

@@ -1,6 +1,6 @@
 import type { ReactElement, ReactNode } from 'react'
 import type {
-  ArgumentsParameter, Client, Container, MethodArguments, MethodName, Predict, ViewArguments, ViewName, ViewSnapshot, ViewValue,
+  ArgumentsParameter, Client, Container, MethodArguments, MethodName, Predict, RoomOption, ViewArguments, ViewName, ViewSnapshot, ViewValue,
 } from './users.js'
 
 /**
@@ -22,12 +22,12 @@ export function useClient(): Client<App>
 
 /** Keeps a view open while the component is mounted. Arguments are compared as JSON. On a server, the status is `loading`. */
 export function useView<Name extends ViewName<App>>(
-  name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>
+  name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
 ): ViewSnapshot<ViewValue<App, Name>>
 
-/** Returns a function that performs a method with its arguments. `predict` gets them, too. The function is the same in each render. */
+/** Returns a function that performs a method with its arguments. `predict` gets them, too. The function changes only with the room. */
 export function usePerform<Name extends MethodName<App>>(
-  name: Name, options?: { predict?: (...args: MethodArguments<App, Name>) => Predict<App>, timeout?: number },
+  name: Name, options?: RoomOption & { predict?: (...args: MethodArguments<App, Name>) => Predict<App>, timeout?: number },
 ): (...args: MethodArguments<App, Name>) => Promise<void>
 
 /** Returns the user's id, or `null` until a node has signed the user in. */

@@ -76,8 +76,13 @@ export type Predict<App extends Container = any> = {
   [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
 }
 
-export interface PerformOptions<App extends Container = any> {
-  /** Changes views at once, until the cluster's views include the call or the call ends. */
+export interface RoomOption {
+  /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
+  room?: string | undefined
+}
+
+export interface PerformOptions<App extends Container = any> extends RoomOption {
+  /** Changes the views of the call's room at once, until the cluster's views include the call or the call ends. */
   predict?: Predict<App>
   /** In milliseconds. Default: that of the client. */
   timeout?: number
@@ -108,6 +113,15 @@ export interface View<Value = any> {
   close: () => void
 }
 
+/** One room of a cluster. It shares the client's socket and order of calls, and needs no closing. */
+export interface Room<App extends Container = any> {
+  readonly name: string
+  view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>) => View<ViewValue<App, Name>>
+  perform: <Name extends MethodName<App>>(
+    name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: Omit<PerformOptions<App>, 'room'>]>
+  ) => Promise<void>
+}
+
 /** One user's connection to a cluster. */
 export interface Client<App extends Container = any> {
   /** The user's id, or `null` until a node has signed the user in. */
@@ -117,11 +131,15 @@ export interface Client<App extends Container = any> {
   subscribe: (listener: () => void) => () => void
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. */
   ready: () => Promise<void>
-  /** Opens a view. Equal views count once towards the limit of 64. */
-  view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>) => View<ViewValue<App, Name>>
+  /** Opens a view. Equal views count once towards the node's limit, which is 64 by default. */
+  view: <Name extends ViewName<App>>(
+    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
+  ) => View<ViewValue<App, Name>>
+  /** Returns `view` and `perform` for one room. This sends nothing. */
+  room: (name: string) => Room<App>
   /** Returns the state of a view if it is open, without opening it. */
   peek: <Name extends ViewName<App>>(
-    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>
+    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
   ) => ViewSnapshot<ViewValue<App, Name>> | undefined
   /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
   perform: <Name extends MethodName<App>>(
