@@ -1,0 +1,133 @@
+//! Tests effects: attempts on the leader, and the recording of their outcomes.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conflux::{EffectCall, EffectError, EffectOutcome, MemoryChannel, MemoryDisk, Node, NodeBuilder, Rooms, restore};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::common::table::{Method, Table, Tables, perform, say, three, until};
+use crate::common::{close, leading, says};
+
+/// Records the key of every attempt.
+#[derive(Clone, Default)]
+struct Receiver(Arc<Mutex<Vec<String>>>);
+
+impl Receiver {
+    fn keys(&self) -> Vec<String> {
+        self.0.lock().unwrap().clone()
+    }
+
+    fn attach(&self, builder: NodeBuilder<Rooms<Table>>) -> NodeBuilder<Rooms<Table>> {
+        let keys = self.0.clone();
+        let run = move |call: EffectCall| {
+            let count = {
+                let mut keys = keys.lock().unwrap();
+                keys.push(call.key());
+                keys.len()
+            };
+            async move {
+                match &*call.arguments::<String>()? {
+                    "hang once" if count == 1 => std::future::pending().await,
+                    "down" => Err(EffectError::retry("no route")),
+                    "refused" => Err(EffectError::permanent("no such address")),
+                    text => Ok(text.into()),
+                }
+            }
+        };
+        builder.effect("mail", run.clone()).effect("race", run)
+    }
+}
+
+fn send(kind: &str, arguments: impl Into<Value>) -> Method {
+    Method::Send(kind.into(), arguments.into(), None)
+}
+
+async fn outcomes(node: &Tables, room: &str) -> Vec<EffectOutcome> {
+    until(node, |rooms| rooms.get(room).is_some_and(|table| table.outbox.is_empty() && !table.outcomes.is_empty()))
+        .await;
+    node.state().get(room).unwrap().outcomes.clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_repeats_an_effect_with_its_key_and_the_room_ends_afterwards() {
+    let receiver = Receiver::default();
+    let nodes = three(&MemoryChannel::new(), |builder| receiver.attach(builder)).await;
+    perform(&nodes[0], "a", send("mail", "hang once")).await.unwrap();
+    perform(&nodes[0], "a", Method::Close).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!((receiver.keys().len(), nodes[0].state().len()), (1, 1));
+    nodes[leading(&nodes)].transfer_leadership(None).await.unwrap();
+    until(&nodes[0], |rooms| rooms.is_empty()).await;
+    assert_eq!(receiver.keys(), [receiver.keys()[0].clone(), receiver.keys()[0].clone()]);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_effect_is_shown_delays_no_other_and_ends_at_its_deadline() {
+    let receiver = Receiver::default();
+    let nodes = three(&MemoryChannel::new(), |builder| receiver.attach(builder)).await;
+    let leader = &nodes[leading(&nodes)];
+    let until = leader.elapsed() + Duration::from_secs(20);
+    perform(leader, "a", Method::Send("mail".into(), "down".into(), Some(until))).await.unwrap();
+    says(leader, "1 effect is stuck, of the kind \"mail\": the last attempt failed: no route").await;
+    perform(leader, "b", send("mail", "refused")).await.unwrap();
+    assert_eq!(outcomes(leader, "b").await, [EffectOutcome::Error("no such address".into())]);
+    assert!(leader.elapsed() < until);
+    let late = EffectOutcome::Error("no result in time; the last attempt failed: no route".into());
+    assert_eq!(outcomes(leader, "a").await, [late]);
+    perform(leader, "c", send("fax", 1)).await.unwrap();
+    says(leader, "of the kind \"fax\": this node has no function").await;
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_outcome_is_retried_without_the_effect_and_a_closed_one_is_dropped() {
+    let receiver = Receiver::default();
+    let nodes = three(&MemoryChannel::new(), |builder| receiver.attach(builder)).await;
+    let leader = &nodes[leading(&nodes)];
+    perform(leader, "a", say("stubborn")).await.unwrap();
+    // Both are opened by one batch, so their outcomes share batches, too.
+    let (first, second) =
+        tokio::join!(perform(leader, "a", send("race", "x")), perform(leader, "a", send("race", "x")));
+    first.and(second).unwrap();
+    says(leader, "it was rejected: not now").await;
+    sleep(Duration::from_secs(5)).await;
+    perform(leader, "a", say("relent")).await.unwrap();
+    assert_eq!((outcomes(leader, "a").await.len(), receiver.keys().len()), (1, 2));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_room_effect_performs_in_another_room() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    for (from, word) in [("a", "hello"), ("b", "")] {
+        let call = json!({"room": "lobby", "method": "say", "args": [word]});
+        perform(&nodes[0], from, send("room", call)).await.unwrap();
+    }
+    assert_eq!(outcomes(&nodes[0], "a").await, [EffectOutcome::Result(Value::Null)]);
+    assert_eq!(outcomes(&nodes[0], "b").await, [EffectOutcome::Error("silence in lobby".into())]);
+    assert_eq!(nodes[0].state().get("lobby").unwrap().words, ["hello"]);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_backup_sends_nothing_until_its_generation_is_released() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    perform(&nodes[0], "a", send("mail", "hello")).await.unwrap();
+    let (backup, disk, receiver) = (nodes[0].backup().await.unwrap(), MemoryDisk::new(), Receiver::default());
+    close(&nodes).await;
+    let generation = restore(Rooms::new(Table), "x", &disk, &backup).unwrap().generation;
+    let open = |released| {
+        let builder = Node::builder(Rooms::new(Table), "x").cluster_size(1).channel(MemoryChannel::new());
+        receiver.attach(builder).disk(disk.clone()).release_effects(released).open()
+    };
+    let held = open(generation + 1).await.unwrap();
+    says(&held, &format!("--release-effects {generation}")).await;
+    held.close().await;
+    assert_eq!(receiver.keys().len(), 0);
+    let released = open(generation).await.unwrap();
+    assert_eq!(outcomes(&released, "a").await, [EffectOutcome::Result("hello".into())]);
+    released.close().await;
+}

@@ -1,0 +1,64 @@
+//! Tests presence, and the updates of pages in rooms.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux::pages::{Account, Hello, Page, Pages};
+use conflux::{Caller, MemoryChannel};
+use futures_util::FutureExt;
+use tokio::time::{Instant, sleep};
+
+use crate::common::table::{Tables, perform, room, say, three, until};
+use crate::common::{close, leading};
+
+struct Free;
+impl Account for Free {}
+
+async fn visit(node: &Tables, user: &str, name: &str) -> Page {
+    let hello = Hello { key: 1, caller: Caller::new(user).ok(), sent: 0, source: 1, account: Arc::new(Free) };
+    let mut page = Pages::new(Arc::new(node.clone())).open(hello).await.unwrap();
+    assert!(page.open_view(1, Some(room(name)), "words".into(), Vec::new()));
+    page.next().await.unwrap();
+    page
+}
+
+async fn present(node: &Tables, users: &[&str]) {
+    until(node, |rooms| rooms.get("a").is_some_and(|table| table.here.iter().eq(users))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn granted_users_are_present_across_elections_and_leave_after_ten_seconds() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    let (anna, _stranger) = (visit(&nodes[0], "anna", "a").await, visit(&nodes[1], "stranger", "a").await);
+    let (_bob, mut elsewhere) = (visit(&nodes[2], "bob", "a").await, visit(&nodes[2], "carl", "b").await);
+    sleep(Duration::from_secs(2)).await;
+    assert!(nodes[0].state().is_empty(), "looking creates no room");
+    perform(&nodes[0], "a", say("hello")).await.unwrap();
+    present(&nodes[0], &["anna", "bob"]).await;
+    assert!(elsewhere.next().now_or_never().is_none(), "another room's page hears nothing");
+
+    let index = nodes[0].state().index();
+    nodes[leading(&nodes)].transfer_leadership(None).await.unwrap();
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(nodes[0].state().index(), index, "neither the election nor the reports add an action");
+
+    drop(anna);
+    let closed = Instant::now();
+    present(&nodes[0], &["bob"]).await;
+    assert!((10..12).contains(&closed.elapsed().as_secs()));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_users_of_a_dead_leader_leave() {
+    let mut nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    perform(&nodes[0], "a", say("hello")).await.unwrap();
+    let leader = nodes.remove(leading(&nodes));
+    let (mut anna, _bob) = (visit(&leader, "anna", "a").await, visit(&nodes[0], "bob", "a").await);
+    present(&nodes[0], &["anna", "bob"]).await;
+    leader.close().await;
+    assert!(anna.next().await.is_err());
+    present(&nodes[0], &["bob"]).await;
+    assert_eq!(nodes[0].state().get("a").unwrap().departures, 1);
+    close(&nodes).await;
+}
