@@ -107,8 +107,8 @@ fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Fail
 const PAGES: [&str; 4] =
     ["packages/conflux/README.md", "docs/guide/nodejs.md", "docs/guide/from-redux.md", "docs/guide/from-conflux-1.md"];
 
-/// The directory of example applications, each with a `package.json`.
-const EXAMPLES: &str = "examples/node";
+/// The directories of example applications, each with a `package.json`.
+const EXAMPLES: [&str; 2] = ["examples", "examples/node"];
 
 fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
     run(elsewhere, "npm init -y --silent", &[])?;
@@ -124,10 +124,12 @@ fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> 
         }
         println!("     {page}: {} examples print the documented output", examples.len());
     }
-    for entry in fs::read_dir(root.join(EXAMPLES)).map_err(|error| format!("{EXAMPLES}: {error}"))? {
-        let from = entry.map_err(|error| format!("{EXAMPLES}: {error}"))?.path();
-        if from.join("package.json").exists() {
-            test_project(&from, elsewhere, file)?;
+    for directory in EXAMPLES {
+        for entry in fs::read_dir(root.join(directory)).map_err(|error| format!("{directory}: {error}"))? {
+            let from = entry.map_err(|error| format!("{directory}: {error}"))?.path();
+            if from.join("package.json").exists() {
+                test_project(&from, elsewhere, file)?;
+            }
         }
     }
     Ok(())

@@ -1,0 +1,79 @@
+// Runs three `conflux node` processes with data directories, as you would on three machines.
+
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+
+/** The script that `npx conflux` runs. */
+export const CONFLUX = path.join(createRequire(import.meta.url).resolve('conflux/package.json'), '../bin/conflux.js')
+export const ROOT = path.join(import.meta.dirname, '..')
+
+/** Polls until `condition` returns a truthy value, and returns it. @template T @param {string} what @param {() => T} condition */
+export async function until(what, condition) {
+  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await setTimeout(25)) {
+    const value = await condition()
+    if (value) return value
+  }
+  throw new Error(`timed out waiting for ${what}`)
+}
+
+/** @param {{ hook: string, secret: string }} options the webhook's address and secret */
+export async function createCluster({ hook, secret }) {
+  const directory = mkdtempSync(path.join(tmpdir(), 'cards-'))
+  const addresses = await freeAddresses(9)
+  const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
+
+  const nodes = ['a', 'b', 'c'].map((id, i) => {
+    const [users, http] = [addresses[3 + i], addresses[6 + i]]
+    let kill = async () => {}
+    const status = () => fetch(`http://${http}/status`).then((response) => response.json()).catch(() => null)
+
+    async function start() {
+      // The script starts the program as its child, so a crash must end the process group.
+      const child = spawn(process.execPath, [
+        CONFLUX, 'node', 'app.ts', '--id', id, '--peers', peers, '--data', path.join(directory, id), '--http', http,
+        '--users', users, '--guests', '--www', 'dist', '--effect', `result=${hook}`,
+      ], { cwd: ROOT, detached: true, stdio: ['ignore', 'ignore', 'pipe'], env: { ...process.env, CONFLUX_EFFECT_SECRET: secret } })
+      let log = ''
+      child.stderr.on('data', (text) => { log += text })
+      const closed = once(child, 'close')
+      const isRunning = () => child.exitCode === null && child.signalCode === null
+      kill = async () => {
+        if (isRunning()) process.kill(-Number(child.pid), 'SIGKILL')
+        await closed
+      }
+      await until(`node ${id} to know a leader`, async () => {
+        if (!isRunning()) throw new Error(`node ${id} exited:\n${log}`)
+        return (await status())?.leader
+      })
+    }
+
+    return { id, page: `http://${users}/`, http, status, start, kill: () => kill() }
+  })
+
+  return {
+    nodes,
+    leader: () => until('a leader', async () => {
+      const statuses = await Promise.all(nodes.map((node) => node.status()))
+      return nodes.find((_, i) => statuses[i]?.role === 'leader' && statuses[i].quorum)
+    }),
+    async stop() {
+      await Promise.all(nodes.map((node) => node.kill()))
+      rmSync(directory, { recursive: true })
+    },
+  }
+}
+
+/** @param {number} count */
+async function freeAddresses(count) {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
+  await Promise.all(servers.map((server) => once(server, 'listening')))
+  const ports = servers.map((server) => /** @type {import('node:net').AddressInfo} */ (server.address()).port)
+  await Promise.all(servers.map((server) => once(server.close(), 'close')))
+  return ports.map((port) => `127.0.0.1:${port}`)
+}

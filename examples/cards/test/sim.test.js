@@ -1,0 +1,33 @@
+// Runs the container in the simulation, which checks `invariant` and looks for leaks with `disguise`.
+
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { test } from 'node:test'
+import { CONFLUX, ROOT } from './cluster.js'
+
+/** @param {string} cwd */
+function simulate(cwd) {
+  const args = [CONFLUX, 'sim', 'app.ts', '--seeds', '2', '--seconds', '5', '--nodes', '3', '--threads', '1']
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd, encoding: 'utf8' })
+  return { status, output: stdout + stderr }
+}
+
+test('the simulation finds no leak in the game', () => {
+  const { status, output } = simulate(ROOT)
+  assert.equal(status, 0, output)
+  assert.match(output, /leak check compared [1-9]/)
+  assert.doesNotMatch(output, /WARNING/)
+})
+
+test('the simulation finds a view that shows all hands', (t) => {
+  const directory = mkdtempSync(path.join(tmpdir(), 'cards-'))
+  t.after(() => rmSync(directory, { recursive: true }))
+  copyFileSync(path.join(ROOT, 'rules.ts'), path.join(directory, 'rules.ts'))
+  writeFileSync(path.join(directory, 'app.ts'), readFileSync(path.join(ROOT, 'app.ts'), 'utf8').replace('cards: hand.length', 'cards: hand'))
+  const { status, output } = simulate(directory)
+  assert.equal(status, 1, output)
+  assert.match(output, /the view "table" .*must not know/)
+})
