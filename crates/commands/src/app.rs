@@ -253,12 +253,14 @@ pub(crate) enum OwnCommand {
 const DEV_EXAMPLES: &str = "\
 Lines are METHOD [JSON ARGUMENT]... ; `@b METHOD ...` performs at node b; `:help` lists the commands.
 `as u1 METHOD ...` performs as a user, and `:view u1 NAME ...` shows a view as that user sees it.
+In a container with rooms, `:room NAME` selects the room for later lines, and `:rooms` lists the rooms.
 
 Examples:
   conflux dev words.js                              a prompt
   conflux dev words.js --watch                      the same, reloading words.js when it is edited
   conflux dev words.js --http 127.0.0.1:8001 --www public     nodes at 8001 to 8003, each with the page
   conflux dev shop.js --users 127.0.0.1:3000 --www public     the same for users, who sign in as guests
+  conflux dev shop.js --effect mail=http://127.0.0.1:9000/hook     sends the effects of the kind `mail` there
   conflux dev words.js --nodes 5 < lines.txt        answers in the order of the lines, a JSON object each
   conflux dev words.js --data ./words-data          keeps its state across restarts
   conflux dev words.js --data ./words-data --changed     the same after words.js was edited
@@ -285,6 +287,9 @@ With a port for users, next to the options in conflux.toml:
   conflux node shop.js --users 0.0.0.0:3000 --www public --guests
   conflux node shop.js --users 0.0.0.0:3000 --issuer https://login.example --audience shop
 
+With a webhook for the effects of the kind `mail`:
+  conflux node shop.js --effect mail=https://mail.example/hook --effect-secret-file webhook.secret
+
 Exit status: 0 ended by a signal, 1 the node could not continue, 2 usage, file or address.";
 
 const RECOVER_EXAMPLES: &str = "\
@@ -300,6 +305,8 @@ Examples:
 Exit status: 0 done, 2 not possible, or not confirmed.";
 
 const RESTORE_EXAMPLES: &str = "\
+The new cluster sends no effects until its nodes are started with the --release-effects GENERATION that this prints.
+
 Examples:
   conflux restore monday.backup --id a --data ./a
   conflux restore old.backup app.js --id a --data ./a     a backup from version 0.1.0, which has no script
@@ -346,7 +353,8 @@ Examples, for a program named `counter`:
 
 const CHECK_EXAMPLES: &str = "\
 It repeats each call in a second container that has run other calls before. State hidden in variables, mutation and
-unordered iteration show as differences.
+unordered iteration show as differences. It also checks timers, effects and presence after each action, and runs each
+view. In a container with rooms, lines run in a sampled room until a line `:room NAME` selects another.
 
 Examples:
   conflux check words.js

@@ -23,6 +23,7 @@ mod relay;
 mod released;
 mod remote;
 mod replay;
+mod rooms;
 mod sim;
 mod time;
 mod tls;

@@ -170,6 +170,19 @@ fn start_and_check_refuse_the_same_options() {
 }
 
 #[test]
+fn a_public_folder_with_code_or_secrets_is_refused() {
+    let (place, pages) = (TestDir::new("users-public"), TestDir::new("users-public-pages"));
+    let (app, data, key) = (place.write("seats.js", SEATS), pages.path("new/data"), pages.write("key.txt", "a key"));
+    conflux(&["dev", &app, "--users", "127.0.0.1:0", "--www", &place.path("")], "")
+        .refused_with(&["seats.js, a file of the container", "a separate folder"]);
+    let www = pages.path("");
+    let start = [&["node", &app, "--users", "127.0.0.1:0", "--guests", "--www", &www], &ALONE[..]].concat();
+    conflux(&[&start[..], &["--data", &data]].concat(), "").refused_with(&[&data, "a separate folder"]);
+    let tokens = ["--issuer", "https://127.0.0.1", "--audience", "seats", "--issuer-key", &key];
+    conflux(&[&start[..], &tokens[..]].concat(), "").refused_with(&[&key, "a separate folder"]);
+}
+
+#[test]
 fn a_port_in_use_fails_before_the_node_opens() {
     let place = TestDir::new("users-port-taken");
     let (app, data) = (place.write("seats.js", SEATS), place.path("data"));
@@ -248,8 +261,7 @@ fn a_node_serves_users_across_a_restart_and_an_upgrade() {
     let (place, pages) = (TestDir::new("users-node"), TestDir::new("users-node-pages"));
     let (app, data, www) = (place.write("seats.js", SEATS), place.path("data"), pages.path(""));
     pages.write("index.html", "<h1>Seats</h1>");
-    // Only the option marks this file as a secret: it has several words.
-    let key = pages.write("words.txt", "a shared secret that is long enough for HS256");
+    let key = place.write("words.txt", "a shared secret that is long enough for HS256");
     let tokens = ["--issuer", "https://127.0.0.1", "--audience", "seats", "--issuer-key", &key];
     let port = ["node", &app, "--data", &data, "--users", "127.0.0.1:0", "--guests", "--www", &www];
     let start = [&port[..], &ALONE[..], &tokens[..]].concat();
@@ -257,7 +269,7 @@ fn a_node_serves_users_across_a_restart_and_an_upgrade() {
     let mut node = Program::start(&start);
     let users = node.logged_after("serves users at http://");
     assert!(get(&users, "/").ends_with("<h1>Seats</h1>"));
-    for path in ["/words.txt", "/state", "/status"] {
+    for path in ["/state", "/status"] {
         assert!(get(&users, path).starts_with("HTTP/1.1 404"), "{path}");
     }
     let mut page = Page::open(&users, "first");
@@ -270,7 +282,6 @@ fn a_node_serves_users_across_a_restart_and_an_upgrade() {
     let mut node = Program::start(&[&start[..], &["--http", "127.0.0.1:0"]].concat());
     let http = node.logged_after("serves http://");
     let users = node.logged_after("serves users at http://");
-    assert!(get(&http, "/words.txt").starts_with("HTTP/1.1 404"));
     assert_eq!(Page::open(&users, "second").book(2), "done");
 
     let closed = SEATS.replace("{ book }, internal = { clear }", "{ clear }, internal = { book }");

@@ -1,7 +1,9 @@
 //! Options and value parsers that several commands share.
 
 pub(crate) mod disk;
+pub(crate) mod effects;
 pub(crate) mod paths;
+pub(crate) mod rooms;
 pub(crate) mod timing;
 pub(crate) mod usage;
 pub(crate) mod values;

@@ -7,8 +7,16 @@ use clap::{Command, Parser};
 use conflux::secret;
 
 /// Options whose value is the path of a secret, or of a file that is kept with one, such as a certificate.
-const OF_SECRETS: [&str; 7] =
-    ["cluster-key-file", "issuer-key", "room-token-file", "token-file", "tls-cert", "tls-key", "tls-ca"];
+const OF_SECRETS: [&str; 8] = [
+    "cluster-key-file",
+    "effect-secret-file",
+    "issuer-key",
+    "room-token-file",
+    "token-file",
+    "tls-cert",
+    "tls-key",
+    "tls-ca",
+];
 
 /// Shell and Windows spellings of the home directory. They are not expanded in single quotes, in a file or in
 /// `--data=~/a`.

@@ -1,7 +1,7 @@
 //! Factories that create a container (the application's initial state, methods and reducer) for each node.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use conflux_core::Container;
@@ -21,6 +21,16 @@ pub(crate) trait Factory: Send + Sync + 'static {
     /// Returns the names of the container's views. A factory overrides this if `make` is expensive or can fail.
     fn views(&self) -> Vec<String> {
         self.make().map(|container| view_names(&container)).unwrap_or_default()
+    }
+
+    /// Whether the container has rooms. A factory overrides this if `make` is expensive or can fail.
+    fn has_rooms(&self) -> bool {
+        self.make().is_ok_and(|container| container.rooms().is_some())
+    }
+
+    /// Returns the container's source files. A Rust container has none.
+    fn files(&self) -> Vec<PathBuf> {
+        Vec::new()
     }
 
     /// Fails if the user named no script and the backup or incident `file` contains none (`carries_code` is false).

@@ -102,11 +102,6 @@ impl ScriptFactory {
         self.first.edition()
     }
 
-    /// Returns the source files.
-    pub(crate) fn files(&self) -> Vec<PathBuf> {
-        self.files.clone()
-    }
-
     /// Returns the digest that identifies the code.
     pub(crate) fn code(&self) -> Digest {
         self.first.code()
@@ -144,6 +139,14 @@ impl Factory for ScriptFactory {
 
     fn views(&self) -> Vec<String> {
         view_names(&self.first)
+    }
+
+    fn has_rooms(&self) -> bool {
+        self.first.rooms().is_some()
+    }
+
+    fn files(&self) -> Vec<PathBuf> {
+        self.files.clone()
     }
 
     fn is_of_the_data(&self) -> bool {

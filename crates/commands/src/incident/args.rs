@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use conflux_core::RoomName;
 
 use crate::args::values::index;
 
@@ -21,11 +22,14 @@ pub(crate) struct ReplayOptions {
     /// Print the state at the end, in place of the actions
     #[arg(long)]
     pub(crate) state: bool,
+    /// Print only this room's actions, or with --state its state. All rooms are replayed
+    #[arg(long, value_name = "NAME")]
+    pub(crate) room: Option<RoomName>,
     /// Also replay entries that the node did not know to be committed
     #[arg(long)]
     pub(crate) uncommitted: bool,
     /// Write a regression test to this directory: a copy of the incident file, and the expected state after each
     /// action, for `check` to verify. Existing files are never overwritten
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "state"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "state", "room"])]
     pub(crate) test: Option<PathBuf>,
 }

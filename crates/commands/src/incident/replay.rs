@@ -11,6 +11,7 @@ use conflux::disk::EntryId;
 use conflux::incident::{Incident, IncidentError, ReplayError};
 use conflux::json::JsonChange;
 use conflux_core::container::holds;
+use conflux_core::room_access::HAS_NO_ROOMS;
 use conflux_core::{
     Applied, Batch, Code, Committed, Container, Digest, Failure, Halt, Index, Origins, Payload, RestoreError, Store,
 };
@@ -109,6 +110,9 @@ fn replay<F: Factory>(
         }
         Err(error) => return Err(Refusal::naming(path, &error)),
     };
+    if options.room.is_some() && store.container().rooms().is_none() {
+        return Err(Refusal::new(format!("--room: {HAS_NO_ROOMS}")));
+    }
     let begin = store.index();
     if let (Some(from), Some(to)) = (options.from, options.to)
         && from >= to
@@ -382,6 +386,9 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
         for action in actions.iter().filter(|action| action.index.0 > self.options.from.unwrap_or(0)) {
             let mut value = change_value(&JsonChange::of(action));
+            if self.options.room.as_deref().is_some_and(|room| value["action"]["room"] != room) {
+                continue;
+            }
             if !is_committed {
                 value["uncommitted"] = true.into();
             }
@@ -474,7 +481,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             self.compared.get_or_insert((end.index, digest.clone()));
         }
         if self.options.state {
-            match end.state.as_deref().map(Payload::to_json) {
+            match end.state.as_deref().map(|state| self.state_value(state)) {
                 Some(Ok(state)) => say!("{}", state_text(end.index, &state))?,
                 Some(Err(error)) => tell!("the state at index {} cannot be shown as JSON: {error}", end.index),
                 None => tell!("there is no state to show"),
@@ -511,6 +518,16 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             _ if self.unheld_count > 0 => Exit::BadLines,
             _ => Exit::Good,
         })
+    }
+
+    /// Converts a state to JSON: all of it, or the room that `--room` names.
+    fn state_value(&self, state: &State<F>) -> Result<Value, String> {
+        let Some((rooms, room)) = self.store.container().rooms().zip(self.options.room.as_ref()) else {
+            return state.to_json().map_err(|error| error.to_string());
+        };
+        let mut text = Vec::new();
+        rooms.write_room(state, room, &mut text).map_err(|error| error.to_string())?;
+        serde_json::from_slice(&text).map_err(|error| error.to_string())
     }
 
     fn not_reached(&self, to: u64, reached: Index) -> Refusal {

@@ -1,8 +1,9 @@
 //! Parses meta commands: input lines that begin with `:`.
 
-use conflux_core::{CallError, Caller, Index};
+use conflux_core::{CallError, Caller, Index, RoomName};
 use serde_json::Value;
 
+use crate::input::user::split_json;
 use crate::ui::text::{WHITE_SPACE, shortened};
 
 /// The default number of actions that `:log` shows.
@@ -11,10 +12,12 @@ pub(crate) const LOG_COUNT: usize = 10;
 pub(crate) const VIEW_USAGE: &str = ":view USER NAME [JSON]...";
 
 /// The usage and description of each command, in the order of `:help`.
-pub(crate) const COMMANDS: [(&str, &str); 15] = [
+pub(crate) const COMMANDS: [(&str, &str); 17] = [
     (":state", "the committed state, and its index"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
     (VIEW_USAGE, "a view of the committed state, as that user sees it"),
+    (":room [ROOM]", "select the room for later lines; without a name, select none"),
+    (":rooms [PREFIX]", "the names of the rooms"),
     (":status", "the status of each node"),
     (":kill b", "close a node, or the `leader`; its disk is kept"),
     (":restart b [--wiped]", "open it again with its disk, or as a new node with an empty one"),
@@ -34,6 +37,8 @@ pub(crate) enum Command {
     State,
     Provisional,
     View { caller: Caller, name: String, arguments: Vec<Value> },
+    Room { room: Option<RoomName> },
+    Rooms { prefix: String },
     Status,
     Kill { node: String },
     Restart { node: String, wiped: bool },
@@ -70,6 +75,12 @@ impl Command {
             "state" => Command::State,
             "provisional" => Command::Provisional,
             "view" => return Err(words.error("a space must follow the command".into())),
+            "room" => {
+                let name = words.take_text(&text[name.len()..])?;
+                let room = name.map(|name| RoomName::new(&name)).transpose();
+                Command::Room { room: room.map_err(|error| words.error(error.to_string()))? }
+            }
+            "rooms" => Command::Rooms { prefix: words.take_text(&text[name.len()..])?.unwrap_or_default() },
             "status" => Command::Status,
             "kill" => Command::Kill { node: words.take("the node to kill")?.to_owned() },
             "restart" => {
@@ -140,6 +151,25 @@ impl<'a> Words<'a> {
             .map_err(|_| self.error(format!("{what} must be a non-negative integer, got {:?}", shortened(word, 40))))
     }
 
+    /// Takes all arguments, whose original text is `rest`, as one word or JSON string. Returns `None` if there are none.
+    fn take_text(&mut self, rest: &str) -> Result<Option<String>, CommandError> {
+        self.rest.clear();
+        let rest = rest.trim_matches(WHITE_SPACE);
+        let wrong = || self.error(format!("write {:?} as one word, or in plain double quotes", shortened(rest, 40)));
+        if rest.starts_with('"') {
+            return split_json::<String>(rest)
+                .ok()
+                .filter(|(_, after)| after.is_empty())
+                .map(|(text, _)| Some(text))
+                .ok_or_else(wrong);
+        }
+        // Wrong quotes and invisible characters would silently name another room.
+        if !rest.chars().all(|c| c.is_alphanumeric() || c.is_ascii_punctuation() && !"'\"`".contains(c)) {
+            return Err(wrong());
+        }
+        Ok((!rest.is_empty()).then(|| rest.to_owned()))
+    }
+
     fn take_flag(&mut self, flag: &str) -> bool {
         let before = self.rest.len();
         self.rest.retain(|word| *word != flag);
@@ -205,6 +235,7 @@ mod tests {
         assert_eq!(error(""), "there is no command \":\"; `:help` lists them");
         assert_eq!(error("kill"), "the node to kill is missing; usage: :kill b");
         assert_eq!(error("outcome"), "the request id is missing; usage: :outcome ID");
+        assert_eq!(error("room a b"), "write \"a b\" as one word, or in plain double quotes; usage: :room [ROOM]");
         assert_eq!(error("kill a b"), "unexpected argument \"b\"; usage: :kill b");
         assert_eq!(error("at -1"), "the index must be a non-negative integer, got \"-1\"; usage: :at INDEX");
         assert_eq!(error("partition a | | b"), "a group is empty; usage: :partition a b | c");
@@ -218,7 +249,7 @@ mod tests {
         }
 
         #[test]
-        fn no_almost_good_text_panics(name in "state|kill|restart|partition|log|at|diff", rest in "[ a-c|0-9-]{0,20}") {
+        fn no_almost_good_text_panics(name in "state|room|rooms|kill|restart|partition|log|at|diff", rest in "[ a-c|0-9-]{0,20}") {
             let _ = Command::parse(&format!("{name} {rest}"));
         }
     }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use conflux::digits::too_long;
 use conflux::text::NotText;
+use conflux_core::room_access::NEEDS_ROOM;
 use conflux_core::{CallError, Caller};
 use conflux_http::json::{self, TooDeep};
 use serde_json::Value;
@@ -16,6 +17,9 @@ use crate::ui::text::shortened;
 pub(crate) const LINE_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) const AS_USAGE: &str = "as USER METHOD [JSON]...";
+
+/// The next step after a call or view without a room.
+pub(crate) const ROOM_HINT: &str = "enter `:room NAME` first";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Line {
@@ -181,6 +185,7 @@ pub(crate) fn invalid_call(error: &CallError) -> String {
         CallError::UnknownMethod { name, .. } if name == "as" => {
             format!("a user and a method must follow `as`; usage: {AS_USAGE}")
         }
+        CallError::Arguments { message, .. } if message == NEEDS_ROOM => format!("{error}: {ROOM_HINT}"),
         error => error.to_string(),
     }
 }

@@ -36,7 +36,7 @@ pub(super) fn split_user(text: &str) -> Result<(Caller, &str), String> {
 }
 
 /// Parses the JSON value at the start of `text`, and returns it and the rest.
-fn split_json<T: DeserializeOwned>(text: &str) -> Result<(T, &str), String> {
+pub(super) fn split_json<T: DeserializeOwned>(text: &str) -> Result<(T, &str), String> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<T>();
     let value = values.next().ok_or("it is missing")?.map_err(|error| {
         // The parser's position is not a column of the line.

@@ -32,6 +32,8 @@ pub(crate) struct TakenUp {
     /// The node whose data was migrated and that continues with it.
     pub(crate) node: NodeName,
     pub(crate) index: Index,
+    /// The generation of the migrated data.
+    pub(crate) generation: u64,
     /// A message on which part of the state was kept as saved and which the new code recomputed, if the code changed.
     how: Option<String>,
     /// Further notes for the user.
@@ -49,7 +51,7 @@ impl TakenUp {
             )
         });
         let notes = lost.into_iter().chain(idle(preview.partly_ignored())).collect();
-        TakenUp { node: name.clone(), index: planned.index, how, notes }
+        TakenUp { node: name.clone(), index: planned.index, generation: planned.generation, how, notes }
     }
 
     /// Prints which node's data the application `app` continues with, and any notes.
@@ -111,7 +113,8 @@ pub(crate) fn settle<F: Factory>(
             "only {here} of {voters} voters have data here: actions that the others committed may be lost"
         ));
     }
-    let number = directory.begin(factory, &name)?;
+    let (number, generation) = directory.begin(factory, &name)?;
+    taken.generation = generation;
     directory.finish()?;
     let asides: Vec<String> = names.iter().map(|name| aside(name, number)).collect();
     taken.notes.push(format!("the old data are in {}: {}", data.display(), asides.join(", ")));
@@ -129,8 +132,8 @@ pub(crate) fn begin_in_memory<F: Factory>(
     let (_, disk) = disks.iter().find(|(its, _)| *its == name).expect("the node is in the list");
     let fresh = MemoryDisk::new();
     let recovery = Recovery::new(factory.make()?, &name).changed(true);
-    recovery.recover_onto(disk, &fresh).map_err(|error| refusal(&name, &error))?;
-    let taken = TakenUp::of(&name, &preview);
+    let recovered = recovery.recover_onto(disk, &fresh).map_err(|error| refusal(&name, &error))?;
+    let taken = TakenUp { generation: recovered.generation, ..TakenUp::of(&name, &preview) };
     Ok(Some((name, fresh, taken)))
 }
 
@@ -206,9 +209,9 @@ impl Directory<'_> {
         if told.contains(&place) { Refusal::new(told) } else { Refusal::new(format!("{place}: {told}")) }
     }
 
-    /// Recovers a node's data as a one-node cluster in `<name>.next-<N>`, and returns `N`. `finish` later renames each
-    /// existing node directory to `<node>.aside-<N>`.
-    fn begin<F: Factory>(&self, factory: &F, name: &str) -> Result<u64, Refusal> {
+    /// Recovers a node's data as a one-node cluster in `<name>.next-<N>`, and returns `N` and the new generation.
+    /// `finish` later renames each existing node directory to `<node>.aside-<N>`.
+    fn begin<F: Factory>(&self, factory: &F, name: &str) -> Result<(u64, u64), Refusal> {
         let number = (1..)
             .find(|number| (0..NODES_MAX).all(|nth| !self.path.join(aside(&name_of(nth), *number)).exists()))
             .expect("an unused number exists");
@@ -219,9 +222,9 @@ impl Directory<'_> {
         }
         let recovery = Recovery::new(factory.make()?, name).changed(true);
         let done = recovery.recover_onto(&self.disk(name), &FileDisk::new(&part));
-        done.map_err(|error| self.refusal(name, &error))?;
+        let generation = done.map_err(|error| self.refusal(name, &error))?.generation;
         self.rename(&part, &self.path.join(format!("{name}.next-{number}")))?;
-        Ok(number)
+        Ok((number, generation))
     }
 
     /// If a recovered directory is pending, renames the old directories and moves it into place.

@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, lookup_host};
 use crate::container::factory::Factory;
 use crate::local_cluster::http_server::{HttpServer, check_origins, check_pages, check_www};
 use crate::local_cluster::names::name_of;
-use crate::local_cluster::user_server::{UserServer, check_views};
+use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::Refusal;
 
 /// How long the server of a closed node may take to finish pending requests.
@@ -56,19 +56,27 @@ pub(crate) struct DevHttp {
     user_servers: BTreeMap<NodeName, UserServer>,
     user_options: UserOptions,
     www: Option<PathBuf>,
+    /// The files and directories in `www` that are never served.
+    private: Vec<PathBuf>,
 }
 
 type Addresses = Vec<(NodeName, SocketAddr)>;
 
 impl DevHttp {
     /// Binds the ports of `size` nodes for `--http` and `--users`, if they are given.
-    pub(crate) async fn bind(given: DevHttpOptions, size: usize, factory: &impl Factory) -> Result<DevHttp, Refusal> {
+    pub(crate) async fn bind(
+        given: DevHttpOptions,
+        size: usize,
+        factory: &impl Factory,
+        private: Vec<PathBuf>,
+    ) -> Result<DevHttp, Refusal> {
         let DevHttpOptions { http, mut cors, users, mut origin, www } = given;
         check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
         check_origins("--origin", &origin)?;
         check_www(www.as_deref())?;
         if users.is_some() {
             check_views(factory)?;
+            check_public(www.as_deref(), factory, &private)?;
         } else if !origin.is_empty() {
             return Err(Refusal::new("--origin requires the users' port: pass --users HOST:PORT"));
         }
@@ -82,7 +90,7 @@ impl DevHttp {
         let limits = Limits { grace: GRACE, ..Limits::default() };
         let options = Options { cors: cors.into(), limits, ..Options::default() };
         let servers = addresses.iter().zip(listeners).map(|((name, address), listener)| {
-            (name.clone(), HttpServer::serve((listener, *address, options.clone()), www.as_deref(), Vec::new()))
+            (name.clone(), HttpServer::serve((listener, *address, options.clone()), www.as_deref(), private.clone()))
         });
         Ok(DevHttp {
             servers: servers.collect(),
@@ -93,6 +101,7 @@ impl DevHttp {
             user_servers: BTreeMap::new(),
             user_options: origin.into_iter().fold(UserOptions::default().guests(true), UserOptions::origin),
             www,
+            private,
         })
     }
 
@@ -116,7 +125,7 @@ impl DevHttp {
         if let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) {
             if !self.servers.contains_key(name) {
                 let listener = bind_again(name, *address).await?;
-                let server = HttpServer::serve((listener, *address, self.options.clone()), www, Vec::new());
+                let server = HttpServer::serve((listener, *address, self.options.clone()), www, self.private.clone());
                 self.servers.insert(name.clone(), server);
             }
             self.servers[name].opening.opened(node.clone());
@@ -126,7 +135,8 @@ impl DevHttp {
                 Some(listener) => listener,
                 None => bind_again(name, *address).await?,
             };
-            let server = UserServer::serve(listener, node.clone(), self.user_options.clone(), www, Vec::new());
+            let server =
+                UserServer::serve(listener, node.clone(), self.user_options.clone(), www, self.private.clone());
             self.user_servers.insert(name.clone(), server);
         }
         Ok(())

@@ -152,6 +152,15 @@ impl Cluster {
         self.factory.views()
     }
 
+    pub(crate) fn has_rooms(&self) -> bool {
+        self.factory.has_rooms()
+    }
+
+    /// Whether `--effect` names this kind of effect.
+    pub(crate) fn has_webhook(&self, kind: &str) -> bool {
+        self.ground.effects().has_webhook(kind)
+    }
+
     /// Returns the named node, or else the first running one.
     pub(crate) fn choose(&self, named: Option<&str>) -> Result<&Arc<dyn JsonNode>, Refusal> {
         match named {
@@ -199,6 +208,11 @@ impl Cluster {
     /// If the new code cannot use the state, the nodes reopen with the old code. A node that fails to open is reported
     /// and stays down.
     pub(crate) async fn change(&mut self, factory: Box<dyn AnyFactory>) -> Result<Option<TakenUp>, Refusal> {
+        if factory.has_rooms() != self.has_rooms() {
+            return Err(Refusal::new("an edit cannot add or remove rooms: restart `dev`, without the old data"));
+        }
+        let released = self.ground.effects().released_generation;
+        let generation = self.latest().map_or(0, |node| node.status().generation);
         // The new code loads the snapshot unchanged but reduces later actions itself, so there should be none.
         // A node without actions refuses to take a snapshot, and needs none.
         future::join_all(self.living().map(|node| node.compact())).await;
@@ -206,6 +220,10 @@ impl Cluster {
         let taken = factory.take_up(&self.ground);
         if let Ok(taken) = &taken {
             self.factory = factory;
+            // An edit starts a new generation, but is not a copy of the cluster: effects that were sent still are.
+            if let Some(taken) = taken.as_ref().filter(|_| generation == 0 || released == Some(generation)) {
+                self.ground.release_effects(taken.generation);
+            }
             // The other nodes start empty and join.
             let node = taken.as_ref().map(|taken| &taken.node);
             self.seats.iter_mut().for_each(|seat| seat.wiped |= node.is_some_and(|node| seat.name != *node));

@@ -11,6 +11,8 @@ use conflux_core::{Container, NodeName, Random};
 use futures_core::future::BoxFuture;
 use tokio::time::timeout;
 
+use crate::args::effects::EffectOptions;
+use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::container::factory::Factory;
 use crate::local_cluster::data_migration::{self, Allowed, TakenUp};
@@ -19,9 +21,11 @@ use crate::ui::exit::Refusal;
 /// The timeout for opening a node, which includes replaying its disk.
 const OPEN_WAIT: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct NodeOptions {
     pub(crate) timing: Timing,
+    pub(crate) rooms: RoomLimits,
+    pub(crate) effects: EffectOptions,
     pub(crate) seed: Option<u64>,
     /// The parent of the nodes' data directories; `None` for in-memory disks.
     pub(crate) data: Option<PathBuf>,
@@ -47,6 +51,15 @@ impl Ground {
         Ground { cluster_size, channel, disks: Mutex::default(), options }
     }
 
+    pub(crate) fn effects(&self) -> &EffectOptions {
+        &self.options.effects
+    }
+
+    /// Lets nodes that open from now on send the effects of this generation.
+    pub(crate) fn release_effects(&mut self, generation: u64) {
+        self.options.effects.released_generation = Some(generation);
+    }
+
     fn directory(&self, name: &NodeName) -> Option<PathBuf> {
         self.options.data.as_ref().map(|data| data.join(&**name))
     }
@@ -64,7 +77,7 @@ impl Ground {
             Some(directory) => builder.disk(FileDisk::new(directory)),
             None => builder.disk(disk),
         };
-        let builder = self.options.timing.give(builder);
+        let builder = self.options.effects.give(self.options.rooms.give(self.options.timing.give(builder)));
         match self.options.seed {
             Some(seed) => builder.seed(seed_of(seed, name, opened)),
             None => builder,
@@ -128,6 +141,8 @@ pub(crate) trait AnyFactory: Send + Sync {
 
     fn views(&self) -> Vec<String>;
 
+    fn has_rooms(&self) -> bool;
+
     fn findings(&self) -> Vec<String>;
 
     fn advice(&self) -> Vec<String>;
@@ -147,6 +162,10 @@ impl<F: Factory> AnyFactory for F {
 
     fn views(&self) -> Vec<String> {
         Factory::views(self)
+    }
+
+    fn has_rooms(&self) -> bool {
+        Factory::has_rooms(self)
     }
 
     fn findings(&self) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Runs one node's HTTP and WebSocket server for end users' browsers, on a port separate from the operator API.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,4 +62,33 @@ pub(crate) fn check_views(factory: &impl Factory) -> Result<(), Refusal> {
          {{ mine: ({{ state, caller }}) => ... }}`, or in Rust with `Container::users`",
         factory.name()
     )))
+}
+
+/// Fails if `www`, which every user can read, contains one of the container's files or one of the `private` paths.
+pub(crate) fn check_public(www: Option<&Path>, factory: &impl Factory, private: &[PathBuf]) -> Result<(), Refusal> {
+    let Some(www) = www else { return Ok(()) };
+    let root = www.canonicalize().map_err(|error| Refusal::of_file(www, &error).of_option("--www"))?;
+    // The server never serves hidden files and directories.
+    let is_hidden = |part: Component<'_>| part.as_os_str().as_encoded_bytes().starts_with(b".");
+    let is_served = |path: &Path| {
+        resolved(path).is_some_and(|path| path.strip_prefix(&root).is_ok_and(|rest| !rest.components().any(is_hidden)))
+    };
+    let files = factory.files();
+    let code = files.iter().map(|path| (path, "a file of the container"));
+    let secrets = private.iter().map(|path| (path, "which holds the node's data or may hold a secret"));
+    match code.chain(secrets).find(|(path, _)| is_served(path)) {
+        None => Ok(()),
+        Some((path, what)) => Err(Refusal::new(format!(
+            "--www {} is public on the users' port, but contains {}, {what}: move the page's files to a separate \
+             folder, as in --www public",
+            www.display(),
+            path.display()
+        ))),
+    }
+}
+
+/// Returns an absolute path without links. Its last components need not exist, as with a new data directory.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    path.ancestors().find_map(|above| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?)))
 }

@@ -21,6 +21,9 @@ const CHECK: &str = "conflux_script::check";
 /// The log target of upgrades. Only a server's log shows them; other commands report upgrades themselves.
 const UPGRADES: &str = "conflux::upgrades";
 
+/// The log target of stuck effects. It is not logged: `node` prints them with its status, and `dev` once for each kind.
+const EFFECTS: &str = "conflux::effects";
+
 /// The log targets of events that the node's status also reports.
 const NOTICES: [&str; 5] =
     ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
@@ -97,7 +100,7 @@ impl Subscriber for Stderr {
         match metadata.target() {
             _ if metadata.is_span() => false,
             CONSOLE => true,
-            CHECK => false,
+            CHECK | EFFECTS => false,
             UPGRADES => true,
             target => target.starts_with("conflux") && *metadata.level() <= Level::WARN,
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conflux::Node;
-use conflux_core::Container;
+use conflux_core::{Container, Random, RoomName};
 use tempfile::TempDir;
 
 use crate::commands::bench::args::{BenchAt, BenchChannel, BenchOptions};
@@ -37,10 +37,15 @@ const FILL_TOLD: Duration = Duration::from_secs(5);
 /// The longest warm-up before each measurement.
 const WARM_UP: Duration = Duration::from_millis(300);
 
+/// Parses a call. In a container with rooms, all calls go to one room.
 fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Method, Refusal> {
     match Line::parse(line).map_err(|error| Refusal::new(format!("{flag}: {error}")))? {
         Some(Line { at: None, body: Body::Request(request), .. }) => container
             .method(&request.method, request.arguments)
+            .map(|method| match container.rooms() {
+                Some(rooms) => rooms.in_room(&RoomName::sample(&mut Random::new(0)), method),
+                None => method,
+            })
             .map_err(|error| Refusal::new(format!("{flag}: {error}"))),
         _ => Err(Refusal::new(format!("{flag}: expected a method and its arguments, as in: append \"foo\""))),
     }

@@ -7,7 +7,8 @@ use conflux_core::container::holds;
 use conflux_core::difference::paths_that_differ;
 use conflux_core::{
     BatchContext, Call, CallError, CallNumber, Caller, Container, Decided, Decision, Digest, Failure, Incarnation,
-    Index, Origin, Payload, PayloadError, Reduction, SessionId, Stamps, next_wake,
+    Index, Origin, Payload, PayloadError, Random, Reduction, Requester, RoomName, SessionId, Stamps, ViewError,
+    check_agendas,
 };
 use serde_json::Value;
 
@@ -41,6 +42,8 @@ pub(crate) struct Trial<'a, F: Factory> {
     container: F::Container,
     origin: Origin,
     stamps: Stamps,
+    /// The room of later calls and views, if the container has rooms.
+    room: Option<RoomName>,
     index: Index,
     calls: u64,
     state: State<F>,
@@ -50,8 +53,8 @@ pub(crate) struct Trial<'a, F: Factory> {
     differences: Vec<Difference>,
     /// The invariant's last error, kept so that it is reported only once.
     broken: Option<String>,
-    /// The last error of the container's `wake` function, kept so that it is reported only once.
-    wake_failure: Option<Failure>,
+    /// The last error in computing the timers, effects and presence, kept so that it is reported only once.
+    agenda_failure: Option<Failure>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -75,7 +78,7 @@ struct Step<F: Factory> {
 }
 
 /// A problem found by the check: a call gave a different result when repeated, or left a state on which the container's
-/// invariant or `wake` function fails.
+/// invariant or agenda (its timers, effects and presence) fails.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
     /// The line number, or 0 for the initial state.
@@ -97,8 +100,8 @@ enum Parted {
     Failed(Failure),
     /// The resulting state violates the invariant, with this message.
     Broken(String),
-    /// The container's `wake` function, which schedules timed calls, fails on the resulting state.
-    Wake(Failure),
+    /// The container's `wake`, `effects`, `present` or `ended` fails on the resulting state.
+    Agenda(Failure),
 }
 
 impl Difference {
@@ -106,8 +109,8 @@ impl Difference {
         matches!(self.what, Parted::Broken(_))
     }
 
-    pub(crate) fn is_of_wake(&self) -> bool {
-        matches!(self.what, Parted::Wake(_))
+    pub(crate) fn is_of_agenda(&self) -> bool {
+        matches!(self.what, Parted::Agenda(_))
     }
 }
 
@@ -119,6 +122,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         container.save(&state, &mut saved).map_err(|error| unusable("the initial state", &error))?;
         let mut trial = Trial {
             factory,
+            room: container.rooms().map(|_| RoomName::sample(&mut Random::new(0))),
             container,
             origin: Origin { session, number: CallNumber::FIRST },
             stamps: Stamps::default(),
@@ -129,24 +133,37 @@ impl<'a, F: Factory> Trial<'a, F> {
             steps: Vec::new(),
             differences: Vec::new(),
             broken: None,
-            wake_failure: None,
+            agenda_failure: None,
         };
         trial.examine_state(0, "the initial state");
         Ok(trial)
     }
 
-    /// Runs the invariant and `wake` on the state. Reports each failure once.
+    /// Checks the invariant and the agendas of the state. Reports each failure once.
     fn examine_state(&mut self, line: u64, text: &str) {
         let said = holds(&self.container, &self.state).err();
         if let Some(said) = said.clone().filter(|_| self.broken != said) {
             self.differ(line, text, Parted::Broken(said));
         }
         self.broken = said;
-        let failure = next_wake(&self.container, &self.state, self.stamps.elapsed).err();
-        if let Some(failure) = failure.clone().filter(|_| self.wake_failure != failure) {
-            self.differ(line, text, Parted::Wake(failure));
+        let failure = check_agendas(&self.container, &self.state, self.stamps.elapsed).err();
+        if let Some(failure) = failure.clone().filter(|_| self.agenda_failure != failure) {
+            self.differ(line, text, Parted::Agenda(failure));
         }
-        self.wake_failure = failure;
+        self.agenda_failure = failure;
+    }
+
+    /// Selects the room of later calls and views. Returns `false` if the container has no rooms.
+    pub(crate) fn select_room(&mut self, room: RoomName) -> bool {
+        self.room.as_mut().map(|selected| *selected = room).is_some()
+    }
+
+    /// Runs a view on the current state, and returns its failure. A rejection is not a failure.
+    pub(crate) fn view_failure(&self, name: &str, caller: &Caller, arguments: &[Value]) -> Option<Failure> {
+        match self.container.users().run_in(self.room.as_ref(), name, &self.state, caller, arguments).value {
+            Err(ViewError::Failed(failure)) => Some(failure),
+            _ => None,
+        }
     }
 
     /// Runs a call. The outer error aborts the check; the inner one means that the call is invalid.
@@ -161,6 +178,10 @@ impl<'a, F: Factory> Trial<'a, F> {
         let method = match self.container.method(name, arguments) {
             Ok(method) => method,
             Err(error) => return Ok(Err(error)),
+        };
+        let method = match self.container.rooms().zip(self.room.as_ref()) {
+            Some((rooms, room)) => rooms.in_room(room, method),
+            None => method,
         };
         if caller.is_some()
             && let Err(failure) = self.container.users().allows(&method)
@@ -283,7 +304,7 @@ impl fmt::Display for Difference {
         }
         match what {
             Parted::Broken(said) => write!(f, "the invariant does not hold: {said}"),
-            Parted::Wake(failure) => write!(f, "{failure}"),
+            Parted::Agenda(failure) => write!(f, "{failure}"),
             Parted::Decision { first, again } => write!(
                 f,
                 "the method produced {first}, but {again} when run again: it depends on something other than its \
@@ -313,7 +334,7 @@ fn decide<C: Container>(
     caller: Option<Caller>,
 ) -> Decided<C> {
     match caller {
-        Some(caller) => container.decide_for(state, batch, vec![call], &[Some(caller)]),
+        Some(caller) => container.decide_for(state, batch, vec![call], &[Requester::User(caller)]),
         None => container.decide_batch(state, batch, vec![call]),
     }
 }

@@ -7,11 +7,13 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use conflux::regression::Regression;
-use conflux_core::{CallError, Container};
+use conflux_core::room_access::HAS_NO_ROOMS;
+use conflux_core::{CallError, Caller, Container};
 use serde_json::Value;
 
 use crate::container::factory::Factory;
 use crate::incident::regression;
+use crate::input::meta_command::Command;
 use crate::input::parser::{Body, Line, LineError, invalid_call};
 use crate::input::reader::Lines;
 use crate::ui::exit::{Exit, Refusal};
@@ -39,8 +41,10 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     let mut is_good = true;
     if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
         let mut counts = Counts::default();
-        counts.tell(&mut Trial::new(factory, container)?)?;
-        is_good &= counts.broken + counts.failed_wakes == 0;
+        let mut trial = Trial::new(factory, container)?;
+        counts.tell(&mut trial)?;
+        try_views(&trial, &factory.views(), None)?;
+        is_good &= counts.broken + counts.failed_agendas == 0;
     }
     for (path, source) in files.iter().zip(sources) {
         is_good &= match source {
@@ -61,12 +65,27 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
     let mut counts = Counts::default();
     let mut trial = Trial::new(factory, factory.make()?)?;
     counts.tell(&mut trial)?;
+    let (mut untried_views, mut last_caller) = (factory.views(), None);
     for input in Lines::new(lines) {
         let line = input.text.and_then(|text| Line::parse_with_users(&text));
         let (caller, request) = match line {
             Ok(Some(Line { caller, body: Body::Request(request), .. })) => (caller, request),
             Ok(None) => continue,
-            // Commands apply only to clusters.
+            Ok(Some(Line { body: Body::Command(Command::Room { room: Some(room) }), .. })) => {
+                if !trial.select_room(room) {
+                    counts.bad(input.number, &HAS_NO_ROOMS)?;
+                }
+                continue;
+            }
+            Ok(Some(Line { body: Body::Command(Command::View { caller, name, arguments }), .. })) => {
+                untried_views.retain(|view| *view != name);
+                if let Some(failure) = trial.view_failure(&name, &caller, &arguments) {
+                    say!("line {}: view {name}: failed: {failure}", input.number)?;
+                    counts.failed += 1;
+                }
+                continue;
+            }
+            // Other commands apply only to clusters.
             Ok(Some(Line { body: Body::Command(_), .. })) => {
                 counts.commands += 1;
                 continue;
@@ -91,6 +110,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
             Some(caller) => format!("as {} {request}", Value::from(caller.id())),
             None => request.to_string(),
         };
+        last_caller = caller.clone().or(last_caller);
         match trial.call(input.number, text, caller, &request.method, request.arguments)? {
             Ok(Answered::Action) => counts.actions += 1,
             Ok(Answered::Nothing) => counts.nothing += 1,
@@ -105,11 +125,27 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
     }
     trial.finish()?;
     counts.tell(&mut trial)?;
+    try_views(&trial, &untried_views, last_caller)?;
     for advice in factory.advice() {
         say!("advice: {advice}")?;
     }
     say!("{counts}")?;
-    Ok(counts.bad + counts.failed + counts.differences + counts.broken + counts.failed_wakes == 0)
+    Ok(counts.bad + counts.failed + counts.differences + counts.broken + counts.failed_agendas == 0)
+}
+
+/// Runs each view once without arguments, as `caller` or else as a new user. A failure is only a warning, because the
+/// view may require arguments.
+fn try_views<F: Factory>(trial: &Trial<'_, F>, views: &[String], caller: Option<Caller>) -> Result<(), Refusal> {
+    let caller = caller.unwrap_or_else(|| Caller::new("u1").expect("the id is valid"));
+    for name in views {
+        if let Some(failure) = trial.view_failure(name, &caller, &[]) {
+            say!(
+                "warning: view {name} fails without arguments: {failure}. To check it with arguments, add a line \
+                 `:view USER {name} [JSON]...`"
+            )?;
+        }
+    }
+    Ok(())
 }
 
 #[derive(Default)]
@@ -124,7 +160,7 @@ struct Counts {
     differences: usize,
     /// How often the invariant started to fail, or failed with a new message.
     broken: usize,
-    failed_wakes: usize,
+    failed_agendas: usize,
 }
 
 enum Source {
@@ -163,8 +199,8 @@ impl Counts {
         for difference in trial.take_differences() {
             let count = if difference.is_broken() {
                 &mut self.broken
-            } else if difference.is_of_wake() {
-                &mut self.failed_wakes
+            } else if difference.is_of_agenda() {
+                &mut self.failed_agendas
             } else {
                 &mut self.differences
             };
@@ -179,7 +215,7 @@ impl Counts {
 
 impl std::fmt::Display for Counts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Counts { actions, nothing, rejections, failed, bad, commands, differences, broken, failed_wakes } = self;
+        let Counts { actions, nothing, rejections, failed, bad, commands, differences, broken, failed_agendas } = self;
         write!(
             f,
             "{actions} actions, {nothing} with nothing to do, {rejections} rejections, {failed} failed, {bad} bad lines"
@@ -195,8 +231,8 @@ impl std::fmt::Display for Counts {
             1 => f.write_str("1 difference")?,
             differences => write!(f, "{differences} differences")?,
         }
-        if *failed_wakes > 0 {
-            f.write_str("; `wake` failed")?;
+        if *failed_agendas > 0 {
+            f.write_str("; `wake`, `effects`, `present` or `ended` failed")?;
         }
         match broken {
             0 => Ok(()),

@@ -11,7 +11,6 @@ use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::{Digest, Index};
 use tokio::sync::mpsc;
 
-use crate::commands::dev::prompt::{News, Vocabulary};
 use crate::commands::dev::repl::Session;
 use crate::container::factory::Factory;
 #[cfg(feature = "scripts")]
@@ -19,7 +18,6 @@ use crate::container::script::ScriptFactory;
 use crate::local_cluster::Cluster;
 use crate::local_cluster::resources::AnyFactory;
 use crate::ui::exit::Refusal;
-use crate::ui::output::tell;
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -48,8 +46,6 @@ type Edit = Result<Edited, Refusal>;
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<Edit>,
     running: Digest,
-    /// Prints reload messages above the interactive prompt, if there is one.
-    news: Option<News>,
     /// An edit that is deferred until all nodes are up and connected.
     waiting: Option<Edited>,
 }
@@ -62,12 +58,7 @@ impl Edits {
         let running = loaded.code();
         let watcher = Watcher { path: path.to_owned(), check, files: loaded.files(), seen: None, code: running };
         std::thread::spawn(move || watcher.run(&sender));
-        Edits { incoming, running, news: None, waiting: None }
-    }
-
-    /// Reports edits through the prompt, if there is one.
-    pub(crate) fn reported_to(self, news: Option<News>) -> Edits {
-        Edits { news, ..self }
+        Edits { incoming, running, waiting: None }
     }
 
     /// Waits for the next edit to handle. Never completes if `edits` is `None`.
@@ -90,10 +81,7 @@ impl Edits {
             Ok(text) => text,
             Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
         };
-        match &self.news {
-            Some(news) => news.tell(&text, Vocabulary::of(&session.cluster)),
-            None => tell!("{text}"),
-        }
+        session.tell(&text);
     }
 
     async fn taken_up(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {

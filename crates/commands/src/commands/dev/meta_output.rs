@@ -3,8 +3,8 @@
 use std::fmt;
 
 use conflux::json::JsonChange;
-use conflux_core::Index;
 use conflux_core::difference::Difference;
+use conflux_core::{Index, RoomName};
 use serde_json::{Value, json};
 
 use crate::commands::dev::status_table::Table;
@@ -15,10 +15,15 @@ use crate::ui::text::shortened;
 
 const SHOWN_CHARS: usize = 200;
 
+/// The maximum number of names that `:rooms` shows at a prompt.
+const ROOMS_SHOWN_MAX: usize = 100;
+
 #[derive(Clone, Debug)]
 pub(crate) enum Report {
     State { index: Index, state: Value },
     Provisional { state: Value },
+    Room { room: Option<RoomName>, is_new: bool },
+    Rooms { index: Index, names: Vec<String> },
     Status(Table),
     Killed { node: String },
     Restarted { node: String, wiped: bool, was_up: bool },
@@ -35,6 +40,8 @@ impl Report {
         match self {
             Report::State { index, state } => json!({"state": state, "index": index}),
             Report::Provisional { state } => json!({"provisional": state}),
+            Report::Room { room, is_new } => json!({"room": room.as_deref(), "exists": room.is_some() && !is_new}),
+            Report::Rooms { index, names } => json!({"rooms": names, "index": index}),
             Report::Status(table) => json!({"status": table.to_json()}),
             Report::Killed { node } => json!({"killed": node}),
             Report::Restarted { node, wiped, was_up } => {
@@ -71,6 +78,17 @@ impl fmt::Display for Report {
         match self {
             Report::State { index, state } => write!(f, "{state:#}\nat index {index}"),
             Report::Provisional { state } => write!(f, "{state:#}\nprovisional"),
+            Report::Room { room: None, .. } => f.write_str("no room is selected; `:state` and `:log` show all rooms"),
+            Report::Room { room: Some(room), is_new: false } => write!(f, "in room {room:?}"),
+            Report::Room { room: Some(room), is_new: true } => {
+                write!(f, "in room {room:?}, which does not exist yet: its first action creates it")
+            }
+            Report::Rooms { names, .. } if names.is_empty() => f.write_str("there are no such rooms"),
+            Report::Rooms { names, .. } => {
+                let more = names.len().saturating_sub(ROOMS_SHOWN_MAX);
+                let more = (more > 0).then(|| format!("and {more} more; `:rooms PREFIX` narrows the list"));
+                lines(f, names.iter().take(ROOMS_SHOWN_MAX).cloned().chain(more))
+            }
             Report::Status(table) => table.fmt(f),
             Report::Killed { node } => write!(f, "{node} is down; its disk is kept. `:restart {node}` restarts it"),
             Report::Restarted { node, wiped, was_up } => {

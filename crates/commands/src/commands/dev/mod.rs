@@ -8,6 +8,7 @@ pub(crate) mod prompt;
 pub(crate) mod repl;
 pub(crate) mod reply;
 pub(crate) mod status_table;
+pub(crate) mod stuck_effects;
 
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
@@ -17,6 +18,8 @@ use std::time::Duration;
 use clap::Args;
 use tokio::sync::mpsc;
 
+use crate::args::effects::{EffectArguments, MissingSecret};
+use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::args::values::{nodes, seed};
 use crate::commands::dev::hot_reload::Edits;
@@ -24,6 +27,7 @@ use crate::commands::dev::printer::Printer;
 use crate::commands::dev::prompt::Vocabulary;
 use crate::commands::dev::repl::Session;
 use crate::commands::dev::status_table::Table;
+use crate::commands::dev::stuck_effects::StuckEffects;
 use crate::container::factory::Factory;
 use crate::input::reader::{self, InputLine};
 use crate::local_cluster::Cluster;
@@ -60,6 +64,10 @@ pub(crate) struct DevOptions {
     #[command(flatten)]
     pub(crate) http: DevHttpOptions,
     #[command(flatten)]
+    pub(crate) rooms: RoomLimits,
+    #[command(flatten)]
+    pub(crate) effects: EffectArguments,
+    #[command(flatten)]
     pub(crate) timing: Timing,
 }
 
@@ -74,8 +82,11 @@ const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
 
 /// Runs a cluster until the input ends.
 pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
-    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, timing } = options;
+    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, rooms, effects, timing } = options;
     let name = factory.name();
+    rooms.check(&name, factory.has_rooms())?;
+    let private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
+    let effects = effects.load(MissingSecret::Generate)?;
     let interrupt = Interrupt::listen();
     if let Some(data) = data.as_deref().filter(|data| data.exists()) {
         let allowed = match (changed, ignore_actions) {
@@ -88,9 +99,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         }
         data_migration::enough(data, size)?;
     }
-    let http = DevHttp::bind(http, size, &factory).await?;
+    let http = DevHttp::bind(http, size, &factory, private).await?;
     let deadline = timing.deadline.unwrap_or(DEADLINE);
-    let ground = Ground::new(size, NodeOptions { timing, seed, data });
+    let ground = Ground::new(size, NodeOptions { timing, rooms, effects, seed, data });
     let opening = async {
         let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
         cluster.serve(http).await?;
@@ -111,16 +122,16 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     }
     let prompted = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let printer = Printer::new(tokio::io::stdout(), deadline, prompted);
-    let session = Session::new(cluster, printer, prompted.then(|| interrupt.patience()));
-    let (lines, progress, news) = if prompted {
+    let mut session = Session::new(cluster, printer, prompted.then(|| interrupt.patience()));
+    let (lines, progress) = if prompted {
         let vocabulary = Vocabulary::of(&session.cluster);
         say!("{}", vocabulary.banner(&name))?;
-        let (lines, news) = prompt::read(vocabulary, session.default_node());
-        (lines, None, Some(news))
+        let (lines, news) = prompt::read(vocabulary, session.prompt_text());
+        session.news = Some(news);
+        (lines, None)
     } else {
-        (reader::read_stdin(), Some(Progress::new(reader::stdin_bytes(), "lines", true)), None)
+        (reader::read_stdin(), Some(Progress::new(reader::stdin_bytes(), "lines", true)))
     };
-    let edits = edits.map(|edits| edits.reported_to(news));
     Ok(serve(session, lines, progress, edits, &interrupt).await)
 }
 
@@ -136,11 +147,16 @@ async fn serve(
     let mut interrupted = interrupt.clone();
     // Pages still need the nodes when piped input has ended.
     let outlives_input = progress.is_some() && session.cluster.http().has_ports();
+    let mut stuck = StuckEffects::new();
     loop {
         let line = tokio::select! {
             biased;
             () = interrupted.happened() => None,
             _ = written.wait_for(|written| written.is_broken) => None,
+            () = stuck.due() => {
+                stuck.news(&session.cluster).iter().for_each(|text| session.tell(text));
+                continue;
+            }
             edit = Edits::next(&mut edits, &session.cluster) => {
                 if let Some(edits) = &mut edits {
                     interrupt.bound(Duration::ZERO, edits.take_up(edit, &mut session)).await;
@@ -174,6 +190,7 @@ async fn serve(
     }
     interrupt.bound(INTERRUPTED_WAIT, cluster.settle()).await;
     cluster.tell_findings();
+    stuck.news(&cluster).iter().for_each(|text| tell!("{text}"));
     // Rebuilding an older state from its actions may be too slow after an interrupt.
     let compared = interrupt.exit().is_none() || cluster.is_level();
     let table = if compared { Table::of(&cluster) } else { Table::uncompared(&cluster) };

@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use conflux::JsonNode;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -30,11 +31,24 @@ pub(crate) struct Vocabulary {
     methods: Vec<String>,
     views: Vec<String>,
     nodes: Vec<String>,
+    /// A running node, if the container has rooms. Its rooms are listed only when the user asks for completions.
+    rooms: Option<Weak<dyn JsonNode>>,
 }
 
 impl Vocabulary {
     pub(crate) fn of(cluster: &Cluster) -> Vocabulary {
-        Vocabulary { methods: cluster.methods(), views: cluster.views(), nodes: cluster.names() }
+        let rooms = cluster.living().next().filter(|_| cluster.has_rooms()).map(Arc::downgrade);
+        Vocabulary { methods: cluster.methods(), views: cluster.views(), nodes: cluster.names(), rooms }
+    }
+
+    /// Returns the names of the rooms, in quotes unless they are plain words.
+    fn room_names(&self) -> Vec<String> {
+        let listed = self.rooms.as_ref().and_then(Weak::upgrade).and_then(|node| node.rooms());
+        let written = |name: &str| match name.chars().all(|c| c.is_alphanumeric() || "-_.:/".contains(c)) {
+            true => name.to_owned(),
+            false => serde_json::Value::from(name).to_string(),
+        };
+        listed.into_iter().flat_map(|(_, names)| names).map(|name| written(&name)).collect()
     }
 
     /// Returns the offset of the last word in `before`, and its completions.
@@ -47,6 +61,7 @@ impl Vocabulary {
             [] | ["@"] if word.starts_with('@') => self.nodes.iter().map(|node| format!("@{node}")).collect(),
             [] => self.beginnings(),
             [at] if at.starts_with('@') => self.beginnings(),
+            [":room" | ":rooms"] => self.room_names(),
             [":kill"] | [":partition", ..] => self.nodes.clone(),
             [":restart", ..] => self.nodes.iter().cloned().chain(["--wiped".to_owned()]).collect(),
             [at, rest @ ..] if at.starts_with('@') => self.after_user(rest),
@@ -82,8 +97,12 @@ impl Vocabulary {
         };
         let method = self.methods.first().map_or("METHOD", String::as_str);
         let at = self.nodes.last().map_or("a", String::as_str);
+        let first = match self.rooms {
+            Some(_) => "Select a room with `:room NAME`, then perform a method",
+            None => "Perform a method",
+        };
         format!(
-            "{container} runs on {nodes}: every node goes through the same states.\nPerform a method, here or at \
+            "{container} runs on {nodes}: every node goes through the same states.\n{first}, here or at \
              another node:  {method} \"foo\"   @{at} {method} \"bar\"\n`:state` shows the state, `:help` lists the \
              commands, `:quit` or Ctrl-D exits."
         )
@@ -100,9 +119,14 @@ pub(crate) struct News {
 type Voice = Box<dyn FnMut(String) -> rustyline::Result<()> + Send>;
 
 impl News {
+    /// Updates the names offered for completion.
+    pub(crate) fn learn(&self, vocabulary: Vocabulary) {
+        *self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner) = vocabulary;
+    }
+
     /// Prints a message and updates the names offered for completion.
     pub(crate) fn tell(&self, text: &str, vocabulary: Vocabulary) {
-        *self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner) = vocabulary;
+        self.learn(vocabulary);
         let mut voice = self.voice.lock().unwrap_or_else(PoisonError::into_inner);
         let said = voice.as_mut().is_some_and(|say| say(format!("{text}\n")).is_ok());
         if !said {
@@ -112,19 +136,19 @@ impl News {
 }
 
 /// Reads lines from the prompt on a separate thread, until the user ends the input.
-pub(crate) fn read(vocabulary: Vocabulary, first_node: String) -> (mpsc::Receiver<InputLine>, News) {
+pub(crate) fn read(vocabulary: Vocabulary, first_text: String) -> (mpsc::Receiver<InputLine>, News) {
     let (lines, receiver) = mpsc::channel(1);
     let news = News { voice: Arc::default(), vocabulary: Arc::new(Mutex::new(vocabulary)) };
     let told = news.clone();
     std::thread::spawn(move || {
-        if let Err(error) = ask(&news, first_node, &lines) {
+        if let Err(error) = ask(&news, first_text, &lines) {
             tell!("the prompt ended: {error}");
         }
     });
     (receiver, told)
 }
 
-fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyline::Result<()> {
+fn ask(news: &News, mut prompt: String, lines: &mpsc::Sender<InputLine>) -> rustyline::Result<()> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .history_ignore_space(true)
@@ -144,7 +168,7 @@ fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyl
     let mut number = 0;
     let mut cleared: Option<Instant> = None;
     loop {
-        let text = match editor.readline(&format!("{node}> ")) {
+        let text = match editor.readline(&format!("{prompt}> ")) {
             Ok(text) => text,
             Err(ReadlineError::Eof) => return Ok(()),
             Err(ReadlineError::Interrupted) => {
@@ -177,7 +201,7 @@ fn ask(news: &News, mut node: String, lines: &mpsc::Sender<InputLine>) -> rustyl
                 return Ok(());
             }
             match answer.blocking_recv() {
-                Ok(next) => node = next,
+                Ok(next) => prompt = next,
                 // The session ended while the line ran.
                 Err(_) => return Ok(()),
             }
@@ -236,6 +260,7 @@ mod tests {
             methods: vec!["append".into(), "apply".into(), "clear".into()],
             views: vec!["mine".into()],
             nodes: vec!["a".into(), "b".into()],
+            rooms: None,
         };
         let (start, candidates) = vocabulary.completions(before);
         (start, candidates.concat())
@@ -260,8 +285,12 @@ mod tests {
 
     #[test]
     fn the_banner_has_three_lines() {
-        let vocabulary =
-            Vocabulary { methods: vec!["append".into()], views: Vec::new(), nodes: vec!["a".into(), "b".into()] };
+        let vocabulary = Vocabulary {
+            methods: vec!["append".into()],
+            views: Vec::new(),
+            nodes: vec!["a".into(), "b".into()],
+            rooms: None,
+        };
         let banner = vocabulary.banner("words.js");
         assert_eq!(banner.lines().count(), 3);
         assert!(banner.contains("append \"foo\"   @b append \"bar\""), "{banner}");

@@ -7,17 +7,19 @@ use std::time::Duration;
 use conflux::json::{JsonNode, JsonOutcome, JsonPerform, JsonUsers, JsonViews};
 use conflux::status::Role;
 use conflux_core::difference::paths_that_differ;
-use conflux_core::{CallError, Caller, Index, NodeName, ViewError};
+use conflux_core::room_access::NEEDS_ROOM;
+use conflux_core::{CallError, Caller, Index, NodeName, RoomName, ViewError};
 use futures_core::future::BoxFuture;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::commands::dev::meta_output::Report;
 use crate::commands::dev::printer::Printer;
+use crate::commands::dev::prompt::{News, Vocabulary};
 use crate::commands::dev::reply::Answer;
 use crate::commands::dev::status_table::{LET_IN, Table};
 use crate::input::meta_command::Command;
-use crate::input::parser::{Body, Line, LineError, Request, invalid_call};
+use crate::input::parser::{Body, Line, LineError, ROOM_HINT, Request, invalid_call};
 use crate::input::reader::InputLine;
 use crate::local_cluster::Cluster;
 use crate::process::interrupt::Patience;
@@ -36,11 +38,15 @@ pub(crate) struct Session {
     /// Set at an interactive prompt, where it lets Ctrl-C cancel the wait for an answer. Commands then print text
     /// instead of JSON, and a line does not wait for overdue answers to earlier ones.
     prompt: Option<Patience>,
+    /// The interactive prompt's output and completions, if there is a prompt.
+    pub(crate) news: Option<News>,
+    /// The room that `:room` selected.
+    room: Option<RoomName>,
 }
 
 impl Session {
     pub(crate) fn new(cluster: Cluster, printer: Printer, prompt: Option<Patience>) -> Self {
-        Session { cluster, printer, last: None, prompt }
+        Session { cluster, printer, last: None, prompt, news: None, room: None }
     }
 
     /// Runs one line. Calls are left in flight, and commands wait for them. Returns `Break` on `:quit`.
@@ -70,9 +76,13 @@ impl Session {
         if let Some(answered) = input.answered {
             self.wait_for_answer(is_perform).await;
             self.cluster.tell_findings();
+            // A restart replaces the nodes from which the names of rooms are completed.
+            if let Some(news) = &self.news {
+                news.learn(Vocabulary::of(&self.cluster));
+            }
             // An interrupt may have ended the prompt. After `:quit`, do not ask it for another line.
             if flow.is_continue() {
-                let _ = answered.send(self.default_node());
+                let _ = answered.send(self.prompt_text());
             }
         }
         flow
@@ -147,12 +157,31 @@ impl Session {
         }
     }
 
-    pub(crate) fn default_node(&self) -> String {
-        self.cluster.choose(None).map_or_else(|_| "-".to_owned(), |node| node.id().to_owned())
+    /// Prints a message to standard error, or above the prompt.
+    pub(crate) fn tell(&self, text: &str) {
+        match &self.news {
+            Some(news) => news.tell(text, Vocabulary::of(&self.cluster)),
+            None => tell!("{text}"),
+        }
+    }
+
+    /// Returns the default node and the selected room, as the prompt shows them.
+    pub(crate) fn prompt_text(&self) -> String {
+        let node = self.cluster.choose(None).map_or("-", |node| node.id());
+        self.room.as_ref().map_or_else(|| node.to_owned(), |room| format!("{node} [{room}]"))
+    }
+
+    /// Returns the named or default node, restricted to the selected room.
+    fn node(&self, at: Option<&str>) -> Result<Arc<dyn JsonNode>, Refusal> {
+        let node = self.cluster.choose(at)?;
+        match &self.room {
+            Some(room) => node.in_room(room).ok_or_else(no_rooms),
+            None => Ok(node.clone()),
+        }
     }
 
     async fn perform(&mut self, at: Option<&str>, caller: Option<Caller>, request: Request) -> Result<(), Refusal> {
-        let node = self.cluster.choose(at)?.clone();
+        let node = self.node(at)?;
         if self.last.as_deref().is_some_and(|last| last != node.id()) {
             self.after_earlier().await;
         }
@@ -160,7 +189,9 @@ impl Session {
         let place = self.printer.enter().await;
         let Request { method, arguments } = request;
         let queued = match caller {
-            Some(caller) => users_of(&*node)?.perform_as(&caller, &method, arguments, None),
+            Some(caller) => {
+                users_of(&*node)?.perform_as(Some(&caller), (self.room.as_ref(), &method, arguments), None, true)
+            }
             None => node.perform(&method, arguments, JsonPerform::default()),
         };
         let outcome = queued.map_err(|error| Refusal::new(invalid_call(&error)))?;
@@ -179,9 +210,14 @@ impl Session {
             return Ok(());
         }
         if let Command::View { caller, name, arguments } = command {
-            let views = users_of(&**self.cluster.choose(at)?)?.views(&[]);
+            let room = self.room.clone();
+            if room.is_none() && self.cluster.has_rooms() {
+                return Err(Refusal::new(format!("{NEEDS_ROOM}: {ROOM_HINT}")));
+            }
+            let views = users_of(&**self.cluster.choose(at)?)?.views(None, &mut |_, _| {});
             // A view blocks until its time limit if it loops.
-            let viewed = tokio::task::spawn_blocking(move || view(&views, name, &caller, &arguments)).await;
+            let viewed =
+                tokio::task::spawn_blocking(move || view(&*views, room.as_ref(), name, &caller, &arguments)).await;
             self.show(viewed.map_err(|error| Refusal::new(format!("the view did not finish: {error}")))?).await;
             return Ok(());
         }
@@ -194,10 +230,22 @@ impl Session {
     async fn report(&mut self, at: Option<&str>, command: Command) -> Result<Report, Refusal> {
         Ok(match command {
             Command::State => {
-                let (index, state) = self.cluster.choose(at)?.state();
+                let (index, state) = self.node(at)?.state();
                 Report::State { index, state }
             }
-            Command::Provisional => Report::Provisional { state: self.cluster.choose(at)?.provisional_state().1 },
+            Command::Provisional => Report::Provisional { state: self.node(at)?.provisional_state().1 },
+            Command::Room { .. } if !self.cluster.has_rooms() => return Err(no_rooms()),
+            Command::Room { room } => {
+                let users = users_of(&**self.cluster.choose(at)?)?;
+                let is_new = room.as_ref().is_some_and(|room| users.is_new_room(room));
+                self.room.clone_from(&room);
+                Report::Room { room, is_new }
+            }
+            Command::Rooms { prefix } => {
+                let (index, names) = self.cluster.choose(at)?.rooms().ok_or_else(no_rooms)?;
+                let names = names.iter().filter(|name| name.starts_with(&prefix)).map(ToString::to_string).collect();
+                Report::Rooms { index, names }
+            }
             Command::Status => Report::Status(Table::of(&self.cluster)),
             Command::Kill { node } => {
                 let node = if node == "leader" { self.cluster.leader()? } else { node };
@@ -213,14 +261,14 @@ impl Session {
                 self.cluster.heal();
                 Report::Healed
             }
-            Command::Log { count } => Report::Log(self.cluster.choose(at)?.log(count)),
+            Command::Log { count } => Report::Log(self.node(at)?.log(count)),
             Command::At { index } => {
-                let state = state_at(&**self.cluster.choose(at)?, index)?;
+                let state = state_at(&*self.node(at)?, index)?;
                 Report::State { index, state }
             }
             Command::Diff { from, to } => {
-                let node = self.cluster.choose(at)?;
-                let differences = paths_that_differ(&state_at(&**node, from)?, &state_at(&**node, to)?);
+                let node = self.node(at)?;
+                let differences = paths_that_differ(&state_at(&*node, from)?, &state_at(&*node, to)?);
                 Report::Difference { from, to, differences }
             }
             Command::Help => Report::Help,
@@ -230,16 +278,20 @@ impl Session {
     }
 }
 
+fn no_rooms() -> Refusal {
+    Refusal::new("the container has no rooms: add `export const rooms = true`, or in Rust use `Rooms::new`")
+}
+
 fn users_of(node: &dyn JsonNode) -> Result<&dyn JsonUsers, Refusal> {
     node.users()
         .ok_or_else(|| Refusal::new(format!("node {} cannot run views or call methods as an end user", node.id())))
 }
 
-fn view(views: &JsonViews, name: String, caller: &Caller, arguments: &[Value]) -> Answer {
-    let value = (views.run)(&name, caller, arguments).value.and_then(|json| {
+fn view(views: &dyn JsonViews, room: Option<&RoomName>, name: String, caller: &Caller, arguments: &[Value]) -> Answer {
+    let value = views.run(room, &name, caller, arguments).value.and_then(|json| {
         serde_json::from_str(&json).map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     });
-    Answer::Viewed { name, index: views.version.0, value }
+    Answer::Viewed { name, index: views.version().0, value }
 }
 
 /// Rewords the timeout error of a call made at a node whose disk was wiped. The node's own message would say that it is

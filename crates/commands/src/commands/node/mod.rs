@@ -31,11 +31,12 @@ pub(crate) use self::config::{NodeArguments, Settings, of_text};
 use self::ports::Ports;
 use self::signals::{NodeSignal, Signals};
 use crate::args::disk::disk;
+use crate::args::effects::{EffectOptions, MissingSecret};
 use crate::args::values::meet;
 use crate::container::factory::Factory;
 use crate::local_cluster::http_server::{HttpServer, access, check_www};
 use crate::local_cluster::node_channel::NodeChannel;
-use crate::local_cluster::user_server::{UserServer, check_views};
+use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{LogMode, say, tell};
 
@@ -56,7 +57,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Implements `--check`: validates and prints the configuration. Follows the normal startup steps, but stops before
 /// contacting other nodes.
-async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refusal> {
+async fn check<F: Factory>(factory: F, settings: &Settings, effects: &EffectOptions) -> Result<Exit, Refusal> {
     // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
     let http = http(settings, Ports::MayBeTaken).await?;
@@ -67,7 +68,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
         can_be_made(missing)
             .map_err(|error| Refusal::new(format!("--data {} cannot be created: {error}", missing.display())))?;
     }
-    let builder = describe(factory.make()?, &Settings { data, ..settings.clone() });
+    let builder = describe(factory.make()?, &Settings { data, ..settings.clone() }, effects);
     match channel.give(builder).check() {
         Ok(()) => {}
         Err(OpenError::Disk(error @ DiskError::InUse { .. })) => {
@@ -96,6 +97,9 @@ async fn check<F: Factory>(factory: F, settings: &Settings) -> Result<Exit, Refu
     if let Some(users) = &users {
         say!("{}", users.description)?;
     }
+    if let Some(webhooks) = effects.description() {
+        say!("{webhooks}")?;
+    }
     channel.close().await;
     Ok(Exit::Good)
 }
@@ -114,8 +118,10 @@ fn can_be_made(directory: &Path) -> io::Result<()> {
 
 /// Runs a node until it is signalled or stops by itself. With `--check`, only prints what would run.
 pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Exit, Refusal> {
+    settings.rooms.check(&factory.name(), factory.has_rooms())?;
+    let effects = settings.effects.load(MissingSecret::Refuse)?;
     if settings.check {
-        return check(factory, &settings).await;
+        return check(factory, &settings, &effects).await;
     }
     let reloads = matches!(settings.medium, Medium::Tcp { tls: Some(_), .. });
     let mut signals =
@@ -128,7 +134,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     let _log = LogMode::begin();
     // Serve HTTP before opening too, so that health and readiness probes get an answer.
     let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref(), settings.private_files()));
-    let Some(node) = open(&factory, &settings, &channel, http.as_ref(), &mut signals).await? else {
+    let Some(node) = open(&factory, &settings, &effects, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;
         return Ok(Exit::Good);
     };
@@ -140,6 +146,9 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     tell!("{id}: started with {}, {talks}", factory.name());
     if settings.data.is_none() {
         tell!("{id}: keeps no data; each start is a new node (--data DIR keeps it)");
+    }
+    if let Some(webhooks) = effects.description() {
+        tell!("{id}: {webhooks}");
     }
     if let Some(http) = &http {
         http.opening.opened(Arc::new(node.clone()) as Arc<dyn JsonNode>);
@@ -192,6 +201,7 @@ async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals)
 async fn open<F: Factory>(
     factory: &F,
     settings: &Settings,
+    effects: &EffectOptions,
     channel: &NodeChannel,
     http: Option<&HttpServer>,
     signals: &mut Signals,
@@ -199,7 +209,7 @@ async fn open<F: Factory>(
     let id = &settings.id;
     let mut told = None;
     loop {
-        let builder = channel.give(describe(factory.make()?, settings));
+        let builder = channel.give(describe(factory.make()?, settings, effects));
         // Reading the data or connecting may be slow, so stay responsive to signals.
         let opened = tokio::select! {
             biased;
@@ -249,7 +259,7 @@ fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) ->
 }
 
 /// Returns the node's builder, without the channel.
-fn describe<C: Container>(container: C, settings: &Settings) -> NodeBuilder<C> {
+fn describe<C: Container>(container: C, settings: &Settings, effects: &EffectOptions) -> NodeBuilder<C> {
     let mut builder = Node::builder(container, &settings.id);
     builder = match &settings.founders {
         Founders::Size(size) => builder.cluster_size(*size),
@@ -258,7 +268,7 @@ fn describe<C: Container>(container: C, settings: &Settings) -> NodeBuilder<C> {
     if let Some(data) = &settings.data {
         builder = builder.disk(disk(data, settings.moved, settings.machine.as_deref()));
     }
-    settings.timing.give(builder)
+    effects.give(settings.rooms.give(settings.timing.give(builder)))
 }
 
 async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, SocketAddr, Options)>, Refusal> {
@@ -301,6 +311,7 @@ async fn user_port(factory: &impl Factory, settings: &Settings, ports: Ports) ->
     let Some(users) = &settings.users else { return Ok(None) };
     check_views(factory)?;
     check_www(settings.www.as_deref())?;
+    check_public(settings.www.as_deref(), factory, &settings.private_files())?;
     let (options, wanted) = (users.options()?, &users.address);
     let refused = |error: io::Error| Refusal::new(format!("--users {wanted:?} cannot be served: {error}"));
     let (listener, address) = ports.listen(wanted).await.map_err(refused)?;

@@ -214,6 +214,11 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
 fn next(id: &str, recovered: &Recovered) -> Result<(), Refusal> {
     say!("  start {id:?} again as before; it serves alone")?;
     say!("  the cluster has format level {FORMAT_LEVEL}: all its nodes need a release that supports that level")?;
+    say!(
+        "  effects wait, so that a copy sends nothing. If this cluster replaces the original, start all its nodes \
+         with --release-effects {}",
+        recovered.generation
+    )?;
     let others: Vec<&str> = recovered.voters.iter().map(|name| &**name).filter(|name| name != &id).collect();
     match others.as_slice() {
         [] => say!(

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conflux_core::RoomName;
 
 use super::perform::Call;
 use crate::args::values::{index, path};
@@ -43,6 +44,9 @@ Examples:
         /// Read a state that reflects every call that completed, for any client, before this command started
         #[arg(long)]
         linearizable: bool,
+        /// Show only this room's state, which is the initial state if the room does not exist [default: all rooms]
+        #[arg(long, value_name = "NAME")]
+        room: Option<RoomName>,
         #[command(flatten)]
         at: At,
     },
@@ -66,6 +70,25 @@ Reconnects automatically and resumes where it left off.
         /// Start with the action after this index, instead of the next new one
         #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = index)]
         from: Option<u64>,
+        /// Print only this room's actions [default: those of all rooms]
+        #[arg(long, value_name = "NAME")]
+        room: Option<RoomName>,
+        #[command(flatten)]
+        at: At,
+    },
+    /// List the names of the rooms, sorted, one per line
+    #[command(after_help = format!("\
+Examples:
+  conflux rooms
+  conflux rooms --prefix table- | wc -l
+
+A long list is read in parts, so it may miss rooms that are created meanwhile.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Rooms {
+        /// List only the rooms whose names start with this text
+        #[arg(long, value_name = "TEXT")]
+        prefix: Option<String>,
         #[command(flatten)]
         at: At,
     },
@@ -77,6 +100,7 @@ Examples:
   conflux status --json | jq '.[].role'
 
 Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
+Also shows the number of rooms and, if the leader is among the addresses, the effects and why any are stuck.
 {AT_HELP}
 {STATUS_HELP}"))]
     Status {

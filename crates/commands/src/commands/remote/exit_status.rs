@@ -1,6 +1,7 @@
 //! Output, error messages and exit statuses of the remote commands.
 
 use conflux::text::one_line;
+use conflux_core::room_access::NEEDS_ROOM;
 use conflux_http::client::{ClientError, Performed};
 use serde_json::{Value, json};
 
@@ -72,6 +73,9 @@ pub(crate) fn print_answer(text: &impl std::fmt::Display) -> Result<Exit, End> {
 pub(super) fn said(error: &ClientError) -> String {
     match error {
         ClientError::Refused { refusal, address } => match refusal.code.as_str() {
+            _ if refusal.code != "rejected" && refusal.message.contains(NEEDS_ROOM) => {
+                format!("{NEEDS_ROOM}: pass --room NAME")
+            }
             "rejected" => format!("rejected: {}", refusal.message),
             "failed" => {
                 let at = refusal.details.get("at").and_then(Value::as_str);

@@ -32,13 +32,16 @@ pub(crate) use self::exit_status::{End, finish, print_answer, print_line};
 pub(crate) use self::target::At;
 pub(crate) use crate::ui::columns::aligned;
 
+/// The number of names that `rooms` requests at once.
+const ROOMS_PER_REQUEST: usize = 1000;
+
 /// Runs a command. `name` is the program's name.
 pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
-    use RemoteCommand::{Methods, Provisional, State, Status, Watch};
+    use RemoteCommand::{Methods, Provisional, Rooms, State, Status, Watch};
     // For read-only commands, a reader that stops early is a success. For others the whole output matters, as in `dev`.
     let only_reads = matches!(
         command,
-        State { .. } | Provisional { .. } | Watch { .. } | Methods { .. } | Status { watch: true, .. }
+        State { .. } | Provisional { .. } | Watch { .. } | Methods { .. } | Rooms { .. } | Status { watch: true, .. }
     );
     if matches!(command, Watch { .. } | Status { watch: true, .. }) {
         end_with_the_reader();
@@ -51,9 +54,12 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
     match command {
         RemoteCommand::Perform(call) => call.perform(name),
         RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
-        RemoteCommand::State { linearizable, at } => show_state(&at.client()?.state(linearizable)?),
+        RemoteCommand::State { linearizable, room, at } => {
+            show_state(&at.client_in(room.as_ref())?.state(linearizable)?)
+        }
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
-        RemoteCommand::Watch { from, at } => watch(&at.client()?, from.map(Index)),
+        RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
+        RemoteCommand::Rooms { prefix, at } => rooms(&at.client()?, &prefix.unwrap_or_default()),
         RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
         RemoteCommand::Member { command } => member::run(command),
         RemoteCommand::Leader { command: LeaderCommand::Transfer { to, at } } => {
@@ -71,6 +77,18 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
 
 fn show_state(State { index, state }: &State) -> Result<Exit, End> {
     print_answer(&state_text(*index, state))
+}
+
+fn rooms(client: &Client, prefix: &str) -> Result<Exit, End> {
+    let mut after: Option<String> = None;
+    loop {
+        let mut list = client.rooms(prefix, after.as_deref(), ROOMS_PER_REQUEST)?;
+        list.rooms.iter().try_for_each(print_line)?;
+        after = list.rooms.pop();
+        if !list.more || after.is_none() {
+            return Ok(Exit::Good);
+        }
+    }
 }
 
 fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use conflux::ClusterTime;
+use conflux_core::RoomName;
 use conflux_http::client::{ClientError, PerformOptions, random_request_id};
 
 use crate::args::values::duration;
@@ -23,6 +24,9 @@ pub(crate) struct Call {
     /// The method's arguments, each one JSON value; a string needs double quotes inside the shell's quotes
     #[arg(value_name = "JSON", allow_negative_numbers = true)]
     arguments: Vec<String>,
+    /// The room to call the method in; required if the container has rooms
+    #[arg(long, value_name = "NAME")]
+    room: Option<RoomName>,
     /// How long to keep retrying the call [default: 10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = timeout)]
     timeout: Option<Duration>,
@@ -52,7 +56,7 @@ impl Call {
     /// Sends the call and prints its outcome. If that is unknown, also prints the command that retries the call.
     pub(super) fn perform(self, name: &str) -> Result<Exit, End> {
         let values = parser::arguments(&self.arguments).map_err(Refusal::new)?;
-        let client = self.at.client()?;
+        let client = self.at.client_in(self.room.as_ref())?;
         let request_id = self.request_id.clone().unwrap_or_else(random_request_id);
         let options = PerformOptions { timeout: self.timeout, request_id: Some(request_id) };
         let mut first_try = self.first_try.clone();
@@ -84,6 +88,7 @@ impl Call {
     fn command_again(&self, name: &str, request_id: &str, first_try: Option<&str>) -> String {
         let mut words = vec![name.to_owned(), "perform".to_owned(), self.method.clone()];
         words.extend_from_slice(&self.arguments);
+        words.extend(self.room.iter().map(|room| format!("--room={room}")));
         words.extend(["--request-id", request_id].map(str::to_owned));
         if let Some(first_try) = first_try {
             words.extend(["--first-try", first_try].map(str::to_owned));

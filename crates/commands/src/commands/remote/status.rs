@@ -219,6 +219,36 @@ impl Rows {
                  reports that), or the container is not deterministic",
             );
         }
-        text + &notes
+        text + &self.rooms_and_effects() + &notes
+    }
+
+    /// Returns the number of rooms and the table of effects, each on new lines, or nothing if there are none.
+    fn rooms_and_effects(&self) -> String {
+        let reports = || self.rows.iter().filter_map(|row| row.report.as_ref().ok());
+        let rooms = reports().max_by_key(|report| report.status.index).and_then(|report| report.rooms);
+        let mut text = rooms.map(|count| format!("\nrooms: {count}")).unwrap_or_default();
+        let header = ["effect", "node", "open", "running", "stuck", "oldest", "succeeded", "failed", "given up", "why"];
+        let mut table = vec![header.map(str::to_owned).to_vec()];
+        for report in reports() {
+            table.extend(report.effects.iter().map(|effect| {
+                vec![
+                    effect.kind.clone(),
+                    report.status.id.clone(),
+                    effect.open.to_string(),
+                    effect.running.to_string(),
+                    effect.stuck.to_string(),
+                    if effect.open == 0 { "-".to_owned() } else { format!("{} s", effect.oldest_ms / 1000) },
+                    effect.succeeded.to_string(),
+                    effect.failed.to_string(),
+                    effect.given_up.to_string(),
+                    effect.problem.clone().unwrap_or_default(),
+                ]
+            }));
+        }
+        if table.len() > 1 {
+            text.push('\n');
+            text += &aligned(&table);
+        }
+        text
     }
 }

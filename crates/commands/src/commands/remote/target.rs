@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conflux::address;
+use conflux_core::RoomName;
 use conflux_http::Tokens;
 use conflux_http::client::Client;
 
@@ -28,6 +29,15 @@ pub(crate) struct At {
 }
 
 impl At {
+    /// Like [`client`](Self::client), restricted to `room` if one is given.
+    pub(crate) fn client_in(&self, room: Option<&RoomName>) -> Result<Client, Refusal> {
+        let client = self.client()?;
+        Ok(match room {
+            Some(room) => client.in_room(room),
+            None => client,
+        })
+    }
+
     /// Returns a client for the addresses from `--at`, the environment or the default.
     pub(crate) fn client(&self) -> Result<Client, Refusal> {
         let listed = |text: &str| match text.contains('@') {

@@ -1,5 +1,6 @@
 //! `conflux upgrade`: switches a running cluster to another script.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -145,7 +146,8 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     let (trial, others) = client.try_upgrade_with_warnings(&upgrade)?;
     let warnings = warnings(&trial, &others);
     if flags.dry_run {
-        print_line(&shown(&trial, &warnings, &what))?;
+        let has_rooms = client.report()?.rooms.is_some();
+        print_line(&shown(&trial, &warnings, &what, has_rooms))?;
         if script.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
@@ -180,7 +182,7 @@ fn who() -> String {
     named.or_else(asked).unwrap_or_default().trim().to_owned()
 }
 
-fn shown(trial: &TrialReport, warnings: &[String], what: &str) -> String {
+fn shown(trial: &TrialReport, warnings: &[String], what: &str, has_rooms: bool) -> String {
     let mut lines =
         vec![format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0))];
     for (said, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
@@ -188,9 +190,7 @@ fn shown(trial: &TrialReport, warnings: &[String], what: &str) -> String {
             lines.push(format!("  {said}: {}", names.join(", ")));
         }
     }
-    for [path, before, after] in &trial.differences {
-        lines.push(format!("  state{path}: {before} | {after}"));
-    }
+    lines.extend(differences(&trial.differences, has_rooms));
     if trial.differences.is_empty() {
         lines.push("  the state stays as it is".into());
     }
@@ -208,6 +208,38 @@ fn shown(trial: &TrialReport, warnings: &[String], what: &str) -> String {
     lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
 }
 
+/// Returns a line for each path at which the state would change. With rooms, a path within a room gets only one line,
+/// with the values of the first room in which it changes.
+fn differences(all: &[[String; 3]], has_rooms: bool) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let mut lines = Vec::new();
+    for [path, before, after] in all {
+        match split_room(path).filter(|_| has_rooms) {
+            None => lines.push(format!("  state{path}: {before} | {after}")),
+            Some((room, field)) if seen.insert(field) => {
+                let rooms = all.iter().filter(|[path, ..]| split_room(path).is_some_and(|it| it.1 == field)).count();
+                // The node lists only the first differences.
+                let others = if rooms > 1 { format!(", and in at least {} more", rooms - 1) } else { String::new() };
+                lines.push(format!("  state{field}: {before} | {after} (in room {room:?}{others})"));
+            }
+            Some(_) => {}
+        }
+    }
+    lines
+}
+
+/// Splits a path such as `.lobby.seats` or `["table 1"].seats` into its first key and the rest.
+fn split_room(path: &str) -> Option<(String, &str)> {
+    if let Some(rest) = path.strip_prefix('.') {
+        let (room, field) = rest.split_at(rest.find(['.', '[', ' ']).unwrap_or(rest.len()));
+        return Some((room.to_owned(), field));
+    }
+    let rest = path.strip_prefix('[')?;
+    let mut keys = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+    let room = keys.next()?.ok()?;
+    Some((room, rest[keys.byte_offset()..].strip_prefix(']')?))
+}
+
 fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
     let none_of = |(kind, count): &(String, u64), what: &str| {
         let kind = if kind.is_empty() { "without a type" } else { &format!("of type {kind}") };
@@ -221,7 +253,7 @@ fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
     let wake = trial
         .wake_failure
         .iter()
-        .map(|failure| format!("warning: `wake` fails, so no timed call would run: {failure}"));
+        .map(|failure| format!("warning: `wake`, `effects`, `present` or `ended` would fail: {failure}"));
     ignored
         .chain(untried)
         .chain(broken)

@@ -1,0 +1,176 @@
+//! Tests of rooms and effects at the command line.
+
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+
+use crate::common::{Node, PATIENCE, Running, TestDir, WORDS, conflux, program, within};
+
+const TABLES: &str = "
+export const rooms = true
+export const initialState = { n: 0, outbox: {} }
+export const methods = { add: (_, n) => ({ n }), mail: ({ uuid }, to) => ({ id: uuid(), to }) }
+export const internal = { sent: (_, id, { result }) => ({ sent: id, n: result }) }
+export const views = { n: ({ state, room }) => [room, state.n] }
+export const effects = ({ outbox }) => outbox
+export function reduce(state, { n = 0, id, to, sent }) {
+  state.n += n
+  if (id) state.outbox[id] = { run: 'mail', args: { to }, method: 'sent' }
+  if (sent) delete state.outbox[sent]
+}
+";
+
+const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+
+/// A webhook's receiver on loopback.
+struct Receiver {
+    listener: TcpListener,
+    /// The value of `--effect`.
+    effect: String,
+}
+
+impl Receiver {
+    fn new() -> Receiver {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
+        listener.set_nonblocking(true).expect("it is a socket");
+        let effect = format!("mail=http://{}/hook", listener.local_addr().expect("it is bound"));
+        Receiver { listener, effect }
+    }
+
+    /// Answers one request with the result 7. Returns its head, in lower case, and its body.
+    fn answer(&self) -> (String, Value) {
+        let (mut stream, _) = within(|| self.listener.accept());
+        stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(PATIENCE))).expect("it is a socket");
+        let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(reader.read_line(&mut head).expect("the node sends a request"), 0, "{head}");
+        }
+        let head = head.to_lowercase();
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse::<usize>().ok());
+        let mut body = vec![0; length.expect("the request has a length")];
+        reader.read_exact(&mut body).expect("the node sends the body");
+        let response = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 1\r\n\r\n7";
+        stream.write_all(response.as_bytes()).expect("the node reads");
+        (head, serde_json::from_slice(&body).expect("the body is JSON"))
+    }
+}
+
+fn state_of(node: &Node, room: &str) -> Value {
+    node.ask(&["state", "--room", room]).ended_with(0).answers()[0]["state"].clone()
+}
+
+fn wait_for_status(node: &Node, text: &str) -> String {
+    within(|| {
+        let shown = node.ask(&["status"]).stdout;
+        if shown.contains(text) { Ok(shown) } else { Err(shown) }
+    })
+}
+
+#[test]
+fn lines_run_in_the_selected_room() {
+    let app = TestDir::new("rooms-lines").write("tables.js", TABLES);
+    let lines = "add 1\n:room a\nadd 2\n:room \"b c\"\nas u1 add 3\n:state\n:view u1 n\n:rooms\n:room\n:state\n";
+    let answers = conflux(&["dev", &app, "--nodes", "1"], lines).ended_with(1).answers();
+    assert!(answers[0]["error"].as_str().is_some_and(|error| error.contains(":room NAME")), "{}", answers[0]);
+    assert_eq!(answers[1], json!({"room": "a", "exists": false}));
+    assert_eq!(answers[4]["action"], json!({"room": "b c", "action": {"n": 3}}));
+    assert_eq!(answers[5]["state"], json!({"n": 3, "outbox": {}}));
+    assert_eq!(answers[6]["value"], json!(["b c", 3]));
+    assert_eq!(answers[7]["rooms"], json!(["a", "b c"]));
+    assert_eq!(answers[9]["state"]["a"]["n"], 2);
+}
+
+#[test]
+fn dev_names_the_flag_for_a_stuck_effect() {
+    let app = TestDir::new("rooms-stuck").write("tables.js", TABLES);
+    let mut dev = Running::start(&mut program(&["dev", &app, "--nodes", "1"]));
+    dev.0.stdin.as_mut().expect("it is piped").write_all(b":room a\nmail \"ann\"\n").expect("it reads");
+    let mut log = BufReader::new(dev.0.stderr.take().expect("it is piped")).lines().map_while(Result::ok);
+    let line = log.find(|line| line.contains("stuck")).expect("it is reported");
+    assert!(line.ends_with("--effect mail=URL"), "{line}");
+}
+
+#[test]
+fn check_reports_broken_effects_and_views() {
+    let place = TestDir::new("rooms-check");
+    let lines = "add 1\n:room b\nmail \"ann\"\n:view u1 n\n";
+    conflux(&["check", &place.write("good.js", TABLES), "-"], lines).ended_with(0).prints(&["2 actions"]);
+    let broken = TABLES.replace("id: uuid()", "id: 'first'").replace("[room, state.n]", "state.no.such");
+    conflux(&["check", &place.write("broken.js", broken), "-"], lines).ended_with(1).prints(&[
+        "line 3: mail",
+        "room \"b\"",
+        "line 4: view n: failed",
+    ]);
+}
+
+#[test]
+fn options_that_cannot_work_are_refused() {
+    let app = TestDir::new("rooms-options").write("words.js", WORDS);
+    for (options, told) in [
+        ("--effect http://127.0.0.1:1/?a=b", "must be NAME=URL"),
+        ("--effect room=http://127.0.0.1:1", "built-in"),
+        ("--effect-secret-file no.secret", "requires a webhook"),
+        ("--rooms-max 5", "requires a container with rooms"),
+    ] {
+        let line: Vec<&str> = ["dev", app.as_str()].into_iter().chain(options.split(' ')).collect();
+        conflux(&line, "").refused_with(&[told]);
+    }
+}
+
+#[test]
+fn remote_commands_and_upgrades_know_rooms() {
+    let place = TestDir::new("rooms-remote");
+    let node = Node::start(&place.write("tables.js", TABLES), &[]);
+    node.ask(&["perform", "add", "1", "--room", "a"]).ended_with(0);
+    node.ask(&["perform", "add", "2", "--room", "b c"]).ended_with(0);
+    node.ask(&["perform", "add", "1"]).says(&["pass --room NAME"]);
+    assert_eq!(node.ask(&["rooms"]).stdout, "a\nb c\n");
+    assert_eq!(node.ask(&["rooms", "--prefix", "b"]).stdout, "b c\n");
+    node.ask(&["status"]).prints(&["\nrooms: 2"]);
+    let mut watch = Running::start(&mut program(&["watch", "--from", "0", "--room", "b c", "--at", &node.at]));
+    let first = BufReader::new(watch.0.stdout.take().expect("it is piped")).lines().next();
+    assert!(first.expect("it prints").expect("it is text").starts_with("{\"index\":2,"));
+    let incident = place.path("rooms.incident");
+    node.ask(&["incident", "-o", &incident]).ended_with(0);
+    assert_eq!(conflux(&["replay", &incident, "--room", "a"], "").ended_with(0).answers().len(), 1);
+
+    let migrate = "export const version = 2, migrate = (state) => ({ ...state, n: state.n * 10 })";
+    let next = place.write("next.js", format!("{TABLES}{migrate}"));
+    node.ask(&["upgrade", &next, "--dry-run"]).prints(&["state.n: 1 | 10 (in room \"a\", and in at least 1 more)"]);
+    let plain = place.write("plain.js", TABLES.replace("export const rooms = true", ""));
+    node.ask(&["upgrade", &plain]).ended_with(1).says(&["cannot add or remove rooms"]);
+    node.ask(&["upgrade", &next]).ended_with(0);
+    assert_eq!(["a", "b c"].map(|room| state_of(&node, room)["n"].clone()), [json!(10), json!(20)]);
+}
+
+#[test]
+fn a_restored_backup_sends_a_signed_webhook_only_once_released() {
+    let place = TestDir::new("rooms-restored");
+    let (app, secret) = (place.write("tables.js", TABLES), place.write("webhook.secret", SECRET));
+    let (backup, data) = (place.path("tables.backup"), place.path("data"));
+    let original = Node::start(&app, &[]);
+    original.ask(&["perform", "mail", "\"ann\"", "--room", "a"]).ended_with(0);
+    original.ask(&["backup", &backup]).ended_with(0);
+    drop(original);
+    let restored = conflux(&["restore", &backup, &app, "--id", "a", "--data", &data], "").ended_with(0).stdout;
+    let generation = restored.split_once("--release-effects ").and_then(|(_, rest)| rest.lines().next());
+    let generation = generation.expect("it names the flag");
+
+    let receiver = Receiver::new();
+    let options = ["--data", &data, "--effect", &receiver.effect, "--effect-secret-file", &secret];
+    let held = Node::start(&app, &options);
+    let shown = wait_for_status(&held, &format!("--release-effects {generation}"));
+    assert!(shown.contains("\nmail "), "{shown}");
+    drop(held);
+    assert_eq!(receiver.listener.accept().err().map(|error| error.kind()), Some(ErrorKind::WouldBlock));
+
+    let released = Node::start(&app, &[&options[..], &["--release-effects", generation]].concat());
+    let (head, body) = receiver.answer();
+    assert!(head.starts_with("post /hook ") && head.contains("webhook-signature: v1,"), "{head}");
+    assert_eq!((&body["type"], &body["room"], &body["data"]), (&json!("mail"), &json!("a"), &json!({"to": "ann"})));
+    within(|| match state_of(&released, "a") {
+        state if state == json!({"n": 7, "outbox": {}}) => Ok(()),
+        state => Err(state),
+    });
+}

@@ -1,0 +1,151 @@
+//! The options that send a container's effects as webhooks.
+
+use std::env::{self, VarError};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+use clap::Args;
+use conflux::{NodeBuilder, ROOM_EFFECT, secret};
+use conflux_core::Container;
+use conflux_http::webhook::{Webhook, WebhookSecret};
+
+use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
+
+/// The environment variable that holds the secret, unless `--effect-secret-file` is given.
+const SECRET_VARIABLE: &str = "CONFLUX_EFFECT_SECRET";
+
+/// The effect options of `dev` and `node`. An option that is not given keeps the library's default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+pub(crate) struct EffectArguments {
+    /// Send the container's effects of the kind NAME to this URL, as signed POST requests; may be repeated. Give every
+    /// voter the same list
+    #[arg(long, value_name = "NAME=URL")]
+    pub(crate) effect: Vec<String>,
+    /// A file with the secret that signs the requests of --effect: whsec_ followed by base64 [default: the variable
+    /// CONFLUX_EFFECT_SECRET; without it, `dev` generates a secret]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) effect_secret_file: Option<PathBuf>,
+    /// The maximum number of effects of each kind that run at once [default: 64]
+    #[arg(long, value_name = "N")]
+    pub(crate) effects_running: Option<NonZeroUsize>,
+    /// Let a restored or recovered cluster send effects, if it has the generation that `restore` or `recover` printed
+    #[arg(long, value_name = "GENERATION")]
+    pub(crate) release_effects: Option<u64>,
+}
+
+/// The response to `--effect` without a secret.
+#[derive(Clone, Copy)]
+pub(crate) enum MissingSecret {
+    Refuse,
+    /// Generates a secret and prints it.
+    Generate,
+}
+
+/// The validated effect options. The default sends nothing.
+#[derive(Clone, Default)]
+pub(crate) struct EffectOptions {
+    webhooks: Vec<(String, Webhook)>,
+    running_max: Option<NonZeroUsize>,
+    pub(crate) released_generation: Option<u64>,
+}
+
+impl EffectArguments {
+    /// Takes each missing option from `file`. A list on the command line replaces the file's list.
+    pub(crate) fn or(self, file: EffectArguments) -> EffectArguments {
+        EffectArguments {
+            effect: if self.effect.is_empty() { file.effect } else { self.effect },
+            effect_secret_file: self.effect_secret_file.or(file.effect_secret_file),
+            effects_running: self.effects_running.or(file.effects_running),
+            release_effects: self.release_effects.or(file.release_effects),
+        }
+    }
+
+    /// Validates the options and reads the secret. Does not contact a receiver.
+    pub(crate) fn load(&self, missing: MissingSecret) -> Result<EffectOptions, Refusal> {
+        let (running_max, released_generation) = (self.effects_running, self.release_effects);
+        let mut options = EffectOptions { webhooks: Vec::new(), running_max, released_generation };
+        if self.effect.is_empty() {
+            return match self.effect_secret_file {
+                Some(_) => Err(Refusal::new("--effect-secret-file requires a webhook: pass --effect NAME=URL")),
+                None => Ok(options),
+            };
+        }
+        let targets = self.effect.iter().map(|text| split_target(text)).collect::<Result<Vec<_>, _>>()?;
+        let (source, text, is_generated) = match (self.secret()?, missing) {
+            (Some((source, text)), _) => (source, text, false),
+            (None, MissingSecret::Generate) => ("the secret".to_owned(), WebhookSecret::generate().expose(), true),
+            (None, MissingSecret::Refuse) => {
+                return Err(Refusal::new(format!(
+                    "--effect requires a secret that signs its requests: pass --effect-secret-file FILE, or set \
+                     {SECRET_VARIABLE}. `echo whsec_$(openssl rand -base64 32)` generates one"
+                )));
+            }
+        };
+        for (kind, url) in targets {
+            if options.has_webhook(kind) {
+                return Err(Refusal::new(format!("--effect names {kind:?} twice: give each kind one URL")));
+            }
+            let secret = WebhookSecret::parse(&text).map_err(|error| Refusal::new(format!("{source}: {error}")))?;
+            let webhook =
+                Webhook::new(url, secret).map_err(|error| Refusal::new(format!("--effect {kind}: {error}")))?;
+            options.webhooks.push((kind.to_owned(), webhook));
+        }
+        if is_generated {
+            tell!("effects are signed with the secret {text} (set {SECRET_VARIABLE} to keep one across restarts)");
+        }
+        Ok(options)
+    }
+
+    /// Returns the name of the secret's source, for errors, and the secret.
+    fn secret(&self) -> Result<Option<(String, String)>, Refusal> {
+        if let Some(file) = &self.effect_secret_file {
+            let text = secret::read_token(file)
+                .map_err(|error| Refusal::of_file(file, &error).of_option("--effect-secret-file"))?;
+            return Ok(Some((format!("--effect-secret-file {}", file.display()), text)));
+        }
+        match env::var(SECRET_VARIABLE) {
+            Ok(text) if !text.trim().is_empty() => Ok(Some((SECRET_VARIABLE.to_owned(), text.trim().to_owned()))),
+            Ok(_) | Err(VarError::NotPresent) => Ok(None),
+            Err(VarError::NotUnicode(_)) => Err(Refusal::new(format!("{SECRET_VARIABLE} is not valid UTF-8"))),
+        }
+    }
+}
+
+/// Splits `NAME=URL`. Errors omit the text, because a URL may contain a credential.
+fn split_target(text: &str) -> Result<(&str, &str), Refusal> {
+    match text.split_once('=').map(|(kind, url)| (kind.trim(), url.trim())) {
+        Some((ROOM_EFFECT, _)) => Err(Refusal::new(format!(
+            "--effect cannot name {ROOM_EFFECT:?}, the built-in effect that calls another room: rename the kind"
+        ))),
+        Some((kind, url)) if !kind.is_empty() && !kind.contains("://") => Ok((kind, url)),
+        _ => Err(Refusal::new("--effect must be NAME=URL, as in --effect mail=https://mail.example/hook")),
+    }
+}
+
+impl EffectOptions {
+    pub(crate) fn has_webhook(&self, kind: &str) -> bool {
+        self.webhooks.iter().any(|(known, _)| known == kind)
+    }
+
+    /// Describes the webhooks, if there are any. Omits the URLs, which may contain credentials.
+    pub(crate) fn description(&self) -> Option<String> {
+        let kinds: Vec<&str> = self.webhooks.iter().map(|(kind, _)| kind.as_str()).collect();
+        (!kinds.is_empty()).then(|| format!("sends webhooks while it leads: {}", kinds.join(", ")))
+    }
+
+    /// Applies these options to a node's builder.
+    pub(crate) fn give<C: Container>(&self, mut builder: NodeBuilder<C>) -> NodeBuilder<C> {
+        for (kind, webhook) in &self.webhooks {
+            let webhook = webhook.clone();
+            builder = builder.effect(kind, move |call| webhook.send(call));
+        }
+        if let Some(count) = self.running_max {
+            builder = builder.effects_running_max(count.get());
+        }
+        match self.released_generation {
+            Some(generation) => builder.release_effects(generation),
+            None => builder,
+        }
+    }
+}

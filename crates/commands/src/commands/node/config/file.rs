@@ -1,0 +1,276 @@
+//! The configuration file, `conflux.toml`, and the explanations of its errors.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::args::effects::EffectArguments;
+use crate::args::paths::path_from;
+use crate::args::rooms::RoomLimits;
+use crate::args::timing::Timing;
+use crate::args::values::duration;
+use crate::commands::node::users::UserArguments;
+use crate::input::parser::{TYPOGRAPHIC_QUOTES, code, invisible};
+use crate::input::reader;
+use crate::ui::exit::Refusal;
+
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(super) struct File {
+    pub(super) app: Option<PathBuf>,
+    pub(super) id: Option<String>,
+    pub(super) data: Option<PathBuf>,
+    pub(super) machine: Option<String>,
+    pub(super) listen: Option<String>,
+    pub(super) advertise: Option<String>,
+    #[serde(default)]
+    pub(super) peers: BTreeMap<Spanned<String>, toml::Value>,
+    pub(super) channel: Option<String>,
+    pub(super) cluster_key_file: Option<PathBuf>,
+    pub(super) room_token_file: Option<PathBuf>,
+    pub(super) cluster_size: Option<usize>,
+    pub(super) http: Option<String>,
+    pub(super) token_file: Option<PathBuf>,
+    #[serde(default)]
+    pub(super) cors: Vec<String>,
+    pub(super) www: Option<PathBuf>,
+    users: Option<String>,
+    #[serde(default)]
+    guests: bool,
+    issuer: Option<Repeated>,
+    audience: Option<String>,
+    issuer_key: Option<PathBuf>,
+    origin: Option<Repeated>,
+    trusted_proxy: Option<Repeated>,
+    user_rate: Option<u32>,
+    address_rate: Option<u32>,
+    user_sockets: Option<u32>,
+    address_sockets: Option<u32>,
+    rooms_max: Option<usize>,
+    room_bytes_max: Option<NonZeroUsize>,
+    effect: Option<Repeated>,
+    effect_secret_file: Option<PathBuf>,
+    effects_running: Option<NonZeroUsize>,
+    release_effects: Option<u64>,
+    pub(super) tls_cert: Option<PathBuf>,
+    pub(super) tls_key: Option<PathBuf>,
+    pub(super) tls_ca: Option<PathBuf>,
+    #[serde(default)]
+    pub(super) insecure: bool,
+    election_timeout_min: Option<Span>,
+    election_timeout_max: Option<Span>,
+    heartbeat_interval: Option<Span>,
+    deadline: Option<Span>,
+    request_id_time: Option<Span>,
+    request_ids_max: Option<NonZeroUsize>,
+}
+
+/// The value of an option that may be repeated on the command line.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a quoted string or a list of quoted strings is expected")]
+enum Repeated {
+    One(String),
+    Many(Vec<String>),
+}
+
+fn list(given: &Option<Repeated>) -> Vec<String> {
+    match given {
+        None => Vec::new(),
+        Some(Repeated::One(text)) => vec![text.clone()],
+        Some(Repeated::Many(texts)) => texts.clone(),
+    }
+}
+
+/// A duration, in the same syntax as on the command line.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct Span(Duration);
+
+impl TryFrom<String> for Span {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Span, String> {
+        duration(&text).map(Span).map_err(|allowed| format!("{text:?} is not a duration: {allowed}"))
+    }
+}
+
+impl File {
+    pub(super) fn read(path: &Path) -> Result<File, Refusal> {
+        let text = reader::text_of(path, FILE_BYTES_MAX)?;
+        let mut file = File::parse(&text).map_err(|why| Refusal::new(format!("{}: {why}", path.display())))?;
+        // Paths in the file are relative to its directory.
+        let base = path.parent().unwrap_or_else(|| Path::new(""));
+        let paths = [
+            ("app", &mut file.app),
+            ("data", &mut file.data),
+            ("token-file", &mut file.token_file),
+            ("www", &mut file.www),
+            ("issuer-key", &mut file.issuer_key),
+            ("effect-secret-file", &mut file.effect_secret_file),
+            ("cluster-key-file", &mut file.cluster_key_file),
+            ("room-token-file", &mut file.room_token_file),
+            ("tls-cert", &mut file.tls_cert),
+            ("tls-key", &mut file.tls_key),
+            ("tls-ca", &mut file.tls_ca),
+        ];
+        for (option, given) in paths {
+            if let Some(given) = given {
+                let read = path_from(base, given, option);
+                *given = read.map_err(|why| Refusal::new(format!("{}: {option}: {why}", path.display())))?;
+            }
+        }
+        Ok(file)
+    }
+
+    pub(super) fn parse(text: &str) -> Result<File, String> {
+        let line_of = |at: usize| text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1;
+        let file: File = toml::from_str(text).map_err(|error| {
+            let what = plain(error.message());
+            let Some(line) = error.span().map(|span| line_of(span.start)) else { return what };
+            let written = text.lines().nth(line - 1).unwrap_or_default();
+            // Ignore characters inside strings, unless a string is unterminated: its closing quote may be the mistake.
+            let is_closed = written.matches('"').count().is_multiple_of(2);
+            let bare: String = written.split('"').step_by(if is_closed { 2 } else { 1 }).collect();
+            match (bare.matches(TYPOGRAPHIC_QUOTES).next(), invisible(&bare)) {
+                (Some(quote), _) => {
+                    format!("line {line}: {quote} is a typographic quote: write plain ones, as in id = \"a\"")
+                }
+                (None, Some((_, character))) => {
+                    format!("line {line}: there is an invisible character ({}): write a plain space", code(character))
+                }
+                (None, None) => format!("line {line}: {}", unquoted(written, &what).unwrap_or(what)),
+            }
+        })?;
+        for (name, address) in &file.peers {
+            let at = name.span().start;
+            // A name in quotes or after `peers.` always means a node.
+            let begins_line = text[..at].rsplit('\n').next().is_some_and(|before| before.trim().is_empty());
+            let name = name.as_ref();
+            let is_meant = || is_option(name) && (takes_address(name) || !is_address(address));
+            if begins_line && text[at..].starts_with(name) && is_meant() {
+                return Err(format!(
+                    "line {}: {name} is below [peers], so it would be read as a node's name: move the line above \
+                     [peers] (a node with that name is written \"{name}\" = ...)",
+                    line_of(at)
+                ));
+            }
+            if !address.is_str() {
+                let came = address.type_str();
+                return Err(format!(
+                    "line {}: the address of {name:?} must be a quoted string, got {came}",
+                    line_of(at)
+                ));
+            }
+        }
+        Ok(file)
+    }
+
+    pub(super) fn for_users(&self) -> UserArguments {
+        UserArguments {
+            users: self.users.clone(),
+            guests: self.guests,
+            issuer: list(&self.issuer),
+            audience: self.audience.clone(),
+            issuer_key: self.issuer_key.clone(),
+            origin: list(&self.origin),
+            trusted_proxy: list(&self.trusted_proxy),
+            user_rate: self.user_rate,
+            address_rate: self.address_rate,
+            user_sockets: self.user_sockets,
+            address_sockets: self.address_sockets,
+        }
+    }
+
+    /// Returns the room limits, with those of `flags` in place of the file's.
+    pub(super) fn rooms(&self, flags: RoomLimits) -> RoomLimits {
+        RoomLimits {
+            rooms_max: flags.rooms_max.or(self.rooms_max),
+            room_bytes_max: flags.room_bytes_max.or(self.room_bytes_max),
+        }
+    }
+
+    pub(super) fn effects(&self) -> EffectArguments {
+        EffectArguments {
+            effect: list(&self.effect),
+            effect_secret_file: self.effect_secret_file.clone(),
+            effects_running: self.effects_running,
+            release_effects: self.release_effects,
+        }
+    }
+
+    /// Returns the timing options, with those of `flags` in place of the file's.
+    pub(super) fn timing(&self, flags: &Timing) -> Timing {
+        Timing {
+            election_timeout_min: flags.election_timeout_min.or(self.election_timeout_min.map(|span| span.0)),
+            election_timeout_max: flags.election_timeout_max.or(self.election_timeout_max.map(|span| span.0)),
+            heartbeat_interval: flags.heartbeat_interval.or(self.heartbeat_interval.map(|span| span.0)),
+            deadline: flags.deadline.or(self.deadline.map(|span| span.0)),
+            request_id_time: flags.request_id_time.or(self.request_id_time.map(|span| span.0)),
+            request_ids_max: flags.request_ids_max.or(self.request_ids_max),
+        }
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.peers.iter().filter_map(|(name, address)| Some((name.as_ref().as_str(), address.as_str()?)))
+    }
+}
+
+/// Whether `name`, in any spelling, is an option of the file. Some options, such as `check`, exist only as flags.
+fn is_option(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    let alone = toml::from_str::<File>(&format!("{name} = 0"));
+    !alone.is_err_and(|error| error.message().starts_with("unknown field"))
+}
+
+/// Whether the option `name` takes a network address, so that it could be mistaken for a peer's entry. `users` is
+/// omitted, because existing clusters may have a node of that name.
+fn takes_address(name: &str) -> bool {
+    ["http", "listen", "advertise", "channel"].iter().any(|option| name.eq_ignore_ascii_case(option))
+}
+
+/// Whether the value is a dialable address. If so, `app = "10.0.0.2:7001"` names a peer and not a script.
+fn is_address(value: &toml::Value) -> bool {
+    value.as_str().is_some_and(|text| conflux::address::Address::socket(text, "tcp", false).is_ok())
+}
+
+/// Suggests a fix for an unquoted string or a Windows path in double quotes. Never shows the value.
+fn unquoted(line: &str, what: &str) -> Option<String> {
+    let (name, value) = line.split_once('=')?;
+    let (name, value) = (name.trim(), value.trim());
+    if what.contains(" is expected") || what.starts_with("unknown field") {
+        return None;
+    }
+    if value.starts_with('"') {
+        let is_escape = value.contains('\\');
+        return is_escape.then(|| {
+            format!("in double quotes \\ begins an escape sequence: write single quotes, as in {name} = 'C:\\data'")
+        });
+    }
+    let is_other = value.starts_with(['\'', '[', '{']) || value.is_empty();
+    let is_text = value.contains(|c: char| c.is_alphabetic() || "/\\:~$".contains(c));
+    (is_text && !is_other).then(|| format!("a string must be quoted: write {name} = \"...\""))
+}
+
+/// Rewrites a deserialization error without Rust type names.
+fn plain(message: &str) -> String {
+    let rest = message.strip_prefix("invalid type: ").or_else(|| message.strip_prefix("invalid value: "));
+    let Some((came, expected)) = rest.and_then(|rest| rest.rsplit_once(", expected ")) else {
+        return message.to_owned();
+    };
+    let wanted = match expected {
+        "usize" | "u32" | "u64" => "a whole number",
+        "a nonzero usize" => "a whole number above 0",
+        "a string" | "path string" => "a quoted string",
+        "a boolean" => "true or false",
+        // `peers` is the only map.
+        "a map" => "a table, as in [peers] with a line b = \"10.0.0.2:7001\",",
+        expected => expected,
+    };
+    format!("{wanted} is expected, got {}", came.replace('`', ""))
+}
