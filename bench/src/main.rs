@@ -17,6 +17,7 @@ mod transfer;
 mod turns;
 #[path = "../../crates/commands/src/commands/bench/resource_usage.rs"]
 mod usage;
+mod users;
 
 use std::process::ExitCode;
 
@@ -58,6 +59,8 @@ enum Command {
     Transfer(transfer::subject::Options),
     /// Measure money transfers for one store and one number of callers, and print a JSON line
     TransferRow(transfer::subject::RowOptions),
+    /// Measure the users' sockets, beside PostgreSQL, and write a results page
+    Users(users::options::Options),
     /// Run a node that reads commands from stdin
     #[command(hide = true)]
     Member(member::Options),
@@ -76,6 +79,7 @@ fn main() -> ExitCode {
         Command::TransferRow(options) => {
             runtime().and_then(|runtime| runtime.block_on(transfer::measure(&options))).map(|row| println!("{row}"))
         }
+        Command::Users(options) => users::compare(&options),
         Command::Member(options) => runtime().and_then(|runtime| runtime.block_on(member::run(&options))),
     };
     match done {

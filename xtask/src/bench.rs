@@ -8,37 +8,47 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `npm`.
+Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `tables` and `npm`.
 
 Commands:
   compare   against plain openraft, etcd and hiqlite; writes bench/RESULTS.md and its plot
   transfer  money transfers, against PostgreSQL and SQLite; writes bench/TRANSFER.md and its plot
+  users     10,000 users' sockets, and transfers over sockets against PostgreSQL; writes bench/USERS.md
+  tables    a card game in many rooms, against Colyseus and plain ws, and the limits of rooms; writes bench/TABLES.md
   npm       the npm package against conflux 1.1.8; writes bench/NPM.md
   alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes bench/ALONE.md
 
 Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
        cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N]
+       cargo xtask bench users [--rounds N] [--seconds S] [--only SECTION] [--subjects NAME,...] [--sockets N]
+       cargo xtask bench tables [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
        cargo xtask bench npm [--rounds N] [--seconds S]
        cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
 
 Options:
-  --seconds S            the duration of each measurement (default: 2; alone: 1)
-  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5)
+  --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; tables: 5)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users and tables: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
+  --only SECTION         users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks
+  --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script. A partial run writes no page
+  --sockets N            the number of sockets with a shared view (default: 10000)
+  --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
+  --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
   --kills N              the number of leader kills (default: 100)
   --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
   --history-max ACTIONS  the longest history (default: 10000000)
 
 When run as root, this installs missing peers from Debian's packages. Otherwise it skips them and prints how to install them.
-npm installs the dependency of the SQLite server. Keep the machine otherwise idle. The defaults take about an hour, and building
-the peers takes ten minutes.
+npm installs the dependencies of the servers in Node. Keep the machine otherwise idle. The defaults take about an hour, and
+building the peers takes ten minutes.
 
 Examples:
   cargo xtask bench
   cargo xtask bench compare --rounds 1 --seconds 1 --callers 1,64
   cargo xtask bench transfer --rounds 1 --callers 64
+  cargo xtask bench tables --only load --subjects colyseus,rust --connections 3000 --rounds 1
   cargo xtask bench alone --kills 10 --state-max 100000000";
 
 /// A `conflux-bench` command, which writes one results page.
@@ -51,7 +61,10 @@ struct Part {
     runs_conflux: bool,
 }
 
-const PARTS: [Part; 3] = [
+/// Builds the `conflux` program, and the server with the benchmarks' Rust containers.
+const BUILD_SERVERS: &str = "cargo build --profile dist -p conflux-cli --bin conflux --example bench_server";
+
+const PARTS: [Part; 4] = [
     Part {
         name: "compare",
         options: &["--rounds", "--seconds", "--callers"],
@@ -70,6 +83,12 @@ const PARTS: [Part; 3] = [
         runs_conflux: false,
     },
     Part {
+        name: "users",
+        options: &["--rounds", "--seconds", "--only", "--subjects", "--sockets"],
+        packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
+        runs_conflux: true,
+    },
+    Part {
         name: "alone",
         options: &["--seconds", "--kills", "--state-max", "--history-max"],
         packages: &[],
@@ -81,6 +100,9 @@ const PARTS: [Part; 3] = [
 pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if let ["npm", rest @ ..] = words {
         return npm(root, rest);
+    }
+    if let ["tables", rest @ ..] = words {
+        return tables(root, rest);
     }
     let (parts, words) = match words {
         [part, rest @ ..] if !part.starts_with('-') => {
@@ -112,7 +134,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         println!("     {why}");
     }
     if parts.iter().any(|part| part.runs_conflux) {
-        run(root, "cargo build --profile dist -p conflux-cli", &[])?;
+        run(root, BUILD_SERVERS, &[])?;
     }
     let features = if with_etcd { " --features etcd" } else { "" };
     run(root, &format!("cargo build --release --manifest-path bench/Cargo.toml{features}"), &[])?;
@@ -125,6 +147,16 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         run(root, line.trim_end(), &[])?;
     }
     Ok(())
+}
+
+/// Benchmarks rooms against Colyseus and plain `ws`.
+fn tables(root: &Path, words: &[&str]) -> Result<(), Failure> {
+    let line = |more: &str| format!("node bench/tables/main.js {more}{}", words.join(" "));
+    // Report invalid options before the long build.
+    run(root, line("--check ").trim_end(), &[])?;
+    run(root, "npm install --no-package-lock --prefix bench/tables", &[])?;
+    run(root, BUILD_SERVERS, &[])?;
+    run(root, line("").trim_end(), &[])
 }
 
 /// Benchmarks the npm package against conflux 1.

@@ -3,7 +3,7 @@
 mod accounts;
 mod cluster;
 mod page;
-mod postgres;
+pub(crate) mod postgres;
 mod sqlite;
 pub(crate) mod subject;
 mod workload;
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 pub(crate) use self::accounts::{Accounts, Transfer, script, script_method};
 use self::subject::{Bank, Choice, Options, RowOptions, Store, Subject};
-use self::workload::Workload;
+pub(crate) use self::workload::Workload;
 use crate::load::Length;
 use crate::plot;
 use crate::subject::row_of;
@@ -59,7 +59,7 @@ pub(crate) async fn measure(options: &RowOptions) -> Result<Value, String> {
     let (row, balances) = match options.store {
         Store::ConfluxRust => cluster::rust(&work, callers, length).await?,
         Store::ConfluxScript => cluster::script(&work, callers, length).await?,
-        Store::Postgres => postgres::measure(&work, callers, length).await?,
+        Store::Postgres => postgres::measure(&work, callers, callers.min(postgres::CONNECTIONS_MAX), length).await?,
         Store::Sqlite => sqlite::measure(&work, callers, length).await?,
     };
     work.check(&balances)?;

@@ -41,8 +41,12 @@ const SCHEMA: &str = "
 ";
 
 /// Runs a row on a server of its own. The balances come with it.
-pub(super) async fn measure(work: &Arc<Workload>, callers: usize, length: Length) -> Result<(Row, Vec<i64>), String> {
-    let connections = callers.min(CONNECTIONS_MAX);
+pub(crate) async fn measure(
+    work: &Arc<Workload>,
+    callers: usize,
+    connections: usize,
+    length: Length,
+) -> Result<(Row, Vec<i64>), String> {
     let server = Server::start(connections + 10)?;
     let control = server.connect().await?;
     control.batch_execute(SCHEMA).await.map_err(told)?;

@@ -22,7 +22,7 @@ const PAIRS: usize = 1 << 20;
 const SEED: u64 = 2016;
 
 /// The transfers of one row.
-pub(super) struct Workload {
+pub(crate) struct Workload {
     pub(super) accounts: u32,
     pairs: Vec<(u32, u32)>,
     /// How much each account gained by the transfers that were answered.
@@ -32,7 +32,7 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub(super) fn new(accounts: u32, hot: bool) -> Workload {
+    pub(crate) fn new(accounts: u32, hot: bool) -> Workload {
         // The weights of the accounts, summed up to each of them.
         let mut sum = 0.0;
         let sums: Vec<f64> = (1..=accounts)
@@ -58,7 +58,7 @@ impl Workload {
     }
 
     /// The transfers of one of `callers` callers, without an end.
-    pub(super) fn transfers(
+    pub(crate) fn transfers(
         self: &Arc<Self>,
         caller: usize,
         callers: usize,
@@ -74,7 +74,7 @@ impl Workload {
     }
 
     /// Notes whether a transfer was carried out or refused, or why there was no answer. `true` if that is right.
-    pub(super) fn note(&self, transfer: &Transfer, answer: Result<bool, String>) -> bool {
+    pub(crate) fn note(&self, transfer: &Transfer, answer: Result<bool, String>) -> bool {
         let expected = transfer.amount <= self.money();
         let wrong = match answer {
             Ok(done) if done == expected => {
@@ -93,7 +93,7 @@ impl Workload {
     }
 
     /// Compares the balances of a store with those that the answered transfers lead to.
-    pub(super) fn check(&self, balances: &[i64]) -> Result<(), String> {
+    pub(crate) fn check(&self, balances: &[i64]) -> Result<(), String> {
         if let Some(wrong) = self.wrong.lock().unwrap_or_else(PoisonError::into_inner).take() {
             return Err(wrong);
         }

@@ -1,0 +1,101 @@
+//! Three synced nodes in processes of their own, each with a port for users.
+
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::options::{Language, Options};
+use crate::server::{Server, free_ports};
+
+const START_WAIT: Duration = Duration::from_secs(30);
+
+/// The nodes end when this is dropped.
+pub(super) struct Cluster {
+    nodes: Vec<Server>,
+    http: [u16; 3],
+    users: [u16; 3],
+    directory: TempDir,
+}
+
+impl Cluster {
+    pub(super) async fn start(language: Language, options: &Options) -> Result<Cluster, String> {
+        let failed = |error: std::io::Error| format!("cannot create the nodes' files: {error}");
+        let directory = tempfile::Builder::new().prefix("users-").tempdir().map_err(failed)?;
+        fs::write(directory.path().join("bank.js"), include_str!("bank.js")).map_err(failed)?;
+        let (program, script) = match language {
+            Language::Rust => (&options.server, None),
+            Language::Script => (&options.conflux, Some("bank.js")),
+        };
+        let cannot_run = |error: std::io::Error| format!("cannot run {}: {error}", program.display());
+        let program = program.canonicalize().map_err(cannot_run)?;
+        let [a, b, c, d, e, f, g, h, i] = free_ports::<9>()?;
+        let peers = format!("n0=127.0.0.1:{a},n1=127.0.0.1:{b},n2=127.0.0.1:{c}");
+        let mut cluster = Cluster { nodes: Vec::new(), http: [d, e, f], users: [g, h, i], directory };
+        for (nth, (http, users)) in cluster.http.into_iter().zip(cluster.users).enumerate() {
+            let log = File::create(cluster.directory.path().join(format!("n{nth}.log"))).map_err(failed)?;
+            let flags = format!(
+                "--id n{nth} --data n{nth} --peers {peers} --http 127.0.0.1:{http} --users 127.0.0.1:{users} --guests \
+                 --user-rate 1000000 --address-rate 1000000"
+            );
+            let mut command = Command::new(&program);
+            command.arg("node").args(script).args(flags.split(' '));
+            command.env("BENCH_CONTAINER", "bank").current_dir(cluster.directory.path());
+            let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().map_err(cannot_run)?;
+            cluster.nodes.push(Server(child));
+        }
+        let begun = Instant::now();
+        for (nth, port) in cluster.http.into_iter().enumerate() {
+            while let Err(why) = get(port, "/readyz").await {
+                if begun.elapsed() > START_WAIT || !matches!(cluster.nodes[nth].0.try_wait(), Ok(None)) {
+                    let log = fs::read_to_string(cluster.directory.path().join(format!("n{nth}.log")));
+                    return Err(format!(
+                        "node n{nth} is not ready: {why}; its log: {}",
+                        log.unwrap_or_default().trim()
+                    ));
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+        let leader = cluster.json("/status").await?["leader"].take();
+        println!("   process ids of n0, n1 and n2: {:?}; leader: {leader}", cluster.pids());
+        Ok(cluster)
+    }
+
+    pub(super) fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().map(|node| node.0.id()).collect()
+    }
+
+    /// Returns the port for a user. Users are spread evenly over the nodes.
+    pub(super) fn port_of(&self, user: u32) -> u16 {
+        self.users[user as usize % self.users.len()]
+    }
+
+    pub(super) async fn balances(&self) -> Result<Vec<i64>, String> {
+        let balances = self.json("/state?linearizable=true").await?["state"]["balances"].take();
+        serde_json::from_value(balances).map_err(|error| format!("cannot read the balances: {error}"))
+    }
+
+    async fn json(&self, path: &str) -> Result<Value, String> {
+        serde_json::from_str(&get(self.http[0], path).await?).map_err(|error| format!("GET {path}: {error}"))
+    }
+}
+
+/// Returns the body of a response with status 200. HTTP/1.0 avoids chunked bodies.
+async fn get(port: u16, path: &str) -> Result<String, String> {
+    let failed = |error: std::io::Error| format!("GET {path}: {error}");
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.map_err(failed)?;
+    let request = format!("GET {path} HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.map_err(failed)?;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+    match head.split(' ').nth(1).unwrap_or("no response") {
+        "200" => Ok(body.to_owned()),
+        status => Err(format!("GET {path}: {status} {body}")),
+    }
+}

@@ -1,0 +1,64 @@
+/** Three synced conflux nodes, and users who connect to them with the real client. */
+import { randomBytes } from 'node:crypto'
+import { fileURLToPath } from 'node:url'
+import { WebSocket } from 'ws'
+import { connect } from '../../crates/http/users.js'
+import { fail, freePorts, start, until } from './processes.js'
+
+let sockets = 0
+
+/** Connects from a loopback address of its own, because nodes limit each address. */
+class SpreadWebSocket extends WebSocket {
+  /** @param {string} url */
+  constructor(url) {
+    const nth = sockets++
+    super(url, { localAddress: `127.1.${Math.floor(nth / 250) % 250}.${nth % 250 + 1}` })
+  }
+}
+
+/**
+ * @param {import('./options.js').Job} job
+ * @param {string} script the file in containers/, if the subject is a script
+ * @param {string[]} [flags]
+ */
+export async function startCluster({ subject, conflux, server }, script, flags = []) {
+  const addresses = (await freePorts(9)).map((port) => `127.0.0.1:${port}`)
+  const peers = [0, 1, 2].map((nth) => `n${nth}=${addresses[nth]}`).join()
+  const container = subject === 'rust' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
+  const variables = { BENCH_CONTAINER: 'table', ...flags.includes('--effect') && { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` } }
+  /** @type {{ id: string, pid: number, http: string, users: string }[]} */
+  const nodes = []
+  for (const nth of [0, 1, 2]) {
+    const [id, http, users] = [`n${nth}`, addresses[3 + nth], addresses[6 + nth]]
+    const own = `--id ${id} --data ${id} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
+    const pid = await start(subject === 'rust' ? server : conflux, ['node', ...container, ...own.split(' '), ...flags], variables)
+    nodes.push({ id, pid, http, users })
+  }
+  for (const { id, http } of nodes) await until(`node ${id}`, () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false))
+
+  /** Sends a request to the operators' port: a POST if it has a body. @param {string} path @param {object} [body] */
+  async function ask(path, body, node = nodes[0]) {
+    const post = body && { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+    const response = await fetch(`http://${node.http}${path}`, post)
+    return response.ok ? response.json() : fail(`${path}: ${response.status} ${await response.text()}`)
+  }
+
+  async function roles() {
+    const { leader: id } = await ask('/status')
+    const leader = nodes.find((node) => node.id === id) ?? fail('the cluster has no leader')
+    return { leader, follower: nodes[(nodes.indexOf(leader) + 1) % 3] }
+  }
+
+  let users = 0
+
+  /** Signs in a new guest. By default, guests are spread evenly over the nodes. */
+  async function signIn(node = nodes[users++ % 3]) {
+    const client = connect(`http://${node.users}`, { WebSocket: SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError: fail })
+    await client.ready()
+    return client
+  }
+
+  const { leader } = await roles()
+  console.log(`  process ids: ${nodes.map((node) => `${node.pid}${node === leader ? ' (leader)' : ''}`).join(', ')}; generator ${process.pid}`)
+  return { ask, roles, signIn }
+}

@@ -1,0 +1,152 @@
+/** Measures conflux alone with many rooms: the cost of an action, memory, snapshots, failover, timers and webhooks. */
+import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { startCluster } from './cluster.js'
+import { cpuOf, fail, kill, listen, memoryOf, ofServers, until } from './processes.js'
+
+/** @typedef {import('./options.js').Job} Job */
+
+const SOCKETS = 24
+
+/** The number of calls that a page may have in flight. */
+const WINDOW = 16
+
+/** The number of rooms that the cost of an action is compared with. */
+const FEW = 100
+
+/** @param {number} nth */
+const nameOf = (nth) => `room-${nth}`
+
+/** Starts a cluster, and connects the users who call it. @param {Job} job @param {string[]} [flags] */
+async function prepare(job, flags = []) {
+  const cluster = await startCluster(job, 'limits.js', ['--rooms-max', `${job.rooms * 2}`, ...flags])
+  const clients = await Promise.all(Array.from({ length: SOCKETS }, () => cluster.signIn()))
+
+  /**
+   * Performs calls with all windows full, as long as `hasMore` holds. Returns their number.
+   *
+   * @param {(nth: number) => boolean} hasMore @param {(nth: number) => [room: number, method: string, ...args: unknown[]]} callOf
+   */
+  async function perform(hasMore, callOf) {
+    let count = 0
+    await Promise.all(Array.from({ length: SOCKETS * WINDOW }, async (_, caller) => {
+      while (hasMore(count)) {
+        const [room, method, ...args] = callOf(count++)
+        await clients[caller % SOCKETS].perform(method, args, { room: nameOf(room) })
+      }
+    }))
+    return count
+  }
+
+  /** Returns the number of committed actions. @returns {Promise<number>} */
+  const index = async () => (await cluster.ask('/status')).index
+
+  /** Checks that the counters of all rooms add up to `expected`. @param {number} expected */
+  async function checkCounters(expected) {
+    const { state } = await cluster.ask('/state?linearizable=true')
+    const sum = Object.values(state).reduce((all, { counter }) => all + counter, 0)
+    if (sum !== expected) fail(`the rooms counted ${sum} calls instead of ${expected}`)
+  }
+
+  return { ...cluster, clients, perform, index, checkCounters }
+}
+
+/** Measures those of the sections cost, size and failover that the job selects. They share one full cluster. @param {Job} job */
+export async function manyRooms(job) {
+  const { rooms, sections, seconds } = job
+  const cluster = await prepare(job)
+  /** @type {Record<string, number>} */
+  const figures = {}
+
+  /** @param {number} from @param {number} to */
+  const fill = (from, to) => cluster.perform((nth) => from + nth < to, (nth) => [from + nth, 'fill', from + nth])
+
+  /** @param {string} name @param {number} used the number of rooms that get calls */
+  async function cost(name, used) {
+    const [begun, cpu] = [performance.now(), ofServers(cpuOf)]
+    // The prime stride spreads a short run over all rooms.
+    const count = await cluster.perform(() => performance.now() < begun + seconds * 500, (nth) => [nth * 7919 % used, 'count'])
+    figures[`${name}Rate`] = count / (performance.now() - begun) * 1000
+    figures[`${name}Cpu`] = (ofServers(cpuOf) - cpu) / count
+  }
+
+  await fill(0, FEW)
+  await cluster.perform((nth) => nth < rooms / 10, (nth) => [nth % FEW, 'count'])
+  if (sections.includes('cost')) await cost('few', FEW)
+  const { leader, follower } = await cluster.roles()
+  const before = [leader, follower].map(({ pid }) => memoryOf(pid))
+  await fill(FEW, rooms)
+  console.log(`  ${rooms} rooms exist`)
+  if (sections.includes('size')) {
+    const { state } = await cluster.ask(`/state?linearizable=true&room=${nameOf(rooms - 1)}`, undefined, follower)
+    const [leaderBytes, followerBytes] = [leader, follower].map(({ pid }, nth) => (memoryOf(pid) - before[nth]) / (rooms - FEW) / 1000)
+    const { bytes, took_ms: snapshotMs } = await cluster.ask('/snapshot', {}, follower)
+    Object.assign(figures, { jsonBytes: JSON.stringify(state).length / 1000, leaderBytes, followerBytes, snapshotMs, snapshotBytes: bytes / 1e6 })
+  }
+  if (sections.includes('cost')) {
+    await cost('idle', FEW)
+    await cost('all', rooms)
+    Object.assign(figures, { idleRatio: figures.idleCpu / figures.fewCpu, allRatio: figures.allCpu / figures.fewCpu })
+  }
+  if (sections.includes('failover')) {
+    for (const client of cluster.clients) client.close()
+    Object.assign(figures, await failover(cluster, rooms))
+  }
+  return figures
+}
+
+/** @param {Awaited<ReturnType<typeof prepare>>} cluster @param {number} rooms */
+async function failover(cluster, rooms) {
+  const { leader, follower } = await cluster.roles()
+  const client = await cluster.signIn(follower)
+  let calls = 0
+  const timedCall = async () => {
+    const begun = performance.now()
+    await client.perform('count', [], { room: nameOf(calls++ * 7919 % rooms) })
+    return performance.now() - begun
+  }
+  await timedCall()
+  kill(leader.pid)
+  const failoverMs = await timedCall()
+  // The new leader goes through the other rooms in the background, which may delay calls.
+  let slowestMs = 0
+  for (const end = performance.now() + 2000; performance.now() < end;) slowestMs = Math.max(slowestMs, await timedCall())
+  return { failoverMs, slowestMs }
+}
+
+/** Measures the time from when the timers of many rooms are due until all of their actions are committed. @param {Job} job */
+export async function timers(job) {
+  const count = Math.floor(job.rooms / 10)
+  const cluster = await prepare(job)
+  const begun = Date.now()
+  await cluster.perform((nth) => nth < count, (nth) => [nth, 'count'])
+  // Setting the timers takes about as long as creating the rooms did.
+  const due = Date.now() + 2 * (Date.now() - begun) + 1000
+  await cluster.perform((nth) => nth < count, (nth) => [nth, 'arm', due])
+  if (Date.now() >= due) fail('the timers were due before all of them were set; keep the machine idle')
+  await sleep(due - Date.now())
+  await until('the timers', async () => await cluster.index() >= 3 * count)
+  const timersMs = Date.now() - due
+  await cluster.checkCounters(2 * count)
+  return { timersMs }
+}
+
+/** Measures webhooks from the calls that open them until their results are committed. @param {Job} job */
+export async function webhooks(job) {
+  const count = Math.floor(job.rooms / 10)
+  const keys = new Set()
+  let requests = 0
+  const port = await listen(createServer((request, response) => {
+    requests += 1
+    keys.add(request.headers['webhook-id'])
+    request.resume().on('end', () => response.writeHead(204).end())
+  }))
+  const cluster = await prepare(job, ['--effect', `hook=http://127.0.0.1:${port}/hook`])
+  const [begun, cpu] = [performance.now(), ofServers(cpuOf)]
+  await cluster.perform((nth) => nth < count, (nth) => [nth, 'send'])
+  await until('the results of the webhooks', async () => await cluster.index() >= 2 * count)
+  const figures = { hookRate: count / (performance.now() - begun) * 1000, hookCpu: (ofServers(cpuOf) - cpu) / count, repeats: requests - count }
+  if (keys.size !== count) fail(`the receiver got ${keys.size} different webhooks instead of ${count}`)
+  await cluster.checkCounters(count)
+  return figures
+}

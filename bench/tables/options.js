@@ -1,0 +1,97 @@
+/** The command line, and the jobs that it selects. */
+import { resolve } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+
+/**
+ * @typedef {object} Job one measurement of one subject, on new servers
+ * @property {'load' | 'quiet' | 'manyRooms' | 'timers' | 'webhooks'} kind
+ * @property {string} subject
+ * @property {number} round
+ * @property {number} seconds
+ * @property {number} connections
+ * @property {number} active the number of tables that play
+ * @property {number} rooms
+ * @property {string[]} sections
+ * @property {string} conflux the program that runs scripts
+ * @property {string} server the program with the Rust container
+ */
+
+const SECTIONS = ['load', 'quiet', 'cost', 'size', 'failover', 'timers', 'webhooks']
+const SUBJECTS = ['ws', 'colyseus', 'rust', 'script']
+
+export const HELP = `Usage: node bench/tables/main.js [OPTIONS]
+
+  --only SECTION,...    any of ${SECTIONS.join(', ')}
+  --subjects NAME,...   any of ${SUBJECTS.join(', ')}
+  --rounds N            the number of measurements per row (default: 3 for load and quiet, 1 for the other sections)
+  --seconds S           the duration of a measurement of load; quiet and cost take half (default: 5)
+  --connections N,...   the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
+  --rooms N             the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
+  --conflux FILE        the program that runs scripts (default: target/dist/conflux)
+  --server FILE         the program with the Rust container (default: target/dist/examples/bench_server)
+  --check               check the options, and measure nothing
+
+A run without --only, --subjects, --connections and --rooms writes bench/TABLES.md.`
+
+/** @param {string} option @param {string} text @param {number} least @param {number} greatest */
+function integer(option, text, least, greatest) {
+  if (/^\d+$/.test(text) && Number(text) >= least && Number(text) <= greatest) return Number(text)
+  throw new Error(`${option} must be a whole number from ${least} to ${greatest}, got "${text}"`)
+}
+
+/** @param {string} option @param {string | undefined} text @param {string[]} known */
+function names(option, text, known) {
+  const given = text?.split(',') ?? known
+  const unknown = given.find((name) => !known.includes(name))
+  if (unknown !== undefined) throw new Error(`${option} has no "${unknown}"; choose from ${known.join(', ')}`)
+  return known.filter((name) => given.includes(name))
+}
+
+/** @param {string} text `N` or `N:ACTIVE` */
+function sizeOf(text) {
+  const [first, ...rest] = text.split(':')
+  const connections = integer('--connections', first, 4, 48_000)
+  if (connections % 4 !== 0) throw new Error(`--connections must be a multiple of 4, got ${connections}`)
+  if (rest.length > 0) return { connections, active: integer('the active rooms of --connections', rest.join(':'), 1, connections / 4) }
+  return { connections, active: connections === 3000 ? 100 : Math.ceil(connections / 20) }
+}
+
+/** @param {string} path */
+const built = (path) => fileURLToPath(new URL(`../../target/dist/${path}`, import.meta.url))
+
+/** Parses the command line. The jobs are in the order of their turns. */
+export function parseOptions() {
+  const [text, flag] = /** @type {const} */ ([{ type: 'string' }, { type: 'boolean' }])
+  const { values } = parseArgs({
+    options: { only: text, subjects: text, rounds: text, seconds: text, connections: text, rooms: text, conflux: text, server: text, check: flag, help: flag },
+  })
+  const sections = names('--only', values.only, SECTIONS)
+  const subjects = names('--subjects', values.subjects, SUBJECTS)
+  const seconds = Number(values.seconds ?? 5)
+  if (!(seconds > 0 && seconds <= 3600)) throw new Error(`--seconds must be above 0 and at most 3600, got "${values.seconds}"`)
+  const rounds = values.rounds === undefined ? undefined : integer('--rounds', values.rounds, 1, 1000)
+  const sizes = (values.connections ?? '3000,10000').split(',').map(sizeOf)
+  const rooms = integer('--rooms', values.rooms ?? '100000', 200, 10_000_000)
+  const [conflux, server] = [resolve(values.conflux ?? built('conflux')), resolve(values.server ?? built('examples/bench_server'))]
+
+  /** @type {Job[]} */
+  const jobs = []
+  /** @param {Job['kind']} kind @param {string[]} parts the sections that it measures @param {Partial<Job>} [settings] */
+  const add = (kind, parts, settings) => {
+    if (!parts.some((part) => sections.includes(part))) return
+    const hasPeers = kind === 'load' || kind === 'quiet'
+    const turns = subjects.filter((subject) => hasPeers || subject === 'rust' || subject === 'script')
+    for (let round = 0; round < (rounds ?? (hasPeers ? 3 : 1)); round++) {
+      for (const subject of turns) jobs.push({ kind, subject, round, seconds, connections: 0, active: 0, rooms, sections, conflux, server, ...settings })
+    }
+  }
+  for (const size of sizes) add('load', ['load'], size)
+  add('quiet', ['quiet'], { connections: 4, active: 1, seconds: seconds / 2 })
+  add('manyRooms', ['cost', 'size', 'failover'])
+  add('timers', ['timers'])
+  add('webhooks', ['webhooks'])
+  if (jobs.length === 0) throw new Error(`${sections.join(', ')} can measure only conflux; add rust or script to --subjects`)
+  const isFull = [values.only, values.subjects, values.connections, values.rooms].every((value) => value === undefined)
+  return { jobs, isFull, isCheck: values.check, isHelp: values.help }
+}

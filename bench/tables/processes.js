@@ -1,0 +1,84 @@
+/** Starts the servers of one measurement, reads their usage from /proc, and ends them when this process exits. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { basename, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+const directory = mkdtempSync(join(tmpdir(), 'tables-'))
+
+/** The running servers, by process id. @type {Map<number, import('node:child_process').ChildProcess>} */
+const servers = new Map()
+
+process.on('exit', () => {
+  for (const server of servers.values()) server.kill('SIGKILL')
+  rmSync(directory, { recursive: true, force: true, maxRetries: 10 })
+})
+
+/** @param {unknown} why @returns {never} */
+export function fail(why) {
+  throw why instanceof Error ? why : new Error(String(why))
+}
+
+/**
+ * Starts a server, and returns its process id. The measurement fails if the server ends by itself.
+ *
+ * @param {string} program @param {string[]} args @param {Record<string, string>} [variables]
+ */
+export async function start(program, args, variables) {
+  const log = join(directory, `${servers.size}.log`)
+  const output = openSync(log, 'w')
+  const env = { ...process.env, NODE_ENV: 'production', ...variables }
+  const server = spawn(program, args, { cwd: directory, env, stdio: ['ignore', output, output] })
+  await once(server, 'spawn')
+  const pid = Number(server.pid)
+  servers.set(pid, server)
+  server.on('exit', (code, signal) => {
+    if (servers.delete(pid)) fail(`${basename(program)} ended with ${code ?? signal}: ${readFileSync(log, 'utf8').slice(-1000).trim()}`)
+  })
+  return pid
+}
+
+/** Kills a server that `start` returned. @param {number} pid */
+export function kill(pid) {
+  servers.get(pid)?.kill('SIGKILL')
+  servers.delete(pid)
+}
+
+/** Listens on a free port of loopback, and returns it. @param {import('node:net').Server} server */
+export async function listen(server) {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  return /** @type {import('node:net').AddressInfo} */ (server.address()).port
+}
+
+/** @param {number} count */
+export async function freePorts(count) {
+  const probes = Array.from({ length: count }, () => createServer())
+  const ports = await Promise.all(probes.map(listen))
+  await Promise.all(probes.map((probe) => once(probe.close(), 'close')))
+  return ports
+}
+
+/** Polls until `test` holds, for at most a minute. @param {string} what @param {() => unknown} test */
+export async function until(what, test) {
+  const deadline = performance.now() + 60_000
+  while (!await test()) {
+    if (performance.now() > deadline) fail(`waited 60 s for ${what}`)
+    await sleep(10)
+  }
+}
+
+/** Returns the CPU time of a process in microseconds, with a resolution of 10 ms. @param {number} pid */
+export function cpuOf(pid) {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+  const [user, system] = stat.slice(stat.lastIndexOf(')') + 2).split(' ').slice(11)
+  return (Number(user) + Number(system)) * 10_000
+}
+
+/** Returns the resident bytes of a process. @param {number} pid */
+export const memoryOf = (pid) => Number(readFileSync(`/proc/${pid}/status`, 'utf8').match(/^VmRSS:\s+(\d+)/m)?.[1]) * 1024
+
+/** Sums a figure over the running servers. @param {(pid: number) => number} of */
+export const ofServers = (of) => [...servers.keys()].reduce((sum, pid) => sum + of(pid), 0)

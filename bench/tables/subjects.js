@@ -1,0 +1,79 @@
+/** Starts each subject's servers, and connects players to them. */
+import { once } from 'node:events'
+import { fileURLToPath } from 'node:url'
+import { WebSocket } from 'ws'
+import { startCluster } from './cluster.js'
+import { fail, freePorts, start, until } from './processes.js'
+
+/**
+ * @typedef {object} Player
+ * @property {(slot: number, card: number) => void} move
+ * @property {() => number[]} cards returns all cards in hands that the player can see
+ */
+
+/** @typedef {(room: number, seat: number, see: (counter: number, top: number) => void) => Promise<Player>} Join seats join in order */
+
+/** Starts a server in Node, and returns its URL. @param {string} file */
+async function startNode(file) {
+  const [port] = await freePorts(1)
+  const pid = await start(process.execPath, [fileURLToPath(new URL(`servers/${file}`, import.meta.url)), `${port}`])
+  await until(file, () => fetch(`http://127.0.0.1:${port}/matchmake/`, { method: 'OPTIONS' }).then(() => true, () => false))
+  console.log(`  process id: ${pid}; generator ${process.pid}`)
+  return `ws://127.0.0.1:${port}`
+}
+
+/** @returns {Promise<Join>} */
+async function ws() {
+  const url = await startNode('ws.js')
+  return async (room, seat, see) => {
+    const socket = new WebSocket(`${url}/?room=${room}&seat=${seat}`)
+    socket.on('close', () => fail('a player lost the connection'))
+    const [first] = await once(socket, 'message')
+    const hand = JSON.parse(first)
+    socket.on('message', (text) => {
+      const [counter, top, slot, card] = JSON.parse(String(text))
+      if (slot !== undefined) hand[slot] = card
+      see(counter, top)
+    })
+    return { move: (slot, card) => socket.send(JSON.stringify([slot, card])), cards: () => hand }
+  }
+}
+
+/** @returns {Promise<Join>} */
+async function colyseus() {
+  const { Client } = await import('colyseus.js')
+  const client = new Client(await startNode('colyseus.js'))
+  /** @type {string[]} */
+  const ids = []
+  return async (room, seat, see) => {
+    const table = seat === 0 ? await client.create('table', { seat }) : await client.joinById(ids[room], { seat })
+    ids[room] = table.roomId
+    table.onLeave(() => fail('a player lost the connection'))
+    await new Promise((resolve) => {
+      table.onStateChange(({ counter, top }) => counter > 0 ? see(counter, top) : resolve(undefined))
+    })
+    const cards = () => [...table.state.seats.values()].flatMap(({ hand }) => Array.from(hand ?? []))
+    return { move: (slot, card) => table.send('move', [slot, card]), cards }
+  }
+}
+
+/** @param {import('./options.js').Job} job @returns {Promise<Join>} */
+async function conflux(job) {
+  const cluster = await startCluster(job, 'table.js')
+  return async (room, seat, see) => {
+    const client = await cluster.signIn()
+    client.subscribe(() => fail(`a player's client became ${client.status()}`))
+    const table = client.room(`table-${room}`)
+    await table.perform('sit', [seat])
+    const view = table.view('table', [])
+    await view.ready()
+    view.subscribe(() => {
+      const { counter, top } = view.get() ?? fail(view.error())
+      see(counter, top)
+    })
+    return { move: (slot, card) => void table.perform('move', [slot, card]).catch(fail), cards: () => view.get().hand }
+  }
+}
+
+/** @type {Record<string, (job: import('./options.js').Job) => Promise<Join>>} */
+export const subjects = { ws, colyseus, rust: conflux, script: conflux }
