@@ -30,9 +30,9 @@ const STACKS: [(&str, &str); 7] = [
     ("crates/core/src", "lib.rs after.rs rooms leader state log api value reflect base"),
     (
         "crates/http/src",
-        "lib.rs startup.rs router.rs embed.rs users handlers auth context server config client protocol",
+        "lib.rs startup.rs router.rs embed.rs webhook users handlers socket auth context server config client protocol",
     ),
-    ("crates/script/src", "lib.rs container.rs users.rs state.rs check runtime source draft world tree base"),
+    ("crates/script/src", "lib.rs container.rs users.rs room_access.rs state.rs check runtime source draft world tree base"),
     (
         "crates/sim/src",
         "lib.rs simulation.rs leaks shrink.rs run.rs actors cluster check record trace subject plan base",

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
+use conflux_core::room_access::{ROOMS_CHANGED, RoomAccess};
 use conflux_core::{
-    BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Origin, Payload,
-    PayloadError, Random, Reduction, Reject, Users, Wake,
+    Agenda, BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Origin, Payload,
+    PayloadError, Random, Reduction, Reject, Requester, RoomName, Users, Wake,
 };
 use serde_json::Value;
 
@@ -19,11 +20,12 @@ use crate::base::options::Options;
 use crate::check::Check;
 use crate::runtime::exports::placed;
 use crate::runtime::host::{Purpose, Streams};
+use crate::runtime::rooms::{key, named};
 use crate::runtime::shared_heap::{Broken, Engine, Pace};
 use crate::source::semantics_version::RULES;
 use crate::source::{Sources, supported};
 use crate::state::ScriptState;
-use crate::tree::{self, Tree};
+use crate::tree::{self, Builder, Tree};
 use crate::users;
 
 /// A container whose methods and reducer are in a JavaScript file.
@@ -126,7 +128,7 @@ impl ScriptContainer {
 
     /// Converts a state from an earlier script: runs `migrate`, if there is one, then adds the top-level keys that are
     /// new in the initial state, because methods rely on them. `before` is the previous script, if known. A missing key
-    /// that its initial state also had was deleted, and is not added again.
+    /// that its initial state also had was deleted, and is not added again. Each room is converted separately.
     fn migrate_within(
         &self,
         from_version: u32,
@@ -134,34 +136,41 @@ impl ScriptContainer {
         state: &mut ScriptState,
         is_limited: bool,
     ) -> Result<(), Failure> {
-        state.change(|state| {
-            if self.engine.script.has_migrator {
-                let mut next = state.clone();
-                self.engine.migrate(&mut next, from_version, is_limited)?;
-                // An upgrade that is in the log already is never refused.
-                let may_refuse = is_limited || before.is_none();
-                if may_refuse
-                    && [&next, &*state, self.initial.tree()].map(|tree| matches!(tree, Tree::Null))
-                        == [true, false, false]
-                {
-                    let message = "migrate returned null, which would delete everything: return the state".into();
-                    return Err(placed(Failure { message, at: None }, &self.engine.script.migrator_place));
-                }
-                *state = next;
+        let script = &self.engine.script;
+        let before = before.map(|before| &before.engine.script);
+        if before.is_some_and(|before| before.has_rooms != script.has_rooms) {
+            return Err(Failure { message: ROOMS_CHANGED.into(), at: None });
+        }
+        let mut migrated = state.tree().clone();
+        if script.has_migrator {
+            self.engine.migrate(&mut migrated, from_version, is_limited)?;
+        }
+        // An upgrade that is in the log already is never refused.
+        let may_refuse = is_limited || before.is_none();
+        let is_null = |tree: &Tree| matches!(tree, Tree::Null);
+        let completed = script.try_map(&migrated, |room, next| {
+            let earlier = room.and_then(|room| state.tree().get(key(room))).unwrap_or(state.tree());
+            if may_refuse && is_null(next) && !is_null(earlier) && !is_null(&script.initial) {
+                let message = "migrate returned null, which would delete everything: return the state".into();
+                return Err(placed(Failure { message, at: None }, &script.migrator_place));
             }
-            state.complete(self.initial.tree(), before.map(|before| before.initial.tree()));
-            Ok(())
-        })
+            let mut next = next.clone();
+            next.complete(&script.initial, before.map(|before| &before.initial));
+            Ok(next)
+        })?;
+        *state = ScriptState::new(completed);
+        Ok(())
     }
 
     fn new(sources: Arc<Sources>, options: Options, shown: PathBuf) -> Result<ScriptContainer, ScriptError> {
         let show = |name: &str| shown.join(name).display().to_string();
-        let (engine, initial) = Engine::load(&sources, &options, &show, Purpose::Node)?;
+        let engine = Engine::load(&sources, &options, &show, Purpose::Node)?;
         let check = options.check.then(|| Check::new(sources.clone(), &options));
         if let Some(check) = &check {
             engine.watch_copies();
-            check.check_initial(&engine, &initial);
+            check.check_initial(&engine);
         }
+        let initial = if engine.script.has_rooms { Builder::default().build() } else { engine.script.initial.clone() };
         let initial = ScriptState::new(initial);
         let (code, earlier_codes) = (sources.digest(), sources.earlier_digests());
         let users = AssertUnwindSafe(users::of_script(&engine.script, &sources, &options));
@@ -258,7 +267,7 @@ impl Container for ScriptContainer {
     /// # Panics
     /// Panics if the method fails. [`decide_batch`](Container::decide_batch) returns a failure instead.
     fn decide(&self, state: &ScriptState, method: Method, context: &Context<'_>) -> Result<Option<Action>, Reject> {
-        let call = Call { method: method.with_caller(context.caller()), origin: context.origin() };
+        let call = Call { method: method.with_requester(context.caller().cloned().into()), origin: context.origin() };
         match self.engine.judge(state.tree(), &batch_of(context), context.random(), context.index(), &call) {
             Decision::Action(action) => Ok(Some(action)),
             Decision::Nothing => Ok(None),
@@ -304,7 +313,10 @@ impl Container for ScriptContainer {
     }
 
     fn extends(&self, earlier: &ScriptState, state: &ScriptState) -> bool {
-        state.tree().extends(earlier.tree())
+        self.engine.script.parts(earlier.tree()).into_iter().all(|(room, earlier)| {
+            let own = room.map_or(Some(state.tree()), |room| state.tree().get(key(room)));
+            own.is_some_and(|own| own.extends(earlier))
+        })
     }
 
     fn edition(&self) -> Option<Arc<[u8]>> {
@@ -330,7 +342,8 @@ impl Container for ScriptContainer {
         if version != self.version() || !self.earlier_codes.contains(&code) || self.sources.rules() == RULES {
             return None;
         }
-        let earlier = Self::new(Arc::new(self.sources.with_earlier_rules()), self.options.clone(), self.shown.clone());
+        let earlier =
+            Self::new(Arc::new(self.sources.with_earlier_rules(code)), self.options.clone(), self.shown.clone());
         // Falling back to `self` would reduce the log by other rules. The files have loaded before, so this needs a lack of memory.
         let earlier = earlier.unwrap_or_else(|error| panic!("the script cannot be loaded a second time: {error}"));
         let edition = self.edition.as_ref().map(|_| earlier.sources.to_edition().into());
@@ -350,12 +363,40 @@ impl Container for ScriptContainer {
         self.check.is_none()
     }
 
-    /// Calls the script's `wake(state)`, if it exports one.
+    /// Calls the script's `wake(state)`, if it exports one. A script with rooms has timers only in its rooms.
     ///
     /// # Panics
     /// Panics if `wake` fails, or returns anything other than `{ at, method, args }` or null.
     fn wake(&self, state: &ScriptState) -> Option<Wake<Method>> {
-        self.engine.next_wake(state.tree()).unwrap_or_else(|failure| std::panic::panic_any(failure))
+        if self.engine.script.has_rooms {
+            return None;
+        }
+        self.engine.next_wake(state.tree(), None).unwrap_or_else(|failure| std::panic::panic_any(failure))
+    }
+
+    fn rooms(&self) -> Option<&dyn RoomAccess<ScriptState, Method, Action>> {
+        let script = &self.engine.script;
+        if script.has_rooms { Some(script) } else { None }
+    }
+
+    fn agendas(&self, state: &ScriptState, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Method>> {
+        let script = &self.engine.script;
+        let has_hooks = script.has_hooks.contains(&true);
+        let agenda = |room: &Option<RoomName>| {
+            let room = room.as_ref();
+            if !has_hooks || script.has_rooms != room.is_some() {
+                return None;
+            }
+            Some(self.engine.agenda(script.existing(state.tree(), room)?, room, is_whole))
+        };
+        rooms.iter().map(|room| agenda(room).unwrap_or_default()).collect()
+    }
+
+    /// # Panics
+    /// Panics if the script's `effects` fails.
+    fn is_effect_open(&self, state: &ScriptState, method: &Method, id: &Arc<str>) -> bool {
+        let Some(own) = self.engine.script.existing(state.tree(), method.room()) else { return false };
+        self.engine.is_effect_open(own, id).unwrap_or_else(|failure| std::panic::panic_any(failure))
     }
 
     fn users(&self) -> Users<ScriptState, Method> {
@@ -367,10 +408,11 @@ impl Container for ScriptContainer {
         state: &mut ScriptState,
         batch: &BatchContext,
         calls: Vec<Call<Method>>,
-        callers: &[Option<Caller>],
+        requesters: &[Requester],
     ) -> Decided<Self> {
-        let calls = calls.into_iter().zip(callers);
-        let calls = calls.map(|(call, caller)| Call { method: call.method.with_caller(caller.as_ref()), ..call });
+        let calls = calls.into_iter().zip(requesters);
+        let calls =
+            calls.map(|(call, requester)| Call { method: call.method.with_requester(requester.clone()), ..call });
         self.decide_batch(state, batch, calls.collect())
     }
 
@@ -388,20 +430,37 @@ impl Container for ScriptContainer {
     /// Calls the script's `sample({ random })` within the limits of a method. Without that export, picks a random
     /// method and generates as many arguments as its function declares.
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
-        self.engine.sample(random).map_err(|failure| failure.to_string())
+        let room = self.engine.script.has_rooms.then(|| RoomName::sample(random));
+        let method = self.engine.sample(random).map_err(|failure| failure.to_string())?;
+        Ok(method.map(|method| method.with_room(room.as_ref())))
     }
 
-    /// Calls the script's `invariant(state)`, if it exports one.
+    /// Calls the script's `invariant(state)`, if it exports one, on the state or on each of its rooms.
     fn invariant(&self, state: &ScriptState) -> Result<(), String> {
-        let holds = self.engine.holds(state.tree());
-        holds.map_err(|Broken { failure, .. }| placed(failure, &self.engine.script.invariant_place).to_string())
+        let script = &self.engine.script;
+        if !script.has_invariant {
+            return Ok(());
+        }
+        script.parts(state.tree()).into_iter().try_for_each(|(room, own)| {
+            let holds = self.engine.holds(own);
+            holds.map_err(|Broken { failure, .. }| named(room, placed(failure, &script.invariant_place)).to_string())
+        })
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<ScriptState, PayloadError> {
         let mut bytes = Vec::new();
         input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
         let text = std::str::from_utf8(&bytes).map_err(PayloadError::new)?;
-        tree::read(text).map(ScriptState::new).map_err(PayloadError::new)
+        let state = tree::read(text).map_err(PayloadError::new)?;
+        if self.engine.script.has_rooms {
+            if !state.is_object() {
+                return Err(PayloadError::new(format!("the state is not an object of rooms; {ROOMS_CHANGED}")));
+            }
+            for (room, _) in self.engine.script.parts(&state) {
+                RoomName::new(room.unwrap_or_default()).map_err(PayloadError::new)?;
+            }
+        }
+        Ok(ScriptState::new(state))
     }
 
     fn decide_batch(&self, state: &mut ScriptState, batch: &BatchContext, calls: Vec<Call<Method>>) -> Decided<Self> {

@@ -24,6 +24,9 @@
 //! generates a call for a simulation, as `[name, ...arguments]` or `null`. Without `sample`, random methods are
 //! called with random arguments.
 //!
+//! With `export const rooms = true`, the state is an object of rooms by name. Each call names its room, and the
+//! script sees only that room's state.
+//!
 //! # Costs
 //! A batch takes one lock and enters the heap once. After an action, only the values that it created are traversed.
 //! A reducer that copies a list of *n* items one by one costs O(*n*), as in any language. A state is serialized to
@@ -45,6 +48,7 @@ mod base;
 mod check;
 mod container;
 mod draft;
+mod room_access;
 mod runtime;
 mod source;
 mod state;
@@ -52,6 +56,8 @@ mod tree;
 mod users;
 mod world;
 
+#[doc(hidden)]
+pub use base::agenda;
 pub use base::call::{Action, Method};
 pub use base::error::ScriptError;
 pub use base::finding::{Finding, Report};

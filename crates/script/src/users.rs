@@ -9,6 +9,7 @@ use crate::base::argument;
 use crate::base::call::Method;
 use crate::base::options::Options;
 use crate::runtime::exports::{Script, failure, placed};
+use crate::runtime::heap::Viewed;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::shared_heap::Engine;
 use crate::source::Sources;
@@ -46,7 +47,7 @@ impl ViewHeap {
             return Ok(engine);
         }
         let loaded = Engine::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, Purpose::Node);
-        let (engine, _) = loaded.map_err(|error| Failure { message: error.to_string(), at: None })?;
+        let engine = loaded.map_err(|error| Failure { message: error.to_string(), at: None })?;
         Ok(self.engine.get_or_init(|| engine))
     }
 
@@ -59,29 +60,37 @@ impl ViewHeap {
     ) -> Result<String, ViewError> {
         let engine = self.engine().map_err(ViewError::Failed)?;
         let (name, place) = (&engine.script.views[nth], &engine.script.view_places[nth]);
+        let room = viewer.room();
+        // A script without rooms does get one inside `Rooms`.
+        if room.is_none() {
+            engine.script.check_room(None).map_err(ViewError::Failed)?;
+        }
         argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
-        let arguments = serde_json::to_string(arguments).expect("JSON can be written to memory");
-        let result = engine.enter().view(nth, state.tree(), viewer.peek(), &arguments);
+        let arguments =
+            (!arguments.is_empty()).then(|| serde_json::to_string(arguments).expect("JSON can be written to memory"));
+        let result = engine.enter().view(nth, engine.script.state_of(state.tree(), room), viewer, arguments.as_deref());
         // A view that was stopped may have read the user, too.
-        if !result.as_ref().is_ok_and(|text| text.starts_with('0')) {
+        if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {
             let _ = viewer.caller();
         }
         let failed = |failure| ViewError::Failed(placed(failure, place));
-        let text = result.map_err(|cut| failed(cut.into_failure(&format!("the view {name}"), &self.options)))?;
-        match text[1..].split_at(1) {
-            ("V", json) => Ok(json.to_owned()),
-            ("R", json) => Err(serde_json::from_str(json).map_or_else(|_| failed(failure(json)), ViewError::Rejected)),
-            (_, json) => Err(failed(failure(json))),
-        }
+        let viewed = result.map_err(|cut| failed(cut.into_failure(&format!("the view {name}"), &self.options)))?;
+        viewed.json.map_err(|line| match line.strip_prefix('R').map(serde_json::from_str) {
+            Some(Ok(rejection)) => ViewError::Rejected(rejection),
+            _ => failed(failure(&line)),
+        })
     }
 
     fn disguise(&self, state: &ScriptState, caller: &Caller, random: &mut Random) -> Result<ScriptState, Failure> {
-        let plain = |message: String| Failure { message, at: None };
-        let json = state.json().map_err(|error| plain(error.to_string()))?;
-        let mut heap = self.engine()?.enter();
-        heap.chance.set(Streams::One(Random::new(random.next_u64())));
-        let text = heap.disguise(&json, caller).map_err(|cut| cut.into_failure("disguise", &self.options))?;
-        let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
-        tree::read(json).map(ScriptState::new).map_err(|error| plain(error.to_string()))
+        let engine = self.engine()?;
+        let disguised = engine.script.try_map(state.tree(), |_, own| {
+            let mut heap = engine.enter();
+            heap.chance.set(Streams::One(Random::new(random.next_u64())));
+            let text = heap.disguise(&String::from_utf8_lossy(&own.to_json()), caller);
+            let text = text.map_err(|cut| cut.into_failure("disguise", &self.options))?;
+            let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
+            tree::read(json).map_err(|error| Failure { message: error.to_string(), at: None })
+        });
+        disguised.map(ScriptState::new)
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use conflux_core::{CallError, Caller, Digest, Payload, PayloadError};
+use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -14,17 +14,50 @@ use crate::base::json;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Method {
     name: Arc<str>,
-    /// A JSON array without surrounding whitespace.
+    /// A JSON array without surrounding whitespace. Empty for the removal of a room, as is the name.
     arguments: Arc<str>,
+    room: Option<RoomName>,
     /// Set by the leader just before the method runs, and never encoded.
-    caller: Option<Caller>,
+    requester: Requester,
 }
 
 impl Method {
     /// Creates a call from a name and arguments, without checking that the method exists.
     #[must_use]
     pub fn new(name: &str, arguments: Vec<Value>) -> Method {
-        Method { name: name.into(), arguments: Value::Array(arguments).to_string().into(), caller: None }
+        Method::of_text(name, &Value::Array(arguments).to_string(), None)
+    }
+
+    fn of_text(name: &str, arguments: &str, room: Option<RoomName>) -> Method {
+        Method { name: name.into(), arguments: arguments.into(), room, requester: Requester::Operator }
+    }
+
+    /// Returns the call that removes a room. It has no name and no arguments.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn removal(room: &RoomName) -> Method {
+        Method::of_text("", "", Some(room.clone()))
+    }
+
+    /// Assigns the call to a room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_room(self, room: &RoomName) -> Method {
+        self.with_room(Some(room))
+    }
+
+    /// Returns the room that the call is assigned to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn room(&self) -> Option<&RoomName> {
+        self.room.as_ref()
+    }
+
+    /// Returns whether the call removes its room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_removal(&self) -> bool {
+        self.arguments.is_empty()
     }
 
     /// The method's name.
@@ -39,24 +72,39 @@ impl Method {
         &self.arguments
     }
 
-    pub(crate) fn with_caller(self, caller: Option<&Caller>) -> Method {
-        Method { caller: caller.cloned(), ..self }
+    pub(crate) fn with_room(self, room: Option<&RoomName>) -> Method {
+        Method { room: room.cloned(), ..self }
     }
 
-    pub(crate) fn caller(&self) -> Option<&Caller> {
-        self.caller.as_ref()
+    pub(crate) fn with_requester(self, requester: Requester) -> Method {
+        Method { requester, ..self }
+    }
+
+    pub(crate) fn requester(&self) -> &Requester {
+        &self.requester
     }
 }
 
 impl fmt::Debug for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}({})", self.name, &self.arguments[1..self.arguments.len() - 1])
+        match self.is_removal() {
+            true => f.write_str("removal")?,
+            false => write!(f, "{}({})", self.name, &self.arguments[1..self.arguments.len() - 1])?,
+        }
+        self.room.iter().try_for_each(|room| write!(f, " in {room:?}"))
     }
 }
 
-/// Encoded as a JSON array of the name and the arguments, such as `["append","foo"]`.
+/// Encoded as a JSON array of the name and the arguments, such as `["append","foo"]`, after the room's prefix if
+/// there is one.
 impl Payload for Method {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        if let Some(room) = &self.room {
+            room.encode_prefix(bytes);
+        }
+        if self.is_removal() {
+            return Ok(());
+        }
         bytes.push(b'[');
         bytes.extend_from_slice(json::quoted(&self.name).as_bytes());
         if self.arguments.len() > 2 {
@@ -67,6 +115,10 @@ impl Payload for Method {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
+        let (room, bytes) = RoomName::decode_prefix(bytes)?;
+        if let (Some(room), []) = (&room, bytes) {
+            return Ok(Method::removal(room));
+        }
         // Keep the arguments as text: parsing and printing numbers could change their last digit.
         let not_a_call = || PayloadError::new("a call is a JSON array whose first item is the name of a method");
         let inside = json::text(bytes)?.trim().strip_prefix('[').ok_or_else(not_a_call)?;
@@ -76,12 +128,19 @@ impl Payload for Method {
             rest if rest.trim() == "]" => "[]".into(),
             rest => format!("[{}", rest.trim_start().strip_prefix(',').ok_or_else(not_a_call)?).into(),
         };
-        Ok(Method { name: name.into(), arguments, caller: None })
+        Ok(Method { name: name.into(), arguments, room, requester: Requester::Operator })
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
+        if self.is_removal() {
+            return Ok(serde_json::json!({ "room": self.room.as_deref(), "removed": true }));
+        }
         let arguments = json::value(self.arguments.as_bytes())?;
-        Ok(serde_json::json!({ "name": &*self.name, "arguments": arguments }))
+        let mut call = serde_json::json!({ "name": &*self.name, "arguments": arguments });
+        if let Some(room) = self.room.as_deref() {
+            call["room"] = room.into();
+        }
+        Ok(call)
     }
 
     fn digest(&self) -> Result<Digest, PayloadError> {
@@ -100,16 +159,46 @@ impl Payload for Method {
 /// An action of a script: any JSON but `null`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Action {
+    /// Empty for the removal of a room.
     json: Arc<str>,
+    room: Option<RoomName>,
 }
 
 impl Action {
     /// Wraps JSON that was serialized from a script's value, without validating it.
-    pub(crate) fn of_trusted(json: &str) -> Action {
-        Action { json: json.into() }
+    pub(crate) fn of_trusted(json: &str, room: Option<&RoomName>) -> Action {
+        Action { json: json.into(), room: room.cloned() }
     }
 
-    /// The JSON text; keys keep their order.
+    /// Returns the action that removes a room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn removal(room: &RoomName) -> Action {
+        Action::of_trusted("", Some(room))
+    }
+
+    /// Assigns the action to a room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_room(self, room: &RoomName) -> Action {
+        Action { room: Some(room.clone()), ..self }
+    }
+
+    /// Returns the room that the action changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn room(&self) -> Option<&RoomName> {
+        self.room.as_ref()
+    }
+
+    /// Returns whether the action removes its room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_removal(&self) -> bool {
+        self.json.is_empty()
+    }
+
+    /// The JSON text that the reducer gets, without the room; keys keep their order. Empty for the removal of a room.
     #[must_use]
     pub fn json(&self) -> &str {
         &self.json
@@ -118,27 +207,45 @@ impl Action {
 
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.json)
+        f.write_str(if self.is_removal() { "removal" } else { self.json() })?;
+        self.room.iter().try_for_each(|room| write!(f, " in {room:?}"))
     }
 }
 
-/// Encoded as its JSON text.
+/// Encoded as its JSON text, after the room's prefix if there is one.
 impl Payload for Action {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
+        if let Some(room) = &self.room {
+            room.encode_prefix(bytes);
+        }
         bytes.extend_from_slice(self.json.as_bytes());
         Ok(())
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
-        Ok(Action { json: json::text(bytes)?.into() })
+        let (room, bytes) = RoomName::decode_prefix(bytes)?;
+        let json = if room.is_some() && bytes.is_empty() { "" } else { json::text(bytes)? };
+        Ok(Action { json: json.into(), room })
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
-        serde_json::from_str(&self.json).map_err(PayloadError::new)
+        if self.is_removal() {
+            return Ok(serde_json::json!({ "room": self.room.as_deref(), "removed": true }));
+        }
+        let action: Value = serde_json::from_str(&self.json).map_err(PayloadError::new)?;
+        Ok(match self.room.as_deref() {
+            Some(room) => serde_json::json!({ "room": room, "action": action }),
+            None => action,
+        })
     }
 
     fn digest(&self) -> Result<Digest, PayloadError> {
-        Ok(Digest::of_bytes(self.json.as_bytes()))
+        if self.room.is_none() {
+            return Ok(Digest::of_bytes(self.json.as_bytes()));
+        }
+        let mut bytes = Vec::new();
+        self.encode(&mut bytes)?;
+        Ok(Digest::of_bytes(&bytes))
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

@@ -1,5 +1,6 @@
 //! Basic types that all other modules use: calls, options, errors and reports.
 
+pub mod agenda;
 pub(crate) mod argument;
 pub(crate) mod call;
 pub(crate) mod error;

@@ -27,14 +27,14 @@
 
 pub(crate) mod budget;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::json_patch::Diff;
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, Reduction};
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, Reduction, RoomName};
 
 use crate::base::call::{Action, Method};
 use crate::base::finding::{Finding, Report};
@@ -71,8 +71,8 @@ pub(crate) struct Check {
     /// Set once a problem was found. From then on, every batch is checked regardless of the time budget.
     suspects: AtomicBool,
     reports: Mutex<VecDeque<Report>>,
-    /// The invariant's current violation message, kept so that it is reported only once.
-    broken: Mutex<Option<String>>,
+    /// The invariant's current violation message in each room, kept so that it is reported only once.
+    broken: Mutex<BTreeMap<Option<RoomName>, String>>,
     /// Set once the script's invariant has exceeded a resource limit. It is then no longer run.
     is_invariant_off: AtomicBool,
 }
@@ -173,7 +173,14 @@ impl Check {
             done.push(Step { decision: Decision::Failed(Failure { message, at }), after });
         }
         let started = Instant::now();
-        self.check_invariant(engine, &before, base, &done);
+        match engine.script.has_rooms {
+            true => {
+                for room in changed_rooms(&done) {
+                    self.check_invariant(engine, Some(room), &before, base, &done);
+                }
+            }
+            false => self.check_invariant(engine, None, &before, base, &done),
+        }
         self.deciding.spend(spent + started.elapsed());
         *state = last_of(&done, &before).clone();
         done.into_iter().map(|step| step.decision).collect()
@@ -200,18 +207,22 @@ impl Check {
         if is_cut { self.give_up() } else { parted(done, &again) }
     }
 
-    /// Checks the invariant on the final state. If it is violated, looks for the first action that broke it.
-    fn check_invariant(&self, engine: &Engine, before: &Tree, base: Index, done: &[Step]) {
-        let last = last_of(done, before);
-        let Some(mut said) = self.news(engine, last) else { return };
-        let mut what = format!("the state at {}", base.plus(actions_of(done)));
-        if !self.is_invariant_off() && self.ask(engine, before).is_none() {
+    /// Checks the invariant on the final state of a room. If it is violated, looks for the first action that broke it.
+    fn check_invariant(&self, engine: &Engine, room: Option<&RoomName>, before: &Tree, base: Index, done: &[Step]) {
+        let script = &engine.script;
+        let last = script.state_of(last_of(done, before), room);
+        let Some(mut said) = self.news(engine, room, last) else { return };
+        let of_room = room.map(|room| format!(" of the room {room:?}")).unwrap_or_default();
+        let mut what = format!("the state{of_room} at {}", base.plus(actions_of(done)));
+        if !self.is_invariant_off() && self.ask(engine, script.state_of(before, room)).is_none() {
             let mut index = base;
             for step in done {
                 let Decision::Action(action) = &step.decision else { continue };
                 index = index.next();
-                if let Some(first) = self.ask(engine, &step.after) {
-                    (what, said) = (format!("the action {} at {index}", action.json()), first);
+                if action.room() == room
+                    && let Some(first) = self.ask(engine, script.state_of(&step.after, room))
+                {
+                    (what, said) = (format!("the action {action:?} at {index}"), first);
                     break;
                 }
             }
@@ -222,20 +233,24 @@ impl Check {
         self.report(&engine.script.invariant_place, what, Finding::Broken(said));
     }
 
-    pub(crate) fn check_initial(&self, engine: &Engine, initial: &Tree) {
-        if let Some(said) = self.news(engine, initial) {
+    pub(crate) fn check_initial(&self, engine: &Engine) {
+        if let Some(said) = self.news(engine, None, &engine.script.initial) {
             self.report(&engine.script.invariant_place, "the initial state".into(), Finding::Broken(said));
         }
     }
 
     /// Checks the invariant on `state` and returns a new violation's message. Returns `None` if the invariant holds, is
     /// disabled, or gave the same message last time.
-    fn news(&self, engine: &Engine, state: &Tree) -> Option<String> {
+    fn news(&self, engine: &Engine, room: Option<&RoomName>, state: &Tree) -> Option<String> {
         if self.is_invariant_off() {
             return None;
         }
         let said = self.ask(engine, state);
-        let before = std::mem::replace(&mut *self.broken.lock().unwrap_or_else(PoisonError::into_inner), said.clone());
+        let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = match &said {
+            Some(said) => broken.insert(room.cloned(), said.clone()),
+            None => broken.remove(&room.cloned()),
+        };
         said.filter(|said| before.as_ref() != Some(said))
     }
 
@@ -313,7 +328,7 @@ impl Check {
     fn fresh(&self) -> Option<Engine> {
         let show = |name: &str| name.to_owned();
         match Engine::load(&Arc::new(self.sources.copy()), &self.options, &show, Purpose::Comparison) {
-            Ok((engine, _)) => Some(engine),
+            Ok(engine) => Some(engine),
             Err(error) => {
                 tracing::warn!(
                     "{} could not be loaded a second time to check it for nondeterminism: {error}",
@@ -414,6 +429,14 @@ fn steps(
 /// Returns the state after the last step.
 fn last_of<'a>(steps: &'a [Step], before: &'a Tree) -> &'a Tree {
     steps.last().map_or(before, |step| &step.after)
+}
+
+fn changed_rooms(steps: &[Step]) -> BTreeSet<&RoomName> {
+    let rooms = steps.iter().filter_map(|step| match &step.decision {
+        Decision::Action(action) => action.room(),
+        _ => None,
+    });
+    rooms.collect()
 }
 
 fn actions_in<'a>(decisions: impl IntoIterator<Item = &'a ScriptDecision>) -> u64 {

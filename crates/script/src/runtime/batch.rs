@@ -6,7 +6,8 @@
 
 use std::sync::Arc;
 
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduction, Reject};
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduction, Reject, Requester, RoomName};
 use rquickjs::function::Args;
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
@@ -14,9 +15,10 @@ use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Script, failure, function, placed, world};
+use crate::runtime::exports::{Hook, Script, failure, function, placed, thrown, world};
 use crate::runtime::host::Chance;
-use crate::tree::Tree;
+use crate::runtime::rooms::{key, named};
+use crate::tree::{Builder, Tree};
 use crate::world::watchdog::Turn;
 
 /// The result of running one method: an action, nothing to do, a rejection or a failure.
@@ -37,7 +39,7 @@ pub(crate) struct Running<'js, 'a> {
     script: &'a Script,
     chance: &'a Chance,
     seal_text: Function<'js>,
-    /// The state after the calls and actions so far.
+    /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
     drafts: &'a Arc<Drafts>,
     is_limited: bool,
@@ -130,7 +132,10 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let name = call.method.name();
+        let (name, room) = (call.method.name(), call.method.room());
+        if let Some(decision) = self.screen(&call.method)? {
+            return Ok((decision, 0));
+        }
         let Some(method) = self.script.methods.iter().position(|known| known == name) else {
             let known = self.script.methods.join(", ");
             let message = format!("there is no method {}; the methods are {known}", quoted(name));
@@ -139,7 +144,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let origin = self.name_of(call.origin.node())?;
         self.chance.begin(Turn::Method, nth);
         let arguments = self.read_arguments(call.method.arguments())?;
-        let user = match call.method.caller() {
+        let user = match call.method.requester().caller() {
             Some(caller) => {
                 let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
                 (id.into_value(), self.read_action(caller.claims_json())?)
@@ -147,12 +152,12 @@ impl<'js, 'a> Running<'js, 'a> {
             None => (Value::new_null(self.ctx.clone()), Value::new_null(self.ctx.clone())),
         };
         let lent = &self.lent;
-        lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, &self.state)?)?;
+        lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, self.script.state_of(&self.state, room))?)?;
         let mut args = Args::new(self.ctx.clone(), arguments.len() + 1);
         match &self.plain_this {
             Some(this) => args.this(this.clone())?,
             None => {
-                lent.fill(place, origin, user)?;
+                lent.fill(place, origin, user, room)?;
                 // A memoized selector would take the shared object for an unchanged argument, and keep its first caller.
                 match self.script.views.is_empty() {
                     true => args.push_arg(lent.object.clone())?,
@@ -171,7 +176,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let said = match said {
             Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
             Ok(action) => match self.drafts.json(&action) {
-                Ok(json) => return Ok(self.of_length(method, &json, length_max)),
+                Ok(json) => return Ok(self.of_length(method, &json, room, length_max)),
                 Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
                 Err(_) => Ok(action),
             },
@@ -179,11 +184,38 @@ impl<'js, 'a> Running<'js, 'a> {
         };
         let line: String = match said {
             Ok(action) => function(&self.ctx, "returned")?.call((name, action))?,
-            Err(error) => function(&self.ctx, "threw")?.call((name, self.thrown(error)?))?,
+            Err(error) => function(&self.ctx, "threw")?.call((name, thrown(&self.ctx, error)?))?,
         };
         Ok(match decision(&line) {
             Decision::Failed(failure) => (Decision::Failed(placed(failure, &self.script.places[method])), line.len()),
             other => (other, line.len()),
+        })
+    }
+
+    /// Returns the decision for a call whose method must not run: it has the wrong kind of room, removes a room, or
+    /// records the outcome of an effect that is no longer open.
+    fn screen(&self, method: &Method) -> rquickjs::Result<Option<ScriptDecision>> {
+        let room = method.room();
+        if let Err(failure) = self.script.check_room(room) {
+            return Ok(Some(Decision::Failed(failure)));
+        }
+        if method.is_removal() {
+            let removal = self.script.existing(&self.state, room).and(room).map(Action::removal);
+            return Ok(Some(removal.map_or(Decision::Nothing, Decision::Action)));
+        }
+        let Requester::Effect(id) = method.requester() else { return Ok(None) };
+        if bugs::is(Bug::ClosedEffectRecorded) {
+            return Ok(None);
+        }
+        let hook = Hook::Effects as usize;
+        let Some(state) = self.script.existing(&self.state, room).filter(|_| self.script.has_hooks[hook]) else {
+            return Ok(Some(Decision::Nothing));
+        };
+        let said: String = function(&self.ctx, "consult")?.call((hook, self.drafts.lend(&self.ctx, state)?, &**id))?;
+        Ok(match said.as_str() {
+            "S" => None,
+            "" => Some(Decision::Nothing),
+            line => Some(Decision::Failed(placed(failure(line), &self.script.hook_places[hook]))),
         })
     }
 
@@ -216,10 +248,16 @@ impl<'js, 'a> Running<'js, 'a> {
 
     /// Turns a method's action JSON into a decision, which is a failure if the JSON exceeds `length_max` UTF-16 code
     /// units. Also returns the length in bytes of the JSON or the failure message.
-    fn of_length(&self, method: usize, json: &str, length_max: usize) -> (ScriptDecision, usize) {
+    fn of_length(
+        &self,
+        method: usize,
+        json: &str,
+        room: Option<&RoomName>,
+        length_max: usize,
+    ) -> (ScriptDecision, usize) {
         let length = || json.encode_utf16().count();
         if json.len() <= length_max || length() <= length_max {
-            return (Decision::Action(Action::of_trusted(json)), json.len());
+            return (Decision::Action(Action::of_trusted(json, room)), json.len());
         }
         let (name, at) = (&self.script.methods[method], self.script.places[method].clone());
         let message =
@@ -228,8 +266,38 @@ impl<'js, 'a> Running<'js, 'a> {
         (Decision::Failed(Failure { message, at }), written)
     }
 
-    /// Applies an action to the state. The reducer sees the action parsed from its JSON, on the leader too.
+    /// Applies an action to the state, or to its room's.
     fn reduce(
+        &mut self,
+        action: &Action,
+        nth: usize,
+        place: Index,
+        node: &'a NodeName,
+    ) -> rquickjs::Result<Result<(), Failure>> {
+        if let Err(failure) = self.script.check_room(action.room()) {
+            return Ok(Err(failure));
+        }
+        let Some(room) = action.room() else { return self.run_reducer(action, nth, place, node) };
+        let room = key(room);
+        if action.is_removal() {
+            self.state.remove(room);
+            return Ok(Ok(()));
+        }
+        // Move the room's state out, so that it stays unshared and can be changed in place.
+        let own = self.state.change(room, std::mem::take);
+        let exists = own.is_some();
+        let own = own.unwrap_or_else(|| self.script.initial.clone());
+        let rooms = std::mem::replace(&mut self.state, own);
+        let done = self.run_reducer(action, nth, place, node);
+        let own = std::mem::replace(&mut self.state, rooms);
+        if exists || matches!(done, Ok(Ok(()))) {
+            self.state.put(room, own);
+        }
+        done
+    }
+
+    /// Calls the reducer. It sees the action parsed from its JSON, on the leader too.
+    fn run_reducer(
         &mut self,
         action: &Action,
         nth: usize,
@@ -245,8 +313,26 @@ impl<'js, 'a> Running<'js, 'a> {
         self.settle("reduce", &draft, next)
     }
 
-    /// Runs the script's `migrate`, if it has one, on a state of an earlier version.
+    /// Runs the script's `migrate`, if it has one, on a state of an earlier version, or on each of its rooms. After an
+    /// error, the caller must restore the state.
     pub(crate) fn migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
+        if !self.script.has_rooms {
+            return self.run_migrate(version);
+        }
+        let rooms = std::mem::take(&mut self.state);
+        let mut migrated = Builder::with_capacity(rooms.len());
+        for (room, own) in self.script.parts(&rooms) {
+            self.state = own.clone();
+            if let Err(failure) = self.run_migrate(version)? {
+                return Ok(Err(named(room, failure)));
+            }
+            migrated.add(room.unwrap_or_default().as_bytes(), std::mem::take(&mut self.state));
+        }
+        self.state = migrated.build();
+        Ok(Ok(()))
+    }
+
+    fn run_migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.chance.begin(Turn::Reducer, 0);
         let (draft, said) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
@@ -272,7 +358,7 @@ impl<'js, 'a> Running<'js, 'a> {
         if !immer.allows_second_run() || said.as_ref().is_ok_and(|said| !said.is_undefined()) {
             return Ok((draft, said));
         }
-        if let Err(stopped) = said.or_else(|error| self.thrown(error)) {
+        if let Err(stopped) = said.or_else(|error| thrown(&self.ctx, error)) {
             return Ok((draft, Err(stopped)));
         }
         self.drafts.take_back(&self.ctx, &draft, &mut self.state);
@@ -317,17 +403,8 @@ impl<'js, 'a> Running<'js, 'a> {
 
     /// Describes the exception that the script's function `name` threw, in the encoding that `failure` parses.
     fn broke(&self, name: &str, error: rquickjs::Error) -> rquickjs::Result<String> {
-        let error = self.thrown(error)?;
+        let error = thrown(&self.ctx, error)?;
         function(&self.ctx, "broke")?.call((name, error))
-    }
-
-    /// Takes the value that the script threw. Propagates uncatchable errors, which mean that it was interrupted.
-    fn thrown(&self, error: rquickjs::Error) -> rquickjs::Result<Value<'js>> {
-        if !error.is_exception() {
-            return Err(error);
-        }
-        let thrown = self.ctx.catch();
-        if thrown.is_uncatchable_error() { Err(self.ctx.throw(thrown)) } else { Ok(thrown) }
     }
 
     fn name_of(&mut self, node: &'a NodeName) -> rquickjs::Result<Value<'js>> {
@@ -352,6 +429,7 @@ struct Lent<'js> {
     origin: Atom<'js>,
     caller: Atom<'js>,
     claims: Atom<'js>,
+    room: Atom<'js>,
     /// The batch's wall-clock time and the cluster's elapsed time, in milliseconds.
     times: (f64, f64),
 }
@@ -361,8 +439,8 @@ impl<'js> Lent<'js> {
         let name = |name| Atom::from_str(object.ctx().clone(), name);
         let (state, index, origin) = (name("state")?, name("index")?, name("origin")?);
         let (time, elapsed) = (name("time")?, name("elapsed")?);
-        let (caller, claims) = (name("caller")?, name("claims")?);
-        Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, times })
+        let (caller, claims, room) = (name("caller")?, name("claims")?, name("room")?);
+        Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, room, times })
     }
 
     fn fill(
@@ -370,7 +448,12 @@ impl<'js> Lent<'js> {
         place: Index,
         origin: Value<'js>,
         (caller, claims): (Value<'js>, Value<'js>),
+        room: Option<&RoomName>,
     ) -> rquickjs::Result<()> {
+        match room {
+            Some(room) => self.object.set(self.room.clone(), &**room)?,
+            None => self.object.set(self.room.clone(), rquickjs::Null)?,
+        }
         self.object.set(self.caller.clone(), caller)?;
         self.object.set(self.claims.clone(), claims)?;
         self.object.set(self.index.clone(), number(place.0))?;

@@ -3,15 +3,19 @@
 use std::time::Duration;
 
 use conflux_core::Failure;
-use rquickjs::{Ctx, Exception, Function, Object};
+use rquickjs::{Ctx, Exception, Function, Object, Value};
 
 use crate::base::error_hints::explain;
 use crate::base::options::Options;
+use crate::tree::Tree;
 use crate::world::watchdog::{Limit, Turn};
 
 /// The metadata that Rust needs about a script.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Script {
+    /// The exported initial state. With rooms, it is that of each room.
+    pub(crate) initial: Tree,
+    pub(crate) has_rooms: bool,
     /// The names of the methods, in the order of the file.
     pub(crate) methods: Vec<String>,
     /// The `file:line` at which each method begins, in the order of `methods`.
@@ -27,9 +31,9 @@ pub(crate) struct Script {
     pub(crate) has_invariant: bool,
     pub(crate) migrator_place: Option<String>,
     pub(crate) has_migrator: bool,
-    pub(crate) waker_place: Option<String>,
-    /// Whether the script exports `wake`.
-    pub(crate) has_waker: bool,
+    /// Whether the script has each [`Hook`].
+    pub(crate) has_hooks: Vec<bool>,
+    pub(crate) hook_places: Vec<Option<String>>,
     pub(crate) sampler_place: Option<String>,
     /// Whether the script exports `sample`.
     pub(crate) has_sampler: bool,
@@ -43,6 +47,21 @@ pub(crate) struct Script {
     pub(crate) has_disguise: bool,
     /// The methods that may reveal secrets on purpose, and that the simulation therefore does not test for leaks.
     pub(crate) revealing: Vec<String>,
+}
+
+/// An export through which a state asks the leader for work. `hooks.js` uses the same numbers.
+#[derive(Clone, Copy)]
+pub(crate) enum Hook {
+    Wake,
+    Effects,
+    Present,
+    Ended,
+}
+
+impl Hook {
+    pub(crate) fn name(self) -> &'static str {
+        ["wake", "effects", "present", "ended"][self as usize]
+    }
 }
 
 impl Script {
@@ -102,6 +121,15 @@ pub(crate) fn placed(failure: Failure, place: &Option<String>) -> Failure {
 
 pub(crate) fn name(exception: &Exception<'_>) -> String {
     exception.as_object().get("name").unwrap_or_else(|_| "Error".into())
+}
+
+/// Takes the value that the script threw. Propagates uncatchable errors, which mean that it was interrupted.
+pub(crate) fn thrown<'js>(ctx: &Ctx<'js>, error: rquickjs::Error) -> rquickjs::Result<Value<'js>> {
+    if !error.is_exception() {
+        return Err(error);
+    }
+    let thrown = ctx.catch();
+    if thrown.is_uncatchable_error() { Err(ctx.throw(thrown)) } else { Ok(thrown) }
 }
 
 /// Returns the object that the prelude, this crate's own JavaScript, exports to Rust.

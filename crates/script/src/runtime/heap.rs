@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps};
-use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Runtime};
+use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps, Viewer};
+use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Function, Runtime, Value};
 
 use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::error_hints::explain;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::base::source_location;
+use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{Outcomes, Running};
-use crate::runtime::exports::{Cut, Script, function, name};
+use crate::runtime::exports::{Cut, Hook, Script, function, name, thrown, world};
 use crate::runtime::host::{Chance, Purpose};
 use crate::runtime::load::{Files, load_script, went_on};
 use crate::source::Sources;
@@ -48,14 +49,21 @@ pub(crate) enum Ended {
     Unsure,
 }
 
+/// The result of a view that ran to its end.
+pub(crate) struct Viewed {
+    /// The value as JSON, or an encoded rejection or failure.
+    pub(crate) json: Result<String, String>,
+    pub(crate) was_user_read: bool,
+}
+
 impl Heap {
-    /// Creates a heap and loads the script. Also returns the initial state.
+    /// Creates a heap and loads the script.
     pub(crate) fn load(
         sources: &Arc<Sources>,
         options: &Options,
         shown: &dyn Fn(&str) -> String,
         purpose: Purpose,
-    ) -> Result<(Heap, Tree), ScriptError> {
+    ) -> Result<Heap, ScriptError> {
         let engine = |error: rquickjs::Error| ScriptError::Limit {
             at: shown(sources.entry()),
             message: format!("cannot create a JavaScript heap: {error}"),
@@ -75,13 +83,13 @@ impl Heap {
         watch.start(Some(options.load_time));
         let loaded = context.with(|ctx| {
             let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
-            let (script, initial) = load_script(&ctx, options, sources, (&chance, &watch, &drafts), (shown, purpose))?;
-            Ok((drafts, script, initial))
+            let script = load_script(&ctx, options, sources, (&chance, &watch, &drafts), (shown, purpose))?;
+            Ok((drafts, script))
         });
         let hit = watch.hit();
         watch.start(None);
         memory.allow(usize::MAX);
-        let (drafts, script, initial) = loaded?;
+        let (drafts, script) = loaded?;
         // The script caught the limit's exception, so it could behave differently on another machine.
         if let Some(hit) = hit {
             return Err(ScriptError::Limit { at: shown(sources.entry()), message: went_on(hit.limit, options) });
@@ -89,8 +97,7 @@ impl Heap {
         runtime.set_max_stack_size(options.stack_bytes * 2);
         let options = options.clone();
         let (is_limited, counted) = (false, Duration::ZERO);
-        let heap = Heap { context, runtime, options, watch, memory, chance, drafts, script, is_limited, counted };
-        Ok((heap, initial))
+        Ok(Heap { context, runtime, options, watch, memory, chance, drafts, script, is_limited, counted })
     }
 
     /// Decides calls in order, each on the state that the previous one left, and stops after `time`. `first` is the
@@ -184,8 +191,8 @@ impl Heap {
         self.ask(|ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
     }
 
-    /// Runs the script's `migrate`, if it has one. A time limit applies only while a caller waits and nothing is
-    /// decided yet: on a leader, and with the development check.
+    /// Runs the script's `migrate`, if it has one. A time limit, one for all rooms, applies only while a caller waits
+    /// and nothing is decided yet: on a leader, and with the development check.
     pub(crate) fn migrate(&mut self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Cut> {
         self.enter(None);
         if is_limited || self.options.check {
@@ -202,11 +209,11 @@ impl Heap {
         done
     }
 
-    /// Calls the script's `wake`. Returns `S` plus the timer as JSON, `F` plus a failure as JSON, or an empty string
-    /// for no timer.
-    pub(crate) fn next_wake(&mut self, state: &Tree) -> Result<String, Cut> {
+    /// Calls a hook. Returns `S` plus its answer as JSON, `F` plus a failure as JSON, or an empty string if it asks for
+    /// nothing. With `id`, the answer only says that this effect is open.
+    pub(crate) fn consult(&mut self, hook: Hook, state: &Tree, id: Option<&str>) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
-        self.ask(|ctx| function(ctx, "nextWake")?.call((drafts.lend(ctx, state)?,)))
+        self.ask(|ctx| function(ctx, "consult")?.call((hook as u8, drafts.lend(ctx, state)?, id)))
     }
 
     /// Calls the script's `sample`. Returns `S` plus the call as JSON, `F` plus a failure as JSON, or an empty string
@@ -215,19 +222,17 @@ impl Heap {
         self.ask(|ctx| function(ctx, "invent")?.call(()))
     }
 
-    /// Calls the script's `nth` view for `caller`. Returns `1` or `0` for whether the view read the caller's identity,
-    /// followed by `V` plus the value as JSON, or by an encoded rejection or failure.
-    pub(crate) fn view(&mut self, nth: usize, state: &Tree, caller: &Caller, arguments: &str) -> Result<String, Cut> {
+    /// Calls the script's `nth` view. `arguments` is a JSON array, or `None` if there are none.
+    pub(crate) fn view(
+        &mut self,
+        nth: usize,
+        state: &Tree,
+        viewer: &Viewer<'_>,
+        arguments: Option<&str>,
+    ) -> Result<Viewed, Cut> {
         let drafts = self.drafts.clone();
-        self.ask(|ctx| {
-            function(ctx, "runView")?.call((
-                nth,
-                drafts.lend(ctx, state)?,
-                arguments,
-                caller.id(),
-                caller.claims_json(),
-            ))
-        })
+        self.chance.begin(Turn::Invariant, 0);
+        self.ask(|ctx| run_view(ctx, &drafts, (nth, state), viewer, arguments))
     }
 
     /// Calls the script's `disguise`, which alters the parts of a state that `caller` must not see. Returns `S` plus
@@ -262,6 +267,32 @@ impl Heap {
             self.runtime.set_max_stack_size(self.options.stack_bytes * if self.is_limited { 1 } else { 2 });
         }
     }
+}
+
+fn run_view<'js>(
+    ctx: &Ctx<'js>,
+    drafts: &Arc<Drafts>,
+    (nth, state): (usize, &Tree),
+    viewer: &Viewer<'_>,
+    arguments: Option<&str>,
+) -> rquickjs::Result<Viewed> {
+    let (world, caller) = (world(ctx)?, viewer.peek());
+    let room: Option<&str> = viewer.room().map(|room| &**room);
+    let arguments = (nth, drafts.lend(ctx, state)?, room, arguments, caller.id(), caller.claims_json());
+    let said: rquickjs::Result<Value<'js>> = world.get::<_, Function>("runView")?.call(arguments);
+    let threw = |error: rquickjs::Error| -> rquickjs::Result<String> {
+        let error = thrown(ctx, error)?;
+        function(ctx, "viewThrew")?.call((nth, error))
+    };
+    let json = match said {
+        Ok(value) => match drafts.json(&value) {
+            Ok(json) => Ok(json),
+            Err(Refused::Thrown) => Err(threw(rquickjs::Error::Exception)?),
+            Err(_) => Err(function(ctx, "viewReturned")?.call::<_, String>((nth, value))?),
+        },
+        Err(error) => Err(threw(error)?),
+    };
+    Ok(Viewed { json, was_user_read: world.get("wasUserRead")? })
 }
 
 /// Discards the result if a limit was hit, even if the script caught the error.

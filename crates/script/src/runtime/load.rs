@@ -19,19 +19,18 @@ use crate::draft::types::Drafts;
 use crate::runtime::exports::{Script, function, name, over};
 use crate::runtime::host::{self, Chance, Purpose};
 use crate::source::Sources;
-use crate::source::semantics_version::IMMER_RULES;
 use crate::tree::Tree;
 use crate::world;
 use crate::world::watchdog::{Hit, Limit, Watch};
 
-/// Evaluates the entry file and reads its exports. Returns the script and its initial state.
+/// Evaluates the entry file and reads its exports.
 pub(crate) fn load_script(
     ctx: &Ctx<'_>,
     options: &Options,
     sources: &Arc<Sources>,
     (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
     (shown, purpose): (&dyn Fn(&str) -> String, Purpose),
-) -> Result<(Script, Tree), ScriptError> {
+) -> Result<Script, ScriptError> {
     let threw = |error: CaughtError<'_>| load_error(&error, sources, watch.hit(), options, shown);
     make_world(ctx, sources, (chance, watch, drafts), (purpose, options.action_length_max))
         .catch(ctx)
@@ -49,34 +48,38 @@ pub(crate) fn load_script(
         let message = "it awaits at its top level; a container is loaded synchronously".into();
         return Err(ScriptError::Shape { file: shown(entry), message });
     };
-    drafts.immer.configure(sources.rules() == IMMER_RULES, sources.have_mangled_immer());
-    let adopted = adopt(ctx, drafts, (exports, plain, sources.may_have_accessors())).catch(ctx).map_err(threw)?;
-    let (mut script, initial) =
+    drafts.immer.configure(sources.have_immer_rules(), sources.have_mangled_immer());
+    let exports = (exports, plain, sources.may_have_accessors(), sources.may_have_rooms());
+    let adopted = adopt(ctx, drafts, exports).catch(ctx).map_err(threw)?;
+    let mut script =
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
+    sources.set_has_rooms(script.has_rooms);
     let Script {
-        places, view_places, reducer_place, invariant_place, migrator_place, waker_place, sampler_place, ..
+        places, view_places, hook_places, reducer_place, invariant_place, migrator_place, sampler_place, ..
     } = &mut script;
-    let others = [reducer_place, invariant_place, migrator_place, waker_place, sampler_place];
-    for place in places.iter_mut().chain(view_places).chain(others).flatten() {
+    let others = [reducer_place, invariant_place, migrator_place, sampler_place];
+    for place in places.iter_mut().chain(view_places).chain(hook_places).chain(others).flatten() {
         if let Some(original) = sources.unbundled(place) {
             *place = original;
         }
     }
-    Ok((script, initial))
+    Ok(script)
 }
 
-/// Validates a script's exports. The tuple holds the exports, whether the script is CommonJS, and whether it may
-/// create getters. Returns the script and its initial state, or a description of the problem.
+/// Validates a script's exports. The tuple holds the exports, whether the script is CommonJS, whether it may create
+/// getters, and whether it may have rooms. Returns the script, or a description of the problem.
 fn adopt<'js>(
     ctx: &Ctx<'js>,
     drafts: &Arc<Drafts>,
-    exports: (Value<'js>, bool, bool),
-) -> rquickjs::Result<Result<(Script, Tree), String>> {
+    exports: (Value<'js>, bool, bool, bool),
+) -> rquickjs::Result<Result<Script, String>> {
     let adopted: Object<'js> = function(ctx, "adopt")?.call(exports)?;
     if let Some(problem) = adopted.get("problem")? {
         return Ok(Err(problem));
     }
     let script = Script {
+        initial: Tree::Null,
+        has_rooms: adopted.get("hasRooms")?,
         methods: adopted.get("names")?,
         places: adopted.get("places")?,
         lengths: adopted.get("lengths")?,
@@ -87,8 +90,8 @@ fn adopt<'js>(
         has_invariant: adopted.get("invariant")?,
         has_migrator: adopted.get("migrator")?,
         migrator_place: adopted.get("migratorPlace")?,
-        waker_place: adopted.get("wakerPlace")?,
-        has_waker: adopted.get("waker")?,
+        has_hooks: adopted.get("hasHooks")?,
+        hook_places: adopted.get("hookPlaces")?,
         sampler_place: adopted.get("samplerPlace")?,
         has_sampler: adopted.get("sampler")?,
         public_count: adopted.get("publicCount")?,
@@ -103,7 +106,7 @@ fn adopt<'js>(
             if !drafts.seal(&initial, &tree) {
                 function(ctx, "seal")?.call::<_, ()>((initial,))?;
             }
-            Ok(Ok((script, tree)))
+            Ok(Ok(Script { initial: tree, ..script }))
         }
         Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
         Err(Refused::NotJson | Refused::ChangeIsLost) => function(ctx, "notInitial")?.call((initial,)).map(Err),

@@ -3,6 +3,8 @@
 pub(crate) mod batch;
 pub(crate) mod exports;
 pub(crate) mod heap;
+pub(crate) mod hooks;
 pub(crate) mod host;
 pub(crate) mod load;
+pub(crate) mod rooms;
 pub(crate) mod shared_heap;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use conflux_core::container::ACTION_BYTES_MAX;
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Random, Reduction, Wake, long};
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Random, Reduction, long};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -49,7 +49,7 @@ impl Pace {
 /// A loaded script that threads can share: its JavaScript heap behind a lock, and its metadata.
 pub(crate) struct Engine {
     heap: Mutex<Heap>,
-    options: Options,
+    pub(super) options: Options,
     pub(crate) script: Script,
     purpose: Purpose,
 }
@@ -60,10 +60,10 @@ impl Engine {
         options: &Options,
         shown: &dyn Fn(&str) -> String,
         purpose: Purpose,
-    ) -> Result<(Engine, Tree), ScriptError> {
-        let (heap, initial) = Heap::load(sources, options, shown, purpose)?;
+    ) -> Result<Engine, ScriptError> {
+        let heap = Heap::load(sources, options, shown, purpose)?;
         let script = heap.script.clone();
-        Ok((Engine { heap: Mutex::new(heap), options: options.clone(), script, purpose }, initial))
+        Ok(Engine { heap: Mutex::new(heap), options: options.clone(), script, purpose })
     }
 
     /// Runs the methods of at least one call, in order, and applies their actions. Stops early when the time is used up
@@ -197,7 +197,7 @@ impl Engine {
         heap.reduce(state, batch, actions, true)
     }
 
-    /// Checks the script's invariant on `state`. Succeeds if the script has none.
+    /// Checks the script's invariant on one room's state. Succeeds if the script has none.
     pub(crate) fn holds(&self, state: &Tree) -> Result<(), Broken> {
         if !self.script.has_invariant {
             return Ok(());
@@ -228,35 +228,6 @@ impl Engine {
 
     pub(crate) fn advice(&self) -> Vec<String> {
         self.enter().drafts.advice()
-    }
-
-    /// Returns the script's next wake-up time and the call to make then.
-    pub(crate) fn next_wake(&self, state: &Tree) -> Result<Option<Wake<Method>>, Failure> {
-        #[derive(serde::Deserialize)]
-        struct Written {
-            at: f64,
-            #[serde(rename = "isWall")]
-            is_wall: bool,
-            call: Vec<Value>,
-        }
-        if !self.script.has_waker {
-            return Ok(None);
-        }
-        let said = self.enter().next_wake(state).map_err(|cut| cut.into_failure("wake", &self.options));
-        let wake = said.and_then(|said| match said.strip_prefix('S').map(serde_json::from_str) {
-            _ if said.is_empty() => Ok(None),
-            Some(Ok(Written { at, is_wall, mut call })) if !call.is_empty() => {
-                let name = call.remove(0);
-                let method = Method::from_call(name.as_str().unwrap_or_default(), call);
-                let method = method.map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?;
-                // The prelude rejects numbers that are out of range.
-                #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
-                let (time_ms, at) = (at.ceil() as u64, Duration::from_secs_f64(at / 1_000.0));
-                Ok(Some(if is_wall { Wake::at_time(time_ms, method) } else { Wake { at, method } }))
-            }
-            _ => Err(failure(&said)),
-        });
-        wake.map_err(|failure| placed(failure, &self.script.waker_place))
     }
 
     /// Generates a call with the script's `sample`, or else of a random method. Returns `None` if `sample` yields

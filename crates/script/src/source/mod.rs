@@ -8,13 +8,14 @@ pub(crate) mod spread;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use conflux_core::{Digest, text};
 
 use crate::base::line_table::LineTable;
 
-use crate::source::semantics_version::{IMMER_RULES, RULES};
+use crate::source::semantics_version::{IMMER_RULES, ROOM_RULES, RULES};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -30,9 +31,11 @@ pub(crate) struct Sources {
     texts: Mutex<BTreeMap<String, Text>>,
     /// The files with their spread syntax rewritten into function calls, which QuickJS runs instead of the originals.
     pub(crate) rewritten: Arc<spread::Texts>,
-    /// Whether the files run under the script semantics of earlier releases, never [`IMMER_RULES`]. Set if the
-    /// cluster's history was begun by such a release.
-    keeps_earlier_rules: bool,
+    /// The newest script semantics under which the files may run. It is lower than [`ROOM_RULES`] if the cluster's
+    /// history names an earlier version.
+    rules_max: u32,
+    /// Whether the script has rooms, which is known once it has loaded.
+    has_rooms: AtomicBool,
     lines: OnceLock<Option<LineTable>>,
 }
 
@@ -102,7 +105,8 @@ impl Sources {
             entry: entry.into(),
             texts: Mutex::new(texts),
             rewritten: Arc::default(),
-            keeps_earlier_rules: false,
+            rules_max: ROOM_RULES,
+            has_rooms: AtomicBool::new(false),
             lines: OnceLock::new(),
         }
     }
@@ -114,20 +118,41 @@ impl Sources {
             entry: self.entry.clone(),
             texts: Mutex::new(self.texts().clone()),
             rewritten: self.rewritten.clone(),
-            keeps_earlier_rules: self.keeps_earlier_rules,
+            rules_max: self.rules_max,
+            has_rooms: AtomicBool::new(false),
             lines: OnceLock::new(),
         }
     }
 
-    /// Copies the files, to be run under the script semantics of earlier releases.
-    pub(crate) fn with_earlier_rules(&self) -> Sources {
-        Sources { keeps_earlier_rules: true, ..self.copy() }
+    /// Copies the files, to be run under the script semantics of the earlier release that computed the digest `code`.
+    pub(crate) fn with_earlier_rules(&self, code: Digest) -> Sources {
+        let rules_max = if code == self.digest_by(IMMER_RULES) { IMMER_RULES } else { RULES };
+        Sources { rules_max, ..self.copy() }
     }
 
     /// Returns the version of the script semantics under which the loaded files run.
     pub(crate) fn rules(&self) -> u32 {
-        let has_immer = || self.texts().values().any(|text| text.runs.contains("immer-state"));
-        if !self.keeps_earlier_rules && has_immer() { IMMER_RULES } else { RULES }
+        if self.has_rooms.load(Ordering::Relaxed) {
+            ROOM_RULES
+        } else if self.have_immer_rules() {
+            IMMER_RULES
+        } else {
+            RULES
+        }
+    }
+
+    /// Returns whether the loaded files contain Immer, and the script semantics give it an immutable state.
+    pub(crate) fn have_immer_rules(&self) -> bool {
+        self.rules_max >= IMMER_RULES && self.texts().values().any(|text| text.runs.contains("immer-state"))
+    }
+
+    /// Returns whether the script semantics know the export `rooms`.
+    pub(crate) fn may_have_rooms(&self) -> bool {
+        self.rules_max >= ROOM_RULES
+    }
+
+    pub(crate) fn set_has_rooms(&self, has_rooms: bool) {
+        self.has_rooms.store(has_rooms, Ordering::Relaxed);
     }
 
     /// Replaces each bundle location (`file:line`) in `text` with the original one. Returns `None` if the script is not
@@ -152,13 +177,13 @@ impl Sources {
         if !files.contains_key(&entry) {
             return Err(format!("it is not a valid edition: the file {entry:?} is missing"));
         }
-        if let Some(rules) = rules.filter(|rules| *rules != IMMER_RULES) {
+        if let Some(rules) = rules.filter(|rules| !(IMMER_RULES..=ROOM_RULES).contains(rules)) {
             return Err(format!(
                 "the script needs rules {rules}, which this release of conflux lacks: start a newer one"
             ));
         }
         let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));
-        Ok(Sources { keeps_earlier_rules: rules.is_none(), ..sources })
+        Ok(Sources { rules_max: rules.unwrap_or(RULES), ..sources })
     }
 
     pub(crate) fn entry(&self) -> &str {

@@ -15,6 +15,10 @@ pub(crate) const RULES: u32 = 2;
 /// upgrade.
 pub(crate) const IMMER_RULES: u32 = 3;
 
+/// The version of the script semantics for scripts that export `rooms = true`. It includes [`IMMER_RULES`]. Under
+/// earlier versions, that export is the script's own.
+pub(crate) const ROOM_RULES: u32 = 4;
+
 #[cfg(test)]
 mod tests {
     use std::fmt::Write as _;

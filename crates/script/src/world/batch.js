@@ -1,7 +1,8 @@
 // Batches: what Rust, which goes through them (batch.rs), leaves to this side.
 
 const methods = [], names = [], places = [], lengths = [];
-let reducer = null, invariant = null, waker = null, sampler = null, migrator = null;
+let reducer = null, invariant = null, sampler = null, migrator = null;
+let publicCount = 0; // the internal methods follow the public ones in `names`
 let plain = false; // the 2016 form: methods get their arguments only
 
 // How long the JSON of an action or a rejection may be.
@@ -13,7 +14,7 @@ const lend = (context, functions) => {
   for (const name of keys(functions)) defineProperty(context, name, { value: functions[name], enumerable: true });
   return Object.seal(context);
 };
-const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null }, { random, uuid, reject });
+const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null, room: null }, { random, uuid, reject });
 const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random, uuid });
 const samplerContext = lend({}, { random });
 
@@ -99,38 +100,6 @@ function holds(state) {
 
 // An empty text would say that it holds.
 const messageOf = (error) => String(error.message) || 'it is an Error without a message';
-
-// How long a cluster can serve, in milliseconds: what Rust counts in 64 bits of nanoseconds.
-const ELAPSED_MAX = 1.8e13;
-
-// When the state wants to be woken: S and the JSON of the time and the call; '' for never; or a failure.
-function nextWake(state) {
-  host.begin(INVARIANT);
-  try {
-    const wake = waker(state);
-    if (wake === null || wake === undefined) return '';
-    const { at, time, method, args = [] } = Object(wake);
-    const isWall = at === undefined && time !== undefined, due = isWall ? time : at;
-    if (wake instanceof Promise) return failed('wake returned a Promise; it is synchronous');
-    const wrong = typeof wake !== 'object' ? show(wake)
-      : typeof due !== 'number' || !(due > -Infinity && due <= ELAPSED_MAX) ? show(due) + (isWall ? ' as `time`' : ' as `at`')
-        : typeof method !== 'string' ? show(method) + ' as `method`'
-          : isArray(args) ? null : show(args) + ' as `args`';
-    if (wrong !== null) {
-      return failed('wake returned ' + wrong + '; it returns null, or { at, method, args }: milliseconds of `elapsed`, a name and a list. `time` in place of `at` names milliseconds since 1970');
-    }
-    if (!apply(ArrayPrototype_includes, names, [method])) {
-      return failed('wake names the method ' + show(method) + ', which there is not; the methods are ' + join(names, ', '));
-    }
-    const text = host.text({ at: due > 0 ? due : 0, isWall, call: [method, ...args] });
-    return text === undefined ? failed('wake returned ' + complaint(args, 'call')) : 'S' + text;
-  } catch (error) {
-    if (isOutOfMemory(error)) throw error;
-    return failed('wake: ' + thrownText(error), placeOf(error));
-  } finally {
-    host.begin(LOADING);
-  }
-}
 
 // A call that the script makes up: S and the JSON of its name and arguments; '' where there is none this time; or a
 // failure.

@@ -3,7 +3,7 @@
 const METHOD_NAME = /^[\p{L}_$][\p{L}\p{N}_$.-]*$/u;
 
 // Takes what the script exports; gives what is wrong with it, or what Rust has to know.
-function adopt(exports, isPlain, mayHaveAccessors) {
+function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   if (mayHaveAccessors) look.closely = true;
   const problem = (message) => ({ problem: message });
   // Nothing is exported: nothing says which form is meant.
@@ -26,6 +26,8 @@ function adopt(exports, isPlain, mayHaveAccessors) {
     return problem('"methods" is ' + show(table) + ', but must be an object of functions');
   }
   hasViews = isTableOfFunctions(source.views) && keys(source.views).length > 0;
+  hasEffects = typeof source.effects === 'function' && isTableOfFunctions(source.internal);
+  adoptRooms(source, allowsRooms);
   plain = isPlain && !wasModule(source, table, exports.__esModule === true);
   const found = keys(table);
   if (found.length === 0) return problem('"methods" is empty: a container without methods can never change');
@@ -55,10 +57,9 @@ function adopt(exports, isPlain, mayHaveAccessors) {
     }
   }
   ({ reduce: reducer, invariant = null, sample: sampler = null, migrate: migrator = null } = source);
-  // Anything else of this name is the script's own: earlier releases knew no `wake`.
-  waker = typeof source.wake === 'function' ? source.wake : null;
-  const publicCount = names.length;
+  publicCount = names.length;
   adoptUsers(source);
+  adoptHooks(source);
   let version = 1;
   if (migrator !== null) {
     // Only beside `migrate`: without it, the name is the script's own.
@@ -77,7 +78,7 @@ function adopt(exports, isPlain, mayHaveAccessors) {
     ignoredVersion: migrator === null && typeof source.version === 'number' && source.version > 1 ? source.version >>> 0 : undefined,
     publicCount, viewNames, viewPlaces, revealing, disguiser: disguiser !== null,
     migrator: migrator !== null, migratorPlace: place(migrator),
-    waker: waker !== null, wakerPlace: place(waker),
+    hasRooms, hasHooks, hookPlaces,
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),
   };
 }
@@ -129,7 +130,8 @@ function takesContext(text) {
 
 // Whether these names are a context's, and one of them hardly an argument's.
 function isOfContext(names) {
-  if (hasViews) names = names.replace(/\b(?:caller|claims|uuid)\b/g, 'state');
+  if (hasRooms) names = names.replace(/\broom\b/g, 'state');
+  if (hasViews || hasRooms || hasEffects) names = names.replace(/\b(?:caller|claims|uuid)\b/g, 'state');
   return matches(/(?:^|[\s,])(?:state|elapsed|random|reject)\s*(?:[:=,]|$)/, names)
     && matches(/^\s*(?:(?:state|time|elapsed|random|reject|origin|index)\s*(?:[:=][^,]*)?(?:,\s*|$))+$/, names);
 }

@@ -5,7 +5,13 @@ let disguiser = null, revealing = [];
 
 let hasViews = false, isViewing = false;
 
-const copyContext = () => freeze({ ...methodContext });
+// Whether the running view has read `caller` or `claims`.
+let wasUserRead = false;
+
+function copyContext() {
+  const { state, time, elapsed, origin, index, caller, claims, room } = methodContext;
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject };
+}
 
 function isTableOfFunctions(table) {
   if (typeof table !== 'object' || table === null || isArray(table)) return false;
@@ -21,12 +27,13 @@ function isTableOfFunctions(table) {
 function adoptUsers(source) {
   const { views, internal = {} } = source;
   if (views === undefined && source.internal === undefined) return;
-  const why = views === undefined ? 'it exports no `views`'
-    : !hasViews ? '`views` is not an object with at least one function'
+  const whyNoViews = views === undefined ? 'it exports neither `views` nor `effects`' : '`views` is not an object with at least one function';
+  const why = !hasViews && !hasEffects ? whyNoViews
     : !isTableOfFunctions(internal) ? '`internal` is not an object of functions'
       : plain ? 'its methods get no context, so they cannot know the caller'
         : badInternalName(keys(internal));
   if (why !== null) {
+    hasEffects = false;
     host.log(1, 'the script admits no users, and its exports `views` and `internal` are ignored: ' + why, '');
     return;
   }
@@ -36,6 +43,10 @@ function adoptUsers(source) {
     names[at] = name;
     places[at] = place(internal[name]);
     lengths[at] = lengthOf(internal[name]);
+  }
+  if (!hasViews) {
+    if (views !== undefined) warnOfIgnored('views', whyNoViews);
+    return;
   }
   for (const name of keys(views)) {
     const at = viewNames.length;
@@ -58,41 +69,38 @@ function badInternalName(found) {
   return null;
 }
 
-// Returns 1 or 0 for whether the view read the user, then V and the value's JSON, or a rejection or a failure.
-function runView(nth, state, argumentsText, caller, claimsText) {
-  const name = 'the view ' + viewNames[nth];
-  let wasRead = false, claims, outcome;
+// Calls a view. `argumentsText` is undefined if there are no arguments. Rust serializes the value.
+function runView(nth, state, room, argumentsText, caller, claimsText) {
+  let claims;
   // A new object for each run, because memoized selectors compare their arguments by identity.
-  const context = freeze({
+  const context = {
     state,
+    room: room ?? null,
     get caller() {
-      wasRead = true;
+      wasUserRead = true;
       return caller;
     },
     get claims() {
-      wasRead = true;
+      wasUserRead = true;
       return claims ??= sealText(claimsText);
     },
     reject,
-  });
+  };
+  const view = viewFunctions[nth];
+  wasUserRead = false;
   isViewing = true;
-  host.begin(INVARIANT);
-  try {
-    const value = apply(viewFunctions[nth], undefined, [context, ...sealText(argumentsText)]) ?? null;
-    const text = host.text(value);
-    outcome = text !== undefined ? 'V' + text
-      : failed(name + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')));
-  } catch (error) {
-    outcome = threw(name, error);
-  } finally {
-    isViewing = false;
-    host.begin(LOADING);
-  }
-  return (wasRead ? '1' : '0') + outcome;
+  return (argumentsText === undefined ? view(context) : view(context, ...parse(argumentsText))) ?? null;
 }
+
+// The outcomes of a view that returned a value that is not JSON, and of one that threw.
+const viewReturned = (nth, value) => failed(
+  'the view ' + viewNames[nth] + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')),
+);
+const viewThrew = (nth, error) => threw('the view ' + viewNames[nth], error);
 
 // Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.
 function runDisguise(stateText, caller, claimsText) {
+  isViewing = false;
   host.begin(METHOD);
   try {
     const copy = JSON.parse(stateText);

@@ -11,6 +11,7 @@ mod limits;
 mod load;
 mod plain;
 mod redux;
+mod rooms;
 mod sample;
 mod spread;
 mod users;

@@ -1,0 +1,68 @@
+//! Builds the open effects and present users of a JavaScript container, for scripts and for containers inside Node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::{Effect, EffectOutcome, Failure, Payload, Presence, RoomName};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::base::call::Method;
+
+/// One open effect, as JavaScript lists it.
+#[derive(serde::Deserialize)]
+struct Listed {
+    id: String,
+    run: String,
+    args: Option<Box<RawValue>>,
+    method: String,
+    /// Milliseconds of `elapsed`.
+    until: Option<f64>,
+}
+
+/// Parses the array `[{"id", "run", "args", "method", "until"}]`, which JavaScript has validated.
+///
+/// # Errors
+/// Fails if `json` is not such an array.
+pub fn parse_effects(json: &str, room: Option<&RoomName>) -> Result<Vec<Effect<Method>>, Failure> {
+    let listed: Vec<Listed> = serde_json::from_str(json).map_err(|error| Failure {
+        message: format!("effects returned a value that cannot be read: {error}"),
+        at: None,
+    })?;
+    let effect = |Listed { id, run, args, method, until }: Listed| {
+        let id: Arc<str> = id.into();
+        let room = room.cloned();
+        Effect {
+            id: id.clone(),
+            kind: run.into(),
+            arguments: args.as_deref().map_or("null", RawValue::get).to_owned(),
+            until: until.map(|ms| Duration::try_from_secs_f64(ms.max(0.0) / 1_000.0).unwrap_or(Duration::MAX)),
+            method: Box::new(move |outcome| recording(&method, &id, outcome).with_room(room.as_ref())),
+        }
+    };
+    Ok(listed.into_iter().map(effect).collect())
+}
+
+/// Returns the call `name(id, outcome)`. A result that JavaScript cannot receive unchanged becomes an error.
+fn recording(name: &str, id: &str, outcome: EffectOutcome) -> Method {
+    let error = match outcome {
+        EffectOutcome::Result(result) => {
+            let outcome = Value::Object([("result".to_owned(), result)].into_iter().collect());
+            match Method::from_call(name, vec![id.into(), outcome]) {
+                Ok(method) => return method,
+                Err(error) => format!("the effect succeeded, but its result cannot be passed to {error}"),
+            }
+        }
+        EffectOutcome::Error(error) => error,
+    };
+    Method::new(name, vec![id.into(), json!({ "error": error })])
+}
+
+/// Returns the record of the present `users`, which the internal method `presence(arrived, left)` updates.
+#[must_use]
+pub fn presence(users: Vec<String>, room: Option<&RoomName>) -> Presence<Method> {
+    let room = room.cloned();
+    Presence::new(users, move |arrived: Vec<String>, left: Vec<String>| {
+        Method::new("presence", vec![arrived.into(), left.into()]).with_room(room.as_ref())
+    })
+}

@@ -1,0 +1,94 @@
+//! Calls the exports through which a state asks the leader for work: `wake`, `effects`, `present` and `ended`.
+
+use std::time::Duration;
+
+use conflux_core::{Agenda, Failure, Payload, RoomName, Wake};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::base::agenda::{parse_effects, presence};
+use crate::base::call::Method;
+use crate::runtime::exports::{Hook, failure, placed};
+use crate::runtime::shared_heap::Engine;
+use crate::tree::Tree;
+
+impl Engine {
+    /// Returns the agenda of one room's state. Unless `is_whole` is set, it has only the timer.
+    pub(crate) fn agenda(&self, state: &Tree, room: Option<&RoomName>, is_whole: bool) -> Agenda<Method> {
+        let wake = self.next_wake(state, room);
+        if !is_whole {
+            return Agenda { wake, ..Agenda::default() };
+        }
+        let effects = self.consult(Hook::Effects, state, |json| parse_effects(json, room));
+        Agenda {
+            wake,
+            effects: effects.map(Option::unwrap_or_default),
+            presence: self.consult(Hook::Present, state, |json| Ok(presence(parse(Hook::Present, json)?, room))),
+            is_ended: self.consult(Hook::Ended, state, |_| Ok(())).map(|ended| ended.is_some()),
+        }
+    }
+
+    /// Returns the next wake-up time of one room's state, and the call to make then.
+    pub(crate) fn next_wake(&self, state: &Tree, room: Option<&RoomName>) -> Result<Option<Wake<Method>>, Failure> {
+        #[derive(serde::Deserialize)]
+        struct Written {
+            at: f64,
+            #[serde(rename = "isWall")]
+            is_wall: bool,
+            method: String,
+            args: Vec<Value>,
+        }
+        self.consult(Hook::Wake, state, |json| {
+            let Written { at, is_wall, method, args } = parse(Hook::Wake, json)?;
+            let method = Method::from_call(&method, args)
+                .map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?
+                .with_room(room);
+            // The prelude rejects numbers that are out of range.
+            #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
+            let (time_ms, at) = (at.ceil() as u64, Duration::from_secs_f64(at / 1_000.0));
+            Ok(if is_wall { Wake::at_time(time_ms, method) } else { Wake { at, method } })
+        })
+    }
+
+    /// Returns whether one room's state lists the effect `id`.
+    pub(crate) fn is_effect_open(&self, state: &Tree, id: &str) -> Result<bool, Failure> {
+        Ok(self.consult_about(Hook::Effects, state, Some(id), |_| Ok(()))?.is_some())
+    }
+
+    /// Calls a hook within the limits of a method, and reads its JSON. Returns `None` if the script lacks the hook, or
+    /// the hook asks for nothing.
+    fn consult<T>(
+        &self,
+        hook: Hook,
+        state: &Tree,
+        read: impl FnOnce(&str) -> Result<T, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        self.consult_about(hook, state, None, read)
+    }
+
+    fn consult_about<T>(
+        &self,
+        hook: Hook,
+        state: &Tree,
+        id: Option<&str>,
+        read: impl FnOnce(&str) -> Result<T, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        if !self.script.has_hooks[hook as usize] {
+            return Ok(None);
+        }
+        let said = self.enter().consult(hook, state, id).map_err(|cut| cut.into_failure(hook.name(), &self.options));
+        let answer = said.and_then(|said| match said.strip_prefix('S') {
+            Some(json) => read(json).map(Some),
+            None if said.is_empty() => Ok(None),
+            None => Err(failure(&said)),
+        });
+        answer.map_err(|failure| placed(failure, &self.script.hook_places[hook as usize]))
+    }
+}
+
+fn parse<T: DeserializeOwned>(hook: Hook, json: &str) -> Result<T, Failure> {
+    serde_json::from_str(json).map_err(|error| Failure {
+        message: format!("{} returned a value that cannot be read: {error}", hook.name()),
+        at: None,
+    })
+}

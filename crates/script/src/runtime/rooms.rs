@@ -1,0 +1,71 @@
+//! Finds the state that a script's function sees: that of one room, or the whole state of a script without rooms.
+
+use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
+use conflux_core::{Failure, RoomName};
+
+use crate::runtime::exports::Script;
+use crate::tree::{Builder, Name, Tree};
+
+impl Script {
+    /// Checks that a call, action or view has a room if and only if the script has rooms.
+    pub(crate) fn check_room(&self, room: Option<&RoomName>) -> Result<(), Failure> {
+        match (self.has_rooms, room) {
+            (true, None) => Err(Failure { message: NEEDS_ROOM.into(), at: None }),
+            (false, Some(_)) => Err(Failure { message: HAS_NO_ROOMS.into(), at: None }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the state of `room`, or `None` if it does not exist. Without a room, returns the whole state.
+    pub(crate) fn existing<'a>(&self, state: &'a Tree, room: Option<&RoomName>) -> Option<&'a Tree> {
+        match room {
+            Some(room) if self.has_rooms => state.get(key(room)),
+            _ => Some(state),
+        }
+    }
+
+    /// Like [`existing`](Self::existing), but returns the initial state for a room that does not exist.
+    pub(crate) fn state_of<'a>(&'a self, state: &'a Tree, room: Option<&RoomName>) -> &'a Tree {
+        self.existing(state, room).unwrap_or(&self.initial)
+    }
+
+    /// Returns the name and state of each room. For a script without rooms, returns the whole state without a name.
+    pub(crate) fn parts<'a>(&self, state: &'a Tree) -> Vec<(Option<&'a str>, &'a Tree)> {
+        if !self.has_rooms {
+            return vec![(None, state)];
+        }
+        let mut parts = Vec::with_capacity(state.len());
+        state.each_property(|name, own| parts.push((std::str::from_utf8(name.text()).ok(), own)));
+        parts
+    }
+
+    /// Converts each of the [`parts`](Self::parts). A failure names its room.
+    pub(crate) fn try_map(
+        &self,
+        state: &Tree,
+        mut convert: impl FnMut(Option<&str>, &Tree) -> Result<Tree, Failure>,
+    ) -> Result<Tree, Failure> {
+        if !self.has_rooms {
+            return convert(None, state);
+        }
+        let mut converted = Builder::with_capacity(state.len());
+        for (room, own) in self.parts(state) {
+            let own = convert(room, own).map_err(|failure| named(room, failure))?;
+            converted.add(room.unwrap_or_default().as_bytes(), own);
+        }
+        Ok(converted.build())
+    }
+}
+
+/// Returns a room's key in the object of all rooms.
+pub(crate) fn key(room: &str) -> Name<'_> {
+    Name::new(room.as_bytes())
+}
+
+/// Adds the name of the room, if there is one, to a failure's message.
+pub(crate) fn named(room: Option<&str>, failure: Failure) -> Failure {
+    match room {
+        Some(room) => Failure { message: format!("room {room:?}: {}", failure.message), ..failure },
+        None => failure,
+    }
+}
