@@ -16,6 +16,10 @@ type Performed<Methods extends Functions, HasContext> = {
     : Methods[Name]
 }
 
+/** The node of a container whose option `rooms` has the type `HasRooms`. */
+type NodeOf<HasRooms, State, Methods extends Functions, Views extends Functions = {}> =
+  true extends HasRooms ? conflux.RoomsNode<State, Methods, Views> : conflux.Node<State, Methods, Views>
+
 declare namespace conflux {
   /** A JSON value. */
   type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
@@ -42,6 +46,8 @@ declare namespace conflux {
     readonly state: Readonly<State>
     /** The id of the user who calls, or `null` for an operator or the application itself. */
     readonly caller: string | null
+    /** The room of the call, or `null` if the container has no rooms. */
+    readonly room: string | null
     /** The user's claims, or `null` if there is no user. */
     readonly claims: Claims | null
     /** Rejects the call. */
@@ -55,6 +61,8 @@ declare namespace conflux {
   interface ViewContext<State> {
     /** The committed state. */
     readonly state: Readonly<State>
+    /** The room that is viewed, or `null` if the container has no rooms. */
+    readonly room: string | null
     readonly caller: string
     readonly claims: Claims
     /** Refuses to show the view. */
@@ -124,6 +132,7 @@ declare namespace conflux {
   interface Judging<State> extends World {
     /** Returns the state against which the call is validated. */
     getProvisionalState(): State
+    readonly room: string | null
     reject(message?: string, data?: Json): never
   }
 
@@ -186,6 +195,49 @@ declare namespace conflux {
     previous?: Container
     /** Whether the development check runs. Default: true, unless NODE_ENV is "production". */
     check?: boolean
+    /** The function for each kind of effect. It runs while this node leads, so give every voter the same functions. */
+    runEffects?: Record<string, EffectFunction>
+    /** How many effects of each kind may run at once. Default: 64. */
+    effectsRunningMax?: number
+    /** Lets a restored or recovered cluster run effects, if it has this `generation`. */
+    releaseEffects?: number
+    /** The number of rooms at which users can create no more. Default: 100,000. */
+    roomsMax?: number
+    /** The size of a room's JSON above which users' calls in that room fail, in bytes. Default: 1,048,576. */
+    roomBytesMax?: number
+  }
+
+  /** Work outside the cluster, which the leader runs at least once while the committed state lists it. */
+  interface Effect {
+    /** The kind: a key of `runEffects`, or `room` to perform `args: { room, method, args }` in another room. */
+    run: string
+    /** Any JSON. Default: `null`. */
+    args?: unknown
+    /** The internal method that gets the effect's id and its `EffectOutcome`. Its action must remove the effect. */
+    method: string
+    /** The `elapsed` time at which the leader gives up. Default: never. */
+    until?: number | null
+  }
+
+  /** How an effect ended. After an `error`, an earlier attempt may still have succeeded. */
+  type EffectOutcome<Result = Json> = { result: Result, error?: undefined } | { result?: undefined, error: string }
+
+  /**
+   * Makes one attempt, and returns JSON or nothing. If it throws, the effect is retried: after `error.retryAfter` milliseconds, if that is
+   * set. An error with `permanent: true` ends the effect.
+   */
+  type EffectFunction = (args: any, context: EffectContext) => unknown
+
+  interface EffectContext {
+    /** The effect's id in the state. */
+    readonly id: string
+    /** The idempotency key, which is the same for all attempts under all leaders. Pass it to the receiver. */
+    readonly key: string
+    readonly room: string | null
+    /** The number of this attempt, from 1. It starts again under a new leader. */
+    readonly attempt: number
+    /** Aborts after 30 seconds, or when the node closes. */
+    readonly signal: AbortSignal
   }
 
   /** A call that the leader performs by itself once `elapsed` reaches `at`. */
@@ -204,6 +256,12 @@ declare namespace conflux {
   interface Hooks<State> {
     /** Returns the next scheduled call for a state. */
     wake?: (state: State) => Wake | WakeAtTime | null | undefined
+    /** Returns the open effects by their ids, which come from `uuid()`. It needs `internal`. */
+    effects?: (state: State) => Readonly<Record<string, Effect>> | null | undefined
+    /** Returns the users whom the state records as present. The leader reports changes to `internal.presence(context, arrived, left)`. */
+    present?: (state: State) => readonly string[]
+    /** Returns whether a room has ended. The leader removes it once it has no open effects. It needs `rooms`. */
+    ended?: (state: State) => boolean | null | undefined
     /** Returns `false`, a reason or an `Error` for an invalid state. The development check and upgrades call it. */
     invariant?: (state: State) => boolean | string | Error | null | undefined | void
     /** Converts a state of an earlier version. */
@@ -218,6 +276,7 @@ declare namespace conflux {
 
   /** A container, such as the exports of a module. */
   interface Container extends Hooks<any>, Pick<NodeOptions, 'version' | 'code' | 'previous'> {
+    rooms?: boolean
     initialState?: unknown
     methods: Functions
     internal?: Functions
@@ -270,6 +329,33 @@ declare namespace conflux {
     /** Actions were missed: continue from this state. */
     | { index: number, action?: undefined, state: State, reset: true }
 
+  /** A change in a container with rooms. `state` has all rooms, and reading it takes time in proportion to their number. */
+  type RoomChange<State, Action> = { index: number, readonly state: Record<string, State> } & (
+    /** `roomState` is the state of this room after the action. */
+    | { room: string, action: Action, roomState: State, removed?: undefined, reset?: undefined }
+    | { room: string, action?: undefined, roomState?: undefined, removed: true, reset?: undefined }
+    /** Actions were missed: continue from this state. */
+    | { room?: undefined, action?: undefined, roomState?: undefined, removed?: undefined, reset: true }
+  )
+
+  /** The counters of one kind of effect. Only the leader has open effects. */
+  interface EffectStatus {
+    kind: string
+    open: number
+    running: number
+    /** The open effects that have failed at least once, or that this node cannot run. `problem` says why. */
+    stuck: number
+    problem: string | null
+    /** How long this leader has had the oldest open effect. */
+    oldestMs: number
+    /** Attempts that succeeded. */
+    succeeded: number
+    /** Attempts that failed. */
+    failed: number
+    /** Effects that ended with an error. */
+    givenUp: number
+  }
+
   interface Status {
     id: string
     role: 'waiting' | 'leader' | 'follower' | 'candidate' | 'learner' | 'stopped'
@@ -295,6 +381,9 @@ declare namespace conflux {
     formatLevel: number | null
     /** Whether this node leads and no timer fires, because `wake` or its call fails. */
     wakeFailing: boolean
+    /** The number of rooms, or `null` if the container has no rooms. */
+    rooms: number | null
+    effects: EffectStatus[]
   }
 
   interface Member {
@@ -368,6 +457,35 @@ declare namespace conflux {
     close(callback?: Callback<void>): Promise<void>
   }
 
+  /** One room of a node. The first action in it creates it. */
+  interface Room<State, Methods extends Functions, Views extends Functions = {}> extends Pick<Node<State, Methods, Views>, 'perform' | 'view'> {
+    readonly name: string
+    /** Returns the room's committed state on this node, or the initial state if the room does not exist. */
+    getState(): State
+  }
+
+  /** A node whose container has rooms. `State` is that of one room, and the node's states have all rooms by name. */
+  interface RoomsNode<State, Methods extends Functions, Views extends Functions = {}>
+    extends Omit<Node<Record<string, State>, Methods, Views>, 'perform' | 'view' | 'subscribe' | 'changes'> {
+    /** Returns a handle for one room. A name has 1 to 128 bytes, without control characters. */
+    room(name: string): Room<State, Methods, Views>
+    /** Returns the names of the rooms in the committed state, sorted. */
+    rooms(): string[]
+    /** Performs a method in a room. Resolves with its action, or `null`, once that is committed and applied on this node. */
+    perform<Name extends keyof Methods & string>(
+      name: Name, args: Parameters<Methods[Name]>, options: Exclude<PerformOptions, number> & { room: string },
+      callback?: Callback<ActionOf<Methods[Name]> | null>,
+    ): Promise<ActionOf<Methods[Name]> | null>
+    /** Runs a view of a room for a user, on this node's committed state. */
+    view<Name extends keyof Views & string>(
+      name: Name, args: Parameters<Views[Name]>, options: User & { room: string },
+    ): Promise<ValueOf<ReturnType<Views[Name]>>>
+    /** Calls back with every action that is committed from now on, in any room. Returns a function that unsubscribes. */
+    subscribe(callback: (change: RoomChange<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
+    /** Yields every action that is committed after the index `from`, or from now on, in any room. */
+    changes(options?: { from?: number }): AsyncGenerator<RoomChange<State, ActionOf<Methods[keyof Methods]>>, void, void>
+  }
+
   /** The part of Node's `http.Server` that a relay needs. */
   interface HttpServer {
     on(event: 'upgrade', listener: (...args: any[]) => void): unknown
@@ -385,25 +503,29 @@ declare function conflux<
   State, Methods extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>,
   Internal extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown> = {},
   Views extends Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown> = {},
+  HasRooms extends boolean = false,
 >(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
+  /** Gives each room a state of its own. An upgrade cannot change this. */
+  rooms?: HasRooms
   initialState: State
   /** If there are views, users may call all of these. */
   methods: Methods
-  /** The methods that users may not call. They need `views`. */
+  /** The methods that users may not call. They need `views` or `effects`. */
   internal?: Internal & Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>
   /** Pure functions that return what a user may see. They run on this thread, so a slow view delays calls. */
   views?: Views & Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown>
   reduce: (state: State, action: any, world: conflux.World) => Same<State> | void
-}): conflux.Node<State, Performed<Methods, true> & Performed<Internal, true>, Performed<Views, true>>
+}): NodeOf<HasRooms, State, Performed<Methods, true> & Performed<Internal, true>, Performed<Views, true>>
 
 /**
  * Opens a node. Without `initialState`, `reduce(undefined, null)` returns the initial state, and methods use `this.getProvisionalState()`.
  * The state's type is inferred from the reducer, so annotate its parameters.
  */
-declare function conflux<State, Methods extends Functions>(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
+declare function conflux<State, Methods extends Functions, HasRooms extends boolean = false>(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
+  rooms?: HasRooms
   initialState?: undefined
   methods: Methods & ThisType<conflux.Judging<State>>
   reduce: (state: State | undefined, action: any, world: conflux.World) => State
-}): conflux.Node<State, Performed<Methods, false>>
+}): NodeOf<HasRooms, State, Performed<Methods, false>>
 
 export = conflux

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::{Node, Payload, Perform, PerformError, Performed};
+use conflux::{Node, Payload, Perform, PerformError, Performed, RoomName};
 use conflux_script::Method;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -19,11 +19,12 @@ use crate::users::User;
 /// The maximum number of call outcomes sent to JavaScript in one message.
 const ANSWERS_MAX: usize = 1024;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct CallOptions {
     request_id: Option<String>,
     user: Option<User>,
+    room: Option<String>,
 }
 
 /// Submits the calls from `written` to the node in order, and sends their outcomes to JavaScript. Returns once the
@@ -81,13 +82,17 @@ fn describe(
     timeout: u32,
     options: Option<&str>,
 ) -> Result<Perform<JsContainer>, String> {
-    let mut perform = node.perform(Method::decode(call.as_bytes()).map_err(|error| error.to_string())?);
+    // An error must end the call. Without its user, it would run as an operator's.
+    let options = options.map(serde_json::from_str::<CallOptions>).transpose().map_err(|error| error.to_string())?;
+    let CallOptions { request_id, user, room } = options.unwrap_or_default();
+    let mut method = Method::decode(call.as_bytes()).map_err(|error| error.to_string())?;
+    if let Some(room) = room {
+        method = method.in_room(&RoomName::new(&room).map_err(|error| error.to_string())?);
+    }
+    let mut perform = node.perform(method);
     if timeout > 0 {
         perform = perform.timeout(Duration::from_millis(timeout.into()));
     }
-    let Some(options) = options else { return Ok(perform) };
-    // An error must end the call. Without its user, it would run as an operator's.
-    let CallOptions { request_id, user } = serde_json::from_str(options).map_err(|error| error.to_string())?;
     if let Some(id) = request_id {
         perform = perform.request_id(id);
     }

@@ -5,16 +5,21 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux::room_access::RoomAccess;
 use conflux::{
-    BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Index, Origin,
-    Payload, PayloadError, Random, RandomKey, Reduction, Reject, Users, ViewError, Viewer, Wake, long,
+    Agenda, BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Index,
+    Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomName, Users, ViewError, Viewer,
+    Wake, long,
 };
 use conflux_script::{Action, Method};
+use imbl::OrdSet;
 use serde_json::Value;
 
+use crate::answers::{agenda, decision, failure};
 use crate::job_queue::Ended;
 use crate::program::{Edition, Program};
-use crate::state::JsState;
+use crate::rooms::JsRooms;
+use crate::state::{JsState, room_json};
 
 /// One version of a container whose methods and reducer are JavaScript closures of the application.
 #[derive(Clone)]
@@ -68,7 +73,7 @@ impl JsContainer {
     /// Migrates a state of another version. `from` is the position of that version in `Program::editions`, or -1 if the
     /// program lacks it.
     fn convert(&self, from: isize, version: u32, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
-        let next = JsState::to_come(&self.program.queue);
+        let next = state.successor();
         self.attempt("migrate", format_args!("{},{},{from},{version},{is_trial}", state.number(), next.number()))?;
         *state = next;
         Ok(())
@@ -77,8 +82,8 @@ impl JsContainer {
     /// Runs a view. The answer is 1 or 0 for whether the view read the user, then one letter for the kind, then JSON.
     fn view(&self, name: &str, state: &JsState, viewer: &Viewer<'_>, arguments: &[Value]) -> Result<String, ViewError> {
         let call = Method::from_call(name, arguments.to_vec()).map_err(|error| ViewError::failed(error.to_string()))?;
-        let (name, user) = (quoted(name), user_json(viewer.peek()));
-        let answer = self.ask("view", format_args!("{},{name},{},{user}", state.number(), call.arguments()));
+        let (room, name, user) = (room_json(viewer.room()), quoted(name), user_json(viewer.peek()));
+        let answer = self.ask("view", format_args!("{},{room},{name},{},{user}", state.number(), call.arguments()));
         let answer = answer.map_err(|Ended| ViewError::failed("the JavaScript thread has ended"))?;
         if !answer.starts_with('0') {
             let _ = viewer.caller();
@@ -102,6 +107,36 @@ fn user_json(caller: &Caller) -> String {
     format!(r#"{{"caller":{},"claims":{}}}"#, quoted(caller.id()), caller.claims_json())
 }
 
+/// Encodes the party that requested a call: `null` for an operator, a user, or the id of the effect that it completes.
+fn requester_json(requester: &Requester) -> String {
+    match requester {
+        Requester::Operator => "null".to_owned(),
+        Requester::User(caller) => user_json(caller),
+        Requester::Effect(id) => quoted(id),
+    }
+}
+
+/// Returns four JSON array items for each call: the calling node, the room, the method's name (`null` for the removal of
+/// the room), and the arguments.
+fn calls_json(calls: &[Call<Method>]) -> String {
+    let mut json = String::new();
+    for Call { method, origin } in calls {
+        let comma = if json.is_empty() { "" } else { "," };
+        let _ = write!(json, "{comma}{},{},", quoted(origin.node()), room_json(method.room()));
+        if method.is_removal() {
+            json.push_str("null,[]");
+        } else {
+            let _ = write!(json, "{},{}", quoted(method.name()), method.arguments());
+        }
+    }
+    json
+}
+
+/// Returns the JSON of an action without its room, or `null` for the removal of a room.
+pub(crate) fn action_json(action: &Action) -> &str {
+    if action.is_removal() { "null" } else { action.json() }
+}
+
 /// Formats a batch's timestamps, followed by its source of randomness: a seed in decimal, or a key as 64 hex digits.
 fn clocks(batch: &BatchContext) -> String {
     let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
@@ -115,18 +150,19 @@ fn clocks(batch: &BatchContext) -> String {
     }
 }
 
-/// Appends five JSON array items for each action: its index, its position in the batch, the calling node, the hash of
-/// its effect on the leader (or -1), and the action itself.
+/// Appends six JSON array items for each action: its index, its position in the batch, the calling node, the hash of
+/// its effect on the leader (or -1), its room, and the action itself.
 fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
-        let json = action.json().trim_end();
-        let bits = &action.json().as_bytes()[json.len()..];
+        let json = action_json(action).trim_end();
+        let bits = &action_json(action).as_bytes()[json.len()..];
         let effect = match bits.len() {
             EFFECT_BITS => bits.iter().fold(0, |effect, bit| effect << 1 | i32::from(*bit == b'\t')),
             _ => -1,
         };
         let comma = if place == 0 { "" } else { "," };
-        let _ = write!(jobs, "{comma}{index},{nth},{},{effect},{json}", quoted(&session.node));
+        let (origin, room) = (quoted(&session.node), room_json(action.room()));
+        let _ = write!(jobs, "{comma}{index},{nth},{origin},{effect},{room},{json}");
     }
 }
 
@@ -142,7 +178,7 @@ impl Container for JsContainer {
 
     fn initial(&self) -> JsState {
         let (Program { queue, node, .. }, edition) = (&*self.program, self.edition);
-        let state = JsState::to_come(queue);
+        let state = JsState::to_come(queue, self.program.has_rooms.then(OrdSet::new));
         queue.post(|jobs| jobs.push_str(&format!("[\"initial\",{node},{edition},{}]", state.number())));
         state
     }
@@ -156,8 +192,8 @@ impl Container for JsContainer {
             seed: 0,
         };
         let origin: Origin = context.origin();
-        let callers = [context.caller().cloned()];
-        let decided = self.decide_for(&mut state.clone(), &batch, vec![Call { method, origin }], &callers);
+        let requesters = [Requester::from(context.caller().cloned())];
+        let decided = self.decide_for(&mut state.clone(), &batch, vec![Call { method, origin }], &requesters);
         match decided.decisions.into_iter().next() {
             Some(Decision::Action(action)) => Ok(Some(action)),
             Some(Decision::Nothing) => Ok(None),
@@ -218,27 +254,33 @@ impl Container for JsContainer {
     /// # Panics
     /// Panics if the application's `wake` fails.
     fn wake(&self, state: &JsState) -> Option<Wake<Method>> {
-        if !self.about().has_wake {
+        if self.program.has_rooms {
             return None;
         }
-        let answer = self.ask("wake", format_args!("{}", state.number())).ok().filter(|answer| !answer.is_empty())?;
-        let wake = answer.strip_prefix(['W', 'T']).and_then(|wake| {
-            let (at, call) = wake.split_once(' ')?;
-            let (at, method) = (at.parse().ok()?, Method::decode(call.as_bytes()).ok()?);
-            Some(if answer.starts_with('T') {
-                Wake::at_time(at, method)
-            } else {
-                Wake { at: Duration::from_millis(at), method }
-            })
-        });
-        wake.or_else(|| std::panic::panic_any(failure(answer.trim_start_matches('F'))))
+        self.agendas(state, &[None], false).pop()?.wake.unwrap_or_else(|failure| std::panic::panic_any(failure))
+    }
+
+    fn agendas(&self, state: &JsState, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Method>> {
+        let has_hooks = if is_whole { self.about().has_agenda } else { self.about().has_wake };
+        let mut answer = String::new();
+        if has_hooks {
+            let names = rooms.iter().map(|room| room_json(room.as_ref())).collect::<Vec<_>>().join(",");
+            answer = self.ask("agendas", format_args!("{},[{names}],{is_whole}", state.number())).unwrap_or_default();
+        }
+        let mut lines = answer.split('\n');
+        rooms.iter().map(|room| agenda(&mut lines, room.as_ref())).collect()
+    }
+
+    fn rooms(&self) -> Option<&dyn RoomAccess<JsState, Method, Action>> {
+        if self.program.has_rooms { Some(&JsRooms) } else { None }
     }
 
     fn users(&self) -> Users<JsState, Method> {
         // JavaScript fails a method that this edition lacks, and says which version has it.
         let container = self.clone();
-        let mut users =
-            Users::new(move |method: &Method| container.about().internal.iter().all(|name| name != method.name()));
+        let mut users = Users::new(move |method: &Method| {
+            !method.is_removal() && container.about().internal.iter().all(|name| name != method.name())
+        });
         for (nth, name) in self.about().views.iter().enumerate() {
             let container = self.clone();
             users = users.json_view(name, move |state, viewer, arguments| {
@@ -280,10 +322,10 @@ impl Container for JsContainer {
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<JsState, PayloadError> {
-        let mut text = String::new();
-        input.read_to_string(&mut text).map_err(PayloadError::new)?;
-        let state = JsState::to_come(&self.program.queue);
-        let restored = self.attempt("restore", format_args!("{},{}", state.number(), quoted(&text)));
+        let mut bytes = Vec::new();
+        input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
+        let (state, json) = JsState::to_restore(&self.program.queue, &bytes, self.program.has_rooms)?;
+        let restored = self.attempt("restore", format_args!("{},{}", state.number(), quoted(json)));
         restored.map(|()| state).map_err(PayloadError::new)
     }
 
@@ -296,24 +338,13 @@ impl Container for JsContainer {
         state: &mut JsState,
         batch: &BatchContext,
         calls: Vec<Call<Method>>,
-        callers: &[Option<Caller>],
+        requesters: &[Requester],
     ) -> Decided<Self> {
-        let next = JsState::to_come(&self.program.queue);
-        let mut written = Vec::new();
-        for Call { method, origin } in &calls {
-            if !written.is_empty() {
-                written.push(b',');
-            }
-            written.extend_from_slice(quoted(origin.node()).as_bytes());
-            written.push(b',');
-            method.encode(&mut written).expect("its text is there");
-        }
-        let written = String::from_utf8(written).expect("it is made of texts");
+        let mut next = state.successor();
         let (from, to, base) = (state.number(), next.number(), batch.base.0);
-        let users: Vec<String> =
-            callers.iter().map(|it| it.as_ref().map_or_else(|| "null".to_owned(), user_json)).collect();
-        let (clocks, users) = (clocks(batch), users.join(","));
-        let said = self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{users}]"));
+        let requesters = requesters.iter().map(requester_json).collect::<Vec<_>>().join(",");
+        let (clocks, written) = (clocks(batch), calls_json(&calls));
+        let said = self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}]"));
         let Ok(said) = said else {
             // Decide nothing: any decision would be committed as if the application's functions had made it.
             long::goes_on();
@@ -322,7 +353,13 @@ impl Container for JsContainer {
         };
         let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), said.lines());
         decided.damaged = lines.next() != Some("whole");
-        decided.decisions = lines.map(decision).collect();
+        for (line, Call { method, .. }) in lines.zip(&calls) {
+            let decision = decision(line, method.room());
+            if let Decision::Action(action) = &decision {
+                next.note(action);
+            }
+            decided.decisions.push(decision);
+        }
         *state = next;
         decided
     }
@@ -337,7 +374,8 @@ impl Container for JsContainer {
         if let Some(failure) = self.program.failed.get() {
             return Err(failure);
         }
-        let next = JsState::to_come(&self.program.queue);
+        let mut next = state.successor();
+        actions.iter().for_each(|reduction| next.note(reduction.action));
         self.program.queue.post_for_later(|jobs| {
             let (node, from, to) = (self.program.node, state.number(), next.number());
             let _ = write!(jobs, "[\"reduce\",{node},{},{from},{to},{},[", self.edition, clocks(batch));
@@ -354,34 +392,11 @@ impl Container for JsContainer {
         batch: &BatchContext,
         action: &Reduction<'_, Action>,
     ) -> Result<(), Failure> {
-        let (next, mut written) = (JsState::to_come(&self.program.queue), String::new());
+        let (mut next, mut written) = (state.successor(), String::new());
+        next.note(action.action);
         write_actions(&mut written, std::slice::from_ref(action));
         self.attempt("try", format_args!("{},{},{},[{written}]", state.number(), next.number(), clocks(batch)))?;
         *state = next;
         Ok(())
-    }
-}
-
-fn failure(json: &str) -> Failure {
-    serde_json::from_str(json)
-        .unwrap_or_else(|error| Failure { message: format!("a failure cannot be read: {error}"), at: None })
-}
-
-/// Parses a decision as `container.js` writes it: one letter for the kind, followed by JSON.
-fn decision(line: &str) -> Decision<Action, Reject> {
-    let failed = |message: String| Decision::Failed(Failure { message, at: None });
-    let (kind, json) = line.split_at_checked(1).unwrap_or(("", ""));
-    match kind {
-        "A" => match Action::decode(json.as_bytes()) {
-            Ok(action) => Decision::Action(action),
-            Err(error) => failed(format!("the action cannot be read back as it was written: {error}")),
-        },
-        "N" => Decision::Nothing,
-        "R" => match serde_json::from_str(json) {
-            Ok(rejection) => Decision::Rejected(rejection),
-            Err(error) => failed(format!("the rejection cannot be read back as it was written: {error}")),
-        },
-        "F" => Decision::Failed(failure(json)),
-        _ => failed(format!("no decision begins like {:?}", line.get(..20).unwrap_or(line))),
     }
 }

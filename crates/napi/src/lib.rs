@@ -11,6 +11,9 @@
 //! | `job_queue` | the ordered jobs for the JavaScript thread |
 //! | `state` | numbered handles to states that JavaScript holds |
 //! | `program` | the versions of the container's code that a node can run |
+//! | `rooms` | access to the rooms of a state |
+//! | `answers` | parses decisions and agendas |
+//! | `effects` | runs the application's effect functions |
 //! | `container` | the container, which runs each function as a job |
 //! | `options` | the options of a node |
 //! | `recovery` | backups, restore and recovery |
@@ -21,8 +24,10 @@
 //! | `notifier` | notifies JavaScript of states and answers |
 //! | `exports` | the functions that JavaScript calls |
 
+mod answers;
 mod calls;
 mod container;
+mod effects;
 mod exports;
 mod job_queue;
 mod log;
@@ -32,5 +37,6 @@ mod outcome;
 mod program;
 mod recovery;
 mod requests;
+mod rooms;
 mod state;
 mod users;

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::container::JsContainer;
+use crate::effects;
 use crate::job_queue::Queue;
 use crate::program::{Failed, Program, ProgramOptions};
 
@@ -37,6 +38,12 @@ pub(crate) struct Description {
     timeout: Option<f64>,
     request_id_time: Option<f64>,
     request_ids_max: Option<usize>,
+    /// The keys of `runEffects`.
+    effect_kinds: Vec<String>,
+    effects_running_max: Option<usize>,
+    release_effects: Option<u64>,
+    rooms_max: Option<usize>,
+    room_bytes_max: Option<usize>,
 }
 
 #[derive(Deserialize)]
@@ -199,6 +206,14 @@ pub(crate) async fn open(
     }
     retention.chosen_ids_max = described.request_ids_max.unwrap_or(retention.chosen_ids_max);
     builder = builder.retention(retention);
+    for kind in &described.effect_kinds {
+        let queue = queue.clone();
+        builder = builder.effect(kind, move |call| effects::run(queue.clone(), node, call));
+    }
+    builder = described.effects_running_max.into_iter().fold(builder, Builder::effects_running_max);
+    builder = described.release_effects.into_iter().fold(builder, Builder::release_effects);
+    builder = described.rooms_max.into_iter().fold(builder, Builder::rooms_max);
+    builder = described.room_bytes_max.into_iter().fold(builder, Builder::room_bytes_max);
     if let Some(directory) = described.disk {
         builder = builder.disk(file_disk(&directory, described.moved, described.machine));
     }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use conflux::{Done, PerformError, Performed};
 
-use crate::container::{JsContainer, quoted};
+use crate::container::{JsContainer, action_json, quoted};
 
 /// Appends a call's outcome as three JSON array items: `call, index, action` on success, or `call, error, null`.
 pub(crate) fn write(answers: &mut String, call: u32, performed: &Performed<JsContainer>) {
@@ -13,7 +13,7 @@ pub(crate) fn write(answers: &mut String, call: u32, performed: &Performed<JsCon
     }
     let error = match performed {
         Ok(Done { index, action }) => {
-            let action = action.as_ref().map_or("null", |action| action.json());
+            let action = action.as_ref().map_or("null", |action| action_json(action));
             let _ = write!(answers, "{call},{index},{action}");
             return;
         }

@@ -12,6 +12,7 @@ use crate::job_queue::Queue;
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ProgramOptions {
     methods: Vec<String>,
+    has_rooms: bool,
     /// Strings that each identify one set of JavaScript functions, and are hashed to give its code digest. Several code
     /// versions may use the same set.
     functions: Vec<String>,
@@ -29,6 +30,7 @@ struct EditionOptions {
     initial: String,
     is_legacy: bool,
     has_wake: bool,
+    has_agenda: bool,
     #[serde(default)]
     views: Vec<String>,
     #[serde(default)]
@@ -43,6 +45,8 @@ pub(crate) struct Edition {
     /// upgrades.
     pub(crate) is_legacy: bool,
     pub(crate) has_wake: bool,
+    /// Whether the code has any of `wake`, `effects`, `present` and `ended`.
+    pub(crate) has_agenda: bool,
     pub(crate) views: Vec<String>,
     /// The methods that users may not call.
     pub(crate) internal: Vec<String>,
@@ -61,6 +65,8 @@ pub(crate) struct Program {
     /// The node's number within its JavaScript thread.
     pub(crate) node: u32,
     pub(crate) methods: Vec<String>,
+    /// Either all editions have rooms, or none has.
+    pub(crate) has_rooms: bool,
     pub(crate) editions: Vec<Edition>,
     pub(crate) failed: Arc<Failed>,
 }
@@ -71,15 +77,17 @@ impl Program {
         options: ProgramOptions,
         failed: Arc<Failed>,
     ) -> Result<Arc<Program>, String> {
-        let ProgramOptions { methods, functions, editions } = options;
-        let edition = |EditionOptions { version, functions: nth, initial, is_legacy, has_wake, views, internal }| {
+        let ProgramOptions { methods, has_rooms, functions, editions } = options;
+        let edition = |options: EditionOptions| {
+            let EditionOptions { version, functions: nth, initial, is_legacy, has_wake, has_agenda, views, internal } =
+                options;
             let code = Digest::of_bytes(format!("{}\n{initial}", functions.get(nth)?).as_bytes());
-            Some(Edition { version, code, is_legacy, has_wake, views, internal })
+            Some(Edition { version, code, is_legacy, has_wake, has_agenda, views, internal })
         };
         let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let editions = editions.ok_or("the list of editions is invalid")?;
         queue.post(|jobs| jobs.push_str(&format!("[\"attach\",{node}]")));
-        Ok(Arc::new(Program { queue: queue.clone(), node, methods, editions, failed }))
+        Ok(Arc::new(Program { queue: queue.clone(), node, methods, has_rooms, editions, failed }))
     }
 }
 

@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conflux::{Event, Index, Node, PastOutcome, RequestId, Subscription};
+use conflux::metrics::EffectMetrics;
+use conflux::{Event, Index, Metrics, Node, PastOutcome, RequestId, RoomName, Subscription};
 use conflux_http::{Access, MemberReport, NodeReport, Options, ServeError, Tokens, router, serve, with_pages_except};
 use futures_util::FutureExt;
 use serde::Deserialize;
@@ -15,10 +16,10 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::container::JsContainer;
+use crate::container::{JsContainer, action_json};
 use crate::notifier::Teller;
 use crate::recovery::write_backup;
-use crate::state::JsState;
+use crate::state::{JsState, room_json};
 use crate::users::{self, PortOptions, User};
 use crate::{log, outcome};
 
@@ -69,6 +70,7 @@ pub(crate) enum Question {
     },
     /// Runs a view on the committed state.
     View {
+        room: Option<String>,
         name: String,
         args: Vec<Value>,
         user: User,
@@ -89,6 +91,14 @@ type Stream = tokio::sync::Mutex<Subscription<JsContainer>>;
 
 fn json(value: &impl serde::Serialize) -> Result<String, String> {
     serde_json::to_string(value).map_err(|error| error.to_string())
+}
+
+fn effect_status(effects: &EffectMetrics) -> Value {
+    let EffectMetrics { kind, open, running, stuck, oldest, succeeded, failed, given_up, problem, .. } = effects;
+    serde_json::json!({
+        "kind": kind, "open": open, "running": running, "stuck": stuck, "oldestMs": oldest.as_millis() as u64,
+        "succeeded": succeeded, "failed": failed, "givenUp": given_up, "problem": problem,
+    })
 }
 
 impl OpenNode {
@@ -138,6 +148,9 @@ impl OpenNode {
                 let NodeReport { status, format_level, wake_failing, .. } = NodeReport::of(node);
                 let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
                 (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
+                let Metrics { rooms, effects, .. } = node.metrics();
+                status["rooms"] = rooms.into();
+                status["effects"] = effects.iter().map(effect_status).collect();
                 json(&status)
             }
             Question::RaiseFormatLevel => node
@@ -173,9 +186,11 @@ impl OpenNode {
             Question::ListenForUsers { host, port, options, www, private } => {
                 self.listen_for_users((&host, port), *options, (www, private)).await
             }
-            Question::View { name, args, user } => {
+            Question::View { room, name, args, user } => {
+                let room = room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
                 let node = node.clone();
-                spawn_blocking(move || users::view(&node, &name, &user, &args)).await.map_err(|error| error.to_string())
+                let run = move || users::view(&node, room.as_ref(), &name, &user, &args);
+                spawn_blocking(run).await.map_err(|error| error.to_string())
             }
         }
     }
@@ -190,9 +205,9 @@ impl OpenNode {
         Ok(format!("[{said}]"))
     }
 
-    /// Waits for the next changes of subscription `number`, and returns a flat JSON array with `index, action, state`
-    /// for each. The action is `null` if the state was replaced as a whole. The array is empty once the subscription
-    /// ends.
+    /// Waits for the next changes of subscription `number`, and returns a flat JSON array with `index, room, action,
+    /// state` for each. The action is `null` if the room was removed or, without a room, if the state was replaced as a
+    /// whole. The array is empty once the subscription ends.
     async fn changes(&self, number: u32, from: Option<Index>) -> (String, Vec<JsState>) {
         let stream = {
             let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
@@ -207,11 +222,13 @@ impl OpenNode {
         let (mut said, mut states) = (String::new(), Vec::new());
         while let Some(event) = next {
             let comma = if states.is_empty() { "" } else { "," };
-            let (index, action, state) = match &event {
-                Event::Change(change) => (change.index, change.action.json(), &change.state),
-                Event::Reset { state, index } => (*index, "null", state),
+            let (index, room, action, state) = match &event {
+                Event::Change(change) => {
+                    (change.index, change.action.room(), action_json(&change.action), &change.state)
+                }
+                Event::Reset { state, index } => (*index, None, "null", state),
             };
-            let _ = write!(said, "{comma}{index},{action},{}", state.number());
+            let _ = write!(said, "{comma}{index},{},{action},{}", room_json(room), state.number());
             states.push((**state).clone());
             if states.len() == CHANGES_MAX {
                 break;

@@ -1,17 +1,33 @@
 //! Numbered handles to states that live on the JavaScript thread.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
 use conflux::json_patch::PATCH_BYTES_MAX;
-use conflux::{CallError, Digest, Payload, PayloadError};
+use conflux::{CallError, Digest, Payload, PayloadError, RoomName};
+use conflux_script::Action;
+use imbl::OrdSet;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::job_queue::Queue;
 
+/// Precedes the JSON of a saved state with rooms, so that neither kind of container loads the other's state.
+const ROOMS_MARK: u8 = 0xC1;
+
 /// A handle that keeps a state alive in JavaScript. States are immutable, so clones share the same one.
 #[derive(Clone)]
-pub(crate) struct JsState(Arc<StateHandle>);
+pub(crate) struct JsState {
+    handle: Arc<StateHandle>,
+    /// The names of the rooms, so that reading them does not wait for JavaScript. `None` if the container has no rooms.
+    rooms: Option<OrdSet<RoomName>>,
+}
+
+/// Encodes a room as a JSON string or `null`.
+pub(crate) fn room_json(room: Option<&RoomName>) -> String {
+    serde_json::to_string(&room.map(|room| &**room)).expect("a string can be written to memory")
+}
 
 struct StateHandle {
     queue: Arc<Queue>,
@@ -26,19 +42,59 @@ impl Drop for StateHandle {
 
 impl JsState {
     /// Allocates a handle for the state that a job is about to produce.
-    pub(crate) fn to_come(queue: &Arc<Queue>) -> JsState {
-        JsState(Arc::new(StateHandle { queue: queue.clone(), number: queue.next_state() }))
+    pub(crate) fn to_come(queue: &Arc<Queue>, rooms: Option<OrdSet<RoomName>>) -> JsState {
+        JsState { handle: Arc::new(StateHandle { queue: queue.clone(), number: queue.next_state() }), rooms }
+    }
+
+    /// Allocates a handle for the state that a job is about to derive from this one.
+    pub(crate) fn successor(&self) -> JsState {
+        JsState::to_come(&self.handle.queue, self.rooms.clone())
+    }
+
+    /// Allocates a handle for the saved state `bytes`, and returns it with the JSON from which a job must produce it.
+    pub(crate) fn to_restore<'a>(
+        queue: &Arc<Queue>,
+        bytes: &'a [u8],
+        has_rooms: bool,
+    ) -> Result<(JsState, &'a str), PayloadError> {
+        let json = match (bytes.strip_prefix(&[ROOMS_MARK]), has_rooms) {
+            (Some(json), true) => json,
+            (None, false) => bytes,
+            (Some(_), false) => return Err(PayloadError::new("the state has rooms, but the container does not")),
+            (None, true) => return Err(PayloadError::new("the state has no rooms, but the container does")),
+        };
+        let json = std::str::from_utf8(json).map_err(PayloadError::new)?;
+        let names = || -> Result<OrdSet<RoomName>, PayloadError> {
+            let rooms: BTreeMap<String, IgnoredAny> = serde_json::from_str(json).map_err(PayloadError::new)?;
+            rooms.keys().map(|name| RoomName::new(name).map_err(PayloadError::new)).collect()
+        };
+        Ok((JsState::to_come(queue, has_rooms.then(names).transpose()?), json))
     }
 
     pub(crate) fn number(&self) -> u64 {
-        self.0.number
+        self.handle.number
     }
 
-    /// Returns the state's JSON text. With `is_shown`, a state of an earlier code version is converted to the current
-    /// version's form, which readers see.
-    fn text(&self, is_shown: bool) -> Result<String, PayloadError> {
-        let StateHandle { queue, number } = &*self.0;
-        let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown}]")));
+    pub(crate) fn rooms(&self) -> Option<&OrdSet<RoomName>> {
+        self.rooms.as_ref()
+    }
+
+    /// Records the room that an action on the way to this state creates or removes.
+    pub(crate) fn note(&mut self, action: &Action) {
+        let Some((rooms, room)) = self.rooms.as_mut().zip(action.room()) else { return };
+        if action.is_removal() {
+            rooms.remove(room);
+        } else if !rooms.contains(room) {
+            // Inserting copies shared nodes even if the name is there.
+            rooms.insert(room.clone());
+        }
+    }
+
+    /// Returns the JSON text of the state, or of one room. With `is_shown`, a state of an earlier code version is
+    /// converted to the current version's form, which readers see.
+    pub(crate) fn text(&self, is_shown: bool, room: Option<&RoomName>) -> Result<String, PayloadError> {
+        let (StateHandle { queue, number }, room) = (&*self.handle, room_json(room));
+        let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown},{room}]")));
         let said = said.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
         // An empty answer means that the state does not exist because its reducer failed.
         if said.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(said) }
@@ -48,12 +104,14 @@ impl JsState {
 /// A state is encoded as its JSON text.
 impl Payload for JsState {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        bytes.extend_from_slice(self.text(false)?.as_bytes());
-        Ok(())
+        self.write(bytes).map(drop)
     }
 
     fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
-        let text = self.text(false)?;
+        let text = self.text(false, None)?;
+        if self.rooms.is_some() {
+            output.write_all(&[ROOMS_MARK]).map_err(PayloadError::new)?;
+        }
         output.write_all(text.as_bytes()).map_err(PayloadError::new)?;
         Ok(Digest::of_bytes(text.as_bytes()))
     }
@@ -63,16 +121,16 @@ impl Payload for JsState {
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
-        serde_json::from_str(&self.text(true)?).map_err(PayloadError::new)
+        serde_json::from_str(&self.text(true, None)?).map_err(PayloadError::new)
     }
 
     fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
-        text.extend_from_slice(self.text(true)?.as_bytes());
+        text.extend_from_slice(self.text(true, None)?.as_bytes());
         Ok(())
     }
 
     fn digest(&self) -> Result<Digest, PayloadError> {
-        Ok(Digest::of_bytes(self.text(false)?.as_bytes()))
+        Ok(Digest::of_bytes(self.text(false, None)?.as_bytes()))
     }
 
     fn shares_parts() -> bool {
@@ -81,7 +139,7 @@ impl Payload for JsState {
 
     fn patch_from(&self, earlier: &JsState) -> Option<Vec<u8>> {
         let (from, to) = (earlier.number(), self.number());
-        let patch = self.0.queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"patch\",{ticket},{from},{to}]")));
+        let patch = self.handle.queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"patch\",{ticket},{from},{to}]")));
         patch.ok().filter(|patch| (1..=PATCH_BYTES_MAX).contains(&patch.len())).map(String::into_bytes)
     }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use conflux::{Caller, Node, ViewError};
+use conflux::{Caller, Node, RoomName, ViewError};
 use conflux_http::users::{Issuer, Jwt, JwtError, SignInError, SignedIn, UserLimits, UserOptions};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -29,8 +29,14 @@ impl User {
 }
 
 /// Runs a view, and returns `{value}` or `{code, error}` as JSON. Blocks until the JavaScript thread has run it.
-pub(crate) fn view(node: &Node<JsContainer>, name: &str, user: &User, arguments: &[Value]) -> String {
-    let answer = match user.caller().map(|caller| node.view(name, &caller, arguments)) {
+pub(crate) fn view(
+    node: &Node<JsContainer>,
+    room: Option<&RoomName>,
+    name: &str,
+    user: &User,
+    arguments: &[Value],
+) -> String {
+    let answer = match user.caller().map(|caller| node.view_in(room, name, &caller, arguments)) {
         Ok(Ok(value)) => json!({"value": value}),
         Ok(Err(ViewError::Rejected(rejection))) => json!({"code": "rejected", "error": rejection}),
         Ok(Err(error)) => json!({"code": "failed", "error": {"message": error.to_string()}}),

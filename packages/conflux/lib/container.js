@@ -6,16 +6,13 @@ const { produce } = require('immer')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
 const { Unfit, copied, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
-const { usersOf } = require('./options')
+const { partsOf } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 
 /** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
 const LENGTH_MAX = 1 << 20
 
 const MESSAGE_MAX = 4096
-
-/** The latest time that `wake` can name, in milliseconds, as in scripts. */
-const ELAPSED_MAX = 1.8e13
 
 const DRAFT_OPTIONS = { produce, onChange: noteChange }
 
@@ -29,6 +26,17 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
 /** @typedef {(state: any, action: any, context: any) => any} Reducer */
 
 /** @typedef {{ caller: string, claims: Record<string, any> }} User */
+
+/**
+ * @typedef {object} Call
+ * @property {string} origin the node that asks
+ * @property {string | null} room
+ * @property {string} name
+ * @property {any[]} args
+ * @property {User | null} user `null` for an operator
+ */
+
+/** @typedef {{ line: string, action?: any, isSilent?: boolean }} Decision `line` is a letter and JSON, as `answers.rs` reads it */
 
 /** There is nothing to do. */
 const NOTHING = { line: 'N' }
@@ -138,6 +146,7 @@ function broken(name, error) {
  * @property {any} [migrate]
  * @property {any} [views]
  * @property {any} [internal]
+ * @property {any} [rooms]
  */
 
 class Container {
@@ -151,6 +160,9 @@ class Container {
   internalNames
   /** Why the container admits no users; `undefined` if it does. */
   obstacleToUsers
+  hasRooms
+  /** @type {Record<'wake' | 'invariant' | 'migrate' | 'effects' | 'present' | 'ended', Function | undefined>} */
+  hooks
 
   /** Methods get a context before their arguments. */
   #withContext
@@ -160,33 +172,37 @@ class Container {
   #views
   /** @type {Reducer} */
   #reduce
-  /** @type {Record<'wake' | 'invariant' | 'migrate', Function | undefined>} */
-  #hooks
 
   /** @param {Definition} definition */
   constructor(definition) {
     const { methods, reduce, initialState, code, version = 1, wake, invariant, migrate } = definition
-    const { views, internal, obstacle } = usersOf(definition)
+    const { views, internal, obstacle, effects, present, ended } = partsOf(definition)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
     this.#views = new Map(Object.entries(views))
     this.internalNames = Object.keys(internal)
     this.obstacleToUsers = obstacle
     this.#reduce = reduce
     this.#withContext = initialState !== undefined
-    this.#hooks = { wake: ifFunction(wake), invariant: ifFunction(invariant), migrate: ifFunction(migrate) }
+    this.hasRooms = definition.rooms === true
+    this.hooks = { wake: ifFunction(wake), invariant: ifFunction(invariant), migrate: ifFunction(migrate), effects, present, ended }
     this.version = version
     for (const [name, written] of [...this.#methods, ...this.#views, /** @type {const} */ (['reduce', reduce])]) {
       if (hasLabel(written)) process.emitWarning(`conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`)
     }
     this.initial = settled(initialState === undefined ? this.#askForInitial() : initialState, undefined, 'initialState')
     this.legacyCode = String(code ?? Object.entries(methods).map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n'))
-    // Internal methods count like public ones. Views do not count: they never affect the log.
+    // Internal methods count like public ones. Views and the hooks of the agenda do not count: they do not affect what the log means.
     const more = Object.entries(code === undefined || code === null ? internal : {}).map(([name, method]) => `internal ${name}: ${method}`)
-    this.code = `drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
+    this.code = `${this.hasRooms ? 'rooms, ' : ''}drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
   }
 
   get hasWake() {
-    return this.#hooks.wake !== undefined
+    return this.hooks.wake !== undefined
+  }
+
+  get hasAgenda() {
+    const { wake, effects, present, ended } = this.hooks
+    return (wake ?? effects ?? present ?? ended) !== undefined
   }
 
   get names() {
@@ -219,38 +235,24 @@ class Container {
     return null
   }
 
-  /**
-   * Runs a method; gives its decision as `container.rs` reads it, a letter and JSON, and the action where there is one.
-   *
-   * @param {any} state
-   * @param {string} origin the node that asks
-   * @param {[name: string, ...args: any[]]} call
-   * @param {number} index
-   * @param {Batch} batch
-   * @param {number} nth
-   * @param {User | null} user `null` for an operator
-   * @returns {{ line: string, action?: any, isSilent?: boolean }}
-   */
-  judge(state, origin, call, index, batch, nth, user) {
+  /** Runs a method. @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth @returns {Decision} */
+  judge(state, call, index, batch, nth) {
     try {
-      return this.#judged(state, origin, call, index, batch, nth, user)
+      return this.#judged(state, call, index, batch, nth)
     } catch (error) {
       // Reading the result failed: a getter that throws, for example.
-      return failed(`${call[0]}: ${thrownText(error)}`, error)
+      return failed(`${call.name}: ${thrownText(error)}`, error)
     }
   }
 
-  /**
-   * @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth
-   * @param {User | null} user
-   */
-  #judged(state, origin, call, index, batch, nth, user) {
-    const name = call[0]
+  /** @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth */
+  #judged(state, call, index, batch, nth) {
+    const { name } = call
     const method = this.#methods.get(name)
     if (method === undefined) return failed(`${name} is not a registered method`)
     let said
     try {
-      said = this.#call(method, state, origin, call.slice(1), index, batch, nth, user)
+      said = this.#call(method, state, call, index, batch, nth)
     } catch (error) {
       return this.#refused(name, error)
     }
@@ -276,31 +278,29 @@ class Container {
   /**
    * Calls a method. The contexts are written out, because spreading an object costs more than a typical method.
    *
-   * @param {Function} method @param {any} state @param {string} origin @param {any[]} args @param {number} index @param {Batch} batch
-   * @param {number} nth @param {User | null} user
+   * @param {Function} method @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  #call(method, state, origin, args, index, { time, elapsed, seed }, nth, user) {
+  #call(method, state, { origin, room, args, user }, index, { time, elapsed, seed }, nth) {
     const { random, uuid } = randomOf(seed, nth, DECIDE)
     if (this.#withContext) {
       const caller = user === null ? null : user.caller
       const claims = user === null ? null : freezeAll(user.claims)
-      return method({ state, time, elapsed, index, origin, caller, claims, random, uuid, reject }, ...args)
+      return method({ state, time, elapsed, index, origin, room, caller, claims, random, uuid, reject }, ...args)
     }
     const getState = () => state
-    return method.apply({ getProvisionalState: getState, getState, time, elapsed, index, origin, random, uuid, reject }, args)
+    return method.apply({ getProvisionalState: getState, getState, time, elapsed, index, origin, room, random, uuid, reject }, args)
   }
 
   /**
    * For the development check: calls a method on a draft, and returns the state that it leaves there.
    *
-   * @param {any} state @param {string} origin @param {[string, ...any[]]} call @param {number} index @param {Batch} batch @param {number} nth
-   * @param {User | null} user
+   * @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  stateAfterMethod(state, origin, [name, ...args], index, batch, nth, user) {
-    const method = /** @type {Function} */ (this.#methods.get(name))
+  stateAfterMethod(state, call, index, batch, nth) {
+    const method = /** @type {Function} */ (this.#methods.get(call.name))
     try {
       return reduced(state, (draft) => {
-        this.#call(method, draft, origin, args, index, batch, nth, user)
+        this.#call(method, draft, call, index, batch, nth)
         return draft
       })
     } catch {
@@ -311,15 +311,15 @@ class Container {
   /**
    * Runs a view. Returns 1 or 0 for whether it read the user, then V and the value's JSON, or a rejection or a failure.
    *
-   * @param {any} state @param {string} name @param {any[]} args @param {User} user
+   * @param {any} state @param {string | null} room @param {string} name @param {any[]} args @param {User} user
    */
-  view(state, name, args, user) {
+  view(state, room, name, args, user) {
     let wasRead = false
     const read = () => {
       wasRead = true
       return user
     }
-    const context = Object.freeze({ state, get caller() { return read().caller }, get claims() { return freezeAll(read().claims) }, reject })
+    const context = Object.freeze({ state, room, get caller() { return read().caller }, get claims() { return freezeAll(read().claims) }, reject })
     const view = /** @type {Function} */ (this.#views.get(name))
     let line
     try {
@@ -389,7 +389,7 @@ class Container {
 
   /** Returns the state that `migrate` makes of one of another version. Throws `Broken` if it fails. @param {any} state @param {number} version */
   migrated(state, version) {
-    const { migrate } = this.#hooks
+    const { migrate } = this.hooks
     if (migrate === undefined) return state
     try {
       let returned
@@ -406,7 +406,7 @@ class Container {
   violation(state) {
     let result
     try {
-      result = this.#hooks.invariant?.(state)
+      result = this.hooks.invariant?.(state)
     } catch (error) {
       if (isBug(error)) return thrownText(error)
       result = error
@@ -416,24 +416,6 @@ class Container {
     if (typeof result === 'string') return result
     return result === false ? 'it is false' : 'it returned a value that is not true, false, a string or an Error'
   }
-
-  /** Returns the call that a state waits for, as `container.rs` reads it; '' if there is none. @param {any} state */
-  nextWake(state) {
-    try {
-      const wake = this.#hooks.wake?.(state)
-      if (wake === null || wake === undefined) return ''
-      const { at, time, method, args = [] } = Object(wake)
-      const due = at === undefined ? time : at
-      if (!(Number.isFinite(due) && due <= ELAPSED_MAX && typeof method === 'string' && Array.isArray(args))) {
-        const expected = 'it must return null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` is in milliseconds since 1970'
-        return failed(`wake returned ${JSON.stringify(wake) ?? String(wake)}; ${expected}`).line
-      }
-      if (!this.has(method)) return failed(`wake names the unknown method "${method}"; the methods are ${this.names.join(', ')}`).line
-      return `${at === undefined ? 'T' : 'W'}${Math.ceil(Math.max(0, due))} ${JSON.stringify([method, ...copied(args, 'args')])}`
-    } catch (error) {
-      return failed(error instanceof Unfit ? `wake returned ${error.message}` : `wake: ${thrownText(error)}`, error).line
-    }
-  }
 }
 
-module.exports = { Broken, Container, failed, isRecord, thrownText }
+module.exports = { Broken, Container, LENGTH_MAX, failed, isError, isRecord, textOf, thrownText }

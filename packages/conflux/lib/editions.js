@@ -135,8 +135,19 @@ class Editions {
       }
       containers.push(container)
     }
+    // The first release had no rooms.
+    const rules = this.hasRooms ? [false] : [false, true]
     this.all = containers.flatMap((container) =>
-      [...newKeys(container.initial)].flatMap((missing) => [false, true].map((isLegacy) => new Edition(container, missing, isLegacy))))
+      [...newKeys(container.initial)].flatMap((missing) => rules.map((isLegacy) => new Edition(container, missing, isLegacy))))
+  }
+
+  /** Either all editions have rooms, or none has. */
+  get hasRooms() {
+    return this.own.hasRooms
+  }
+
+  get hasEffects() {
+    return this.all.some(({ container }) => container.hooks.effects !== undefined)
   }
 
   /** Returns what `program.rs` reads. */
@@ -146,10 +157,10 @@ class Editions {
     const editions = this.all.map(({ container, initial, isLegacy }) => {
       const text = isLegacy ? container.legacyCode : container.code
       if (!functions.includes(text)) functions.push(text)
-      const { version, hasWake, viewNames: views, internalNames: internal } = container
-      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake, ...(views.length > 0 && { views, internal }) }
+      const { version, hasWake, hasAgenda, viewNames: views, internalNames: internal } = container
+      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake, hasAgenda, ...(views.length > 0 && { views, internal }) }
     })
-    return { methods: this.own.names, functions, editions }
+    return { methods: this.own.names, hasRooms: this.hasRooms, functions, editions }
   }
 
   /**

@@ -9,9 +9,10 @@ const { types } = require('node:util')
 const { Unfit, copied } = require('../cjs/values')
 const { Editions } = require('./editions')
 const { failure } = require('./error')
-const { checkNames, checked, described, named } = require('./options')
+const { checkNames, checkUsed, checked, described, named, withoutFlags } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
+const { checkedRoom } = require('./rooms')
 const { checkedUser, describedPort, userOfCall, verdict } = require('./users')
 
 /** @typedef {import('./replica').Moment} Moment */
@@ -57,6 +58,9 @@ class ConfluxNode {
   /** The disk, and the files with keys and tokens. No port serves them. @type {string[]} */
   #privateFiles
 
+  /** @type {Record<string, import('./effects').EffectFunction>} */
+  #runEffects
+
   /** @param {any} given */
   constructor(given) {
     const options = checked(given)
@@ -65,7 +69,9 @@ class ConfluxNode {
     this.#checks = options.check ?? process.env.NODE_ENV !== 'production'
     const { disk, channel } = options
     this.#privateFiles = [disk, channel?.key, channel?.tls?.key].filter((file) => typeof file === 'string')
+    this.#runEffects = { ...options.runEffects }
     const editions = new Editions(options)
+    checkUsed(options, editions)
     const file = this.#divergenceFile = typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined
     this.#replica = new Replica(editions, {
       id: this.id, checks: this.#checks, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
@@ -89,8 +95,27 @@ class ConfluxNode {
   getProvisionalState() {
     const { committed, judged } = this.#replica
     // A method that asks the node is judged on this state.
-    if (judged !== undefined) return judged
+    if (judged !== undefined) return judged()
     return this.#replica.shown(this.#phase === 'open' ? realm.provisional(this.#number, committed) : committed)
+  }
+
+  /** Returns the names of the rooms in the committed state, sorted. @returns {string[]} */
+  rooms() {
+    if (!this.#replica.editions.hasRooms) throw failure('invalid', 'the container has no rooms: pass rooms: true to conflux()')
+    return this.#replica.committed.state.names()
+  }
+
+  /** Returns a handle for one room, which need not exist. @param {string} given its name */
+  room(given) {
+    const room = checkedRoom(this.#replica.editions.hasRooms, text('room', 'the name of a room', given))
+    return Object.freeze({
+      name: room,
+      /** @type {ConfluxNode['perform']} */
+      perform: (name, args, options, callback) => this.#perform(room, name, args, options, callback),
+      /** @type {ConfluxNode['view']} */
+      view: (name, args, options) => this.#view(room, name, args, options),
+      getState: () => this.#replica.shownIn(this.#replica.committed, room),
+    })
   }
 
   /**
@@ -98,15 +123,21 @@ class ConfluxNode {
    *
    * @param {string} name
    * @param {any[]} [args]
-   * @param {number | { timeout?: number, requestId?: string, caller?: string, claims?: object }} [options] the timeout in milliseconds, or more
+   * @param {number | { timeout?: number, requestId?: string, caller?: string, claims?: object, room?: string }} [options] the timeout in milliseconds, or more
    * @param {(error: Error | null, action?: any) => void} [callback]
+   * @returns {Promise<any>}
    */
   perform(name, args, options, callback) {
+    return this.#perform(null, name, args, options, callback)
+  }
+
+  /** @param {string | null} room that of the handle, if there is one @param {string} name @param {any} args @param {any} options @param {any} callback */
+  #perform(room, name, args, options, callback) {
     const last = isFunction(callback) ? callback : isFunction(options) ? options : isFunction(args) ? args : undefined
     const promise = new Promise((resolve, reject) => {
       const given = typeof options === 'object' ? options ?? {} : { timeout: options }
-      if (given === options) checkNames('perform', given, ['timeout', 'requestId', 'caller', 'claims'])
-      const call = this.#describedCall(name, typeof args === 'function' ? [] : args ?? [], given)
+      if (given === options) checkNames('perform', given, ['timeout', 'requestId', 'caller', 'claims', ...(room === null ? ['room'] : [])])
+      const call = this.#describedCall(room, name, typeof args === 'function' ? [] : args ?? [], given)
       if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', 'the node is closed')
       this.#lastCall = (this.#lastCall % TIMEOUT_MS_MAX) + 1
       const number = this.#lastCall
@@ -119,7 +150,7 @@ class ConfluxNode {
       if (this.#written === '') Promise.resolve().then(() => this.#send())
       this.#written += `${number} ${call}\n`
     })
-    return called(promise, /** @type {any} */ (last))
+    return called(promise, last)
   }
 
   /** Calls of a node that is not open yet, by number. @type {Map<number, string>} */
@@ -141,8 +172,8 @@ class ConfluxNode {
     this.#waitsFor = why
   }
 
-  /** @param {any} name @param {any} args @param {any} options */
-  #describedCall(name, args, options) {
+  /** @param {string | null} room @param {any} name @param {any} args @param {any} options */
+  #describedCall(room, name, args, options) {
     const { timeout, requestId } = options
     const user = userOfCall(options)
     if (typeof name !== 'string') throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
@@ -156,7 +187,8 @@ class ConfluxNode {
     if (requestId !== undefined && !(typeof requestId === 'string' && requestId.isWellFormed())) {
       throw failure('invalid', `the requestId is ${String(requestId)}; it must be a string without lone surrogates`)
     }
-    const more = requestId === undefined && user === undefined ? '' : ` ${JSON.stringify({ requestId, user })}`
+    room ??= checkedRoom(own.hasRooms, options.room)
+    const more = requestId === undefined && user === undefined && room === null ? '' : ` ${JSON.stringify({ requestId, user, room })}`
     return `${isDefault ? 0 : Math.ceil(timeout)}${more}\n${call}`
   }
 
@@ -172,7 +204,7 @@ class ConfluxNode {
 
   /**
    * Calls back whenever an action is committed, with `{ index, action, state }`. Where actions were missed, because this node got a
-   * snapshot, it is `{ index, state, reset: true }` once.
+   * snapshot, it is `{ index, state, reset: true }` once. With rooms, see `RoomChange` in index.d.ts.
    *
    * @param {(event: any) => void} callback
    * @returns {() => void} ends it
@@ -203,10 +235,7 @@ class ConfluxNode {
       while (this.#phase === 'open') {
         const changes = await this.#ask({ changes: { stream, from } }, (/** @type {any[]} */ told) => {
           const read = []
-          for (let i = 0; i < told.length; i += 3) {
-            const [index, action, state] = [told[i], told[i + 1], realm.state(told[i + 2], told[i + 1] !== null)]
-            read.push(action === null ? { index, state, reset: true } : { index, action, state })
-          }
+          for (let i = 0; i < told.length; i += 4) read.push(realm.event(told[i], told[i + 1], told[i + 2], told[i + 3]))
           return read
         })
         if (changes.length === 0) return
@@ -238,12 +267,19 @@ class ConfluxNode {
   /**
    * Runs a view for a user, on this node's committed state.
    *
-   * @param {string} name @param {any[]} [args] @param {{ caller?: string, claims?: object }} [options]
+   * @param {string} name @param {any[]} [args] @param {{ caller?: string, claims?: object, room?: string }} [options]
+   * @returns {Promise<any>}
    */
-  async view(name, args, options) {
+  view(name, args, options) {
+    return this.#view(null, name, args, options)
+  }
+
+  /** @param {string | null} room that of the handle, if there is one @param {string} name @param {any} args @param {any} options */
+  async #view(room, name, args, options) {
     const user = checkedUser(options ?? {})
-    checkNames('view', options ?? {}, ['caller', 'claims'])
-    const view = { name: text('view', 'the name of a view', name), args: checkedArguments('view', name, args ?? []), user }
+    checkNames('view', options, ['caller', 'claims', ...(room === null ? ['room'] : [])])
+    room ??= checkedRoom(this.#replica.editions.hasRooms, options.room)
+    const view = { room, name: text('view', 'the name of a view', name), args: checkedArguments('view', name, args ?? []), user }
     if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', `the node is closed${this.#becauseStopped()}`)
     const { value, code, error } = await this.#ask({ view })
     if (code === undefined) return value
@@ -267,12 +303,15 @@ class ConfluxNode {
   /** How the node is: its role, its leader, the place of its state, and what it waits for. */
   async status() {
     if (this.#phase !== 'opening' || this.#waitsFor === '') {
-      return this.#ask('status', (status) => ({ ...status, notice: status.notice && named(status.notice) }))
+      return this.#ask('status', (status) => ({
+        ...status, notice: status.notice && named(status.notice),
+        effects: status.effects.map((/** @type {any} */ kind) => Object.assign(kind, { problem: kind.problem && withoutFlags(kind.problem) })),
+      }))
     }
     return {
       id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
       incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
-      formatLevel: null, wakeFailing: false,
+      formatLevel: null, wakeFailing: false, rooms: this.#replica.editions.hasRooms ? 0 : null, effects: [],
     }
   }
 
@@ -362,6 +401,11 @@ class ConfluxNode {
     return verdict(this.#authenticators[nth], token)
   }
 
+  /** Returns the function that runs the effects of one kind. @param {string} kind */
+  effectFunction(kind) {
+    return this.#runEffects[kind].bind(this.#runEffects)
+  }
+
   /**
    * Ends the node. Calls that were performed before are answered first, for up to two seconds. The cluster keeps its members.
    *
@@ -419,7 +463,7 @@ class ConfluxNode {
     if (code === 'rejected') return message
     if (code !== 'failed') return named(message) + this.#becauseStopped()
     const [, name] = /^(.+) is not a registered method$/.exec(message) ?? []
-    return name !== undefined && this.#replica.editions.own.has(name) ? `${name} is not available until all voters run the new code` : message
+    return name !== undefined && this.#replica.editions.own.has(name) ? `${name} is not available until all voters run the new code` : withoutFlags(message)
   }
 
   /**

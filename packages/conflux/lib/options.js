@@ -3,15 +3,23 @@
 
 const { URL } = require('node:url')
 
-/** A program for an earlier release may export similar names, such as `_internal`. */
-const OF_USERS = ['views', 'internal', 'disguise', 'revealing']
+const OF_ROOMS_AND_USERS = ['views', 'internal', 'disguise', 'revealing', 'rooms', 'effects', 'present', 'ended']
+
+/** The lowest value of each option of a node that is a whole number. */
+const MINIMUMS = { requestIdsMax: 1, effectsRunningMax: 1, releaseEffects: 0, roomsMax: 0, roomBytesMax: 1 }
+
+const OF_EFFECTS = ['runEffects', 'effectsRunningMax', 'releaseEffects']
+const OF_ROOMS = ['roomsMax', 'roomBytesMax']
+
+/** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
+const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS])
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
-const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_USERS]
+const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_ROOMS_AND_USERS]
 
 const OF_NODE = [
   'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
-  'requestIdTime', 'requestIdsMax',
+  'requestIdTime', 'requestIdsMax', ...OF_EFFECTS, ...OF_ROOMS,
 ]
 
 /** @param {string} name @param {string} what @returns {never} */
@@ -46,10 +54,13 @@ function checkNames(what, given, known) {
 }
 
 /** @param {any} options */
-function checkTimes({ timeout, heartbeatInterval, electionTimeout, requestIdTime, requestIdsMax }) {
-  if (requestIdsMax !== undefined && !(Number.isSafeInteger(requestIdsMax) && requestIdsMax > 0)) {
-    wrong('requestIdsMax', `is ${shown('requestIdsMax', requestIdsMax)}; it must be a whole number above 0`)
+function checkNumbers(options) {
+  for (const [name, min] of Object.entries(MINIMUMS)) {
+    if (options[name] !== undefined && !(Number.isSafeInteger(options[name]) && options[name] >= min)) {
+      wrong(name, `is ${shown(name, options[name])}; it must be a whole number ${min === 0 ? 'of at least' : 'above'} 0`)
+    }
   }
+  const { timeout, heartbeatInterval, electionTimeout, requestIdTime } = options
   const { min, max } = electionTimeout ?? {}
   for (const [name, time] of Object.entries({ timeout, heartbeatInterval, requestIdTime, 'electionTimeout.min': min, 'electionTimeout.max': max })) {
     const isMissing = time === undefined && (electionTimeout === undefined || !name.startsWith('electionTimeout'))
@@ -68,7 +79,7 @@ function checkUnknown(options, known, prefix) {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === '__esModule') continue
     const meant = known.find((other) => spoken(other) === spoken(name))
-    if (meant !== undefined && !OF_USERS.includes(meant)) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
+    if (meant !== undefined && !RECENT.has(meant)) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
     const near = meant ?? known.find((other) => isNear(other, name))
     warnOnce(`"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
   }
@@ -94,12 +105,16 @@ function checkContainer(options, others, prefix = '') {
   }
   if (reduce === undefined) wrong(`${prefix}reduce`, 'is required: a function that takes a state and an action, and returns the next state')
   if (typeof reduce !== 'function') wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
-  for (const name of ['wake', 'invariant', 'migrate']) {
+  for (const name of ['wake', 'invariant', 'migrate', 'effects', 'present', 'ended']) {
     if (options[name] !== undefined && typeof options[name] !== 'function') warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
   }
+  if (options.rooms !== undefined && typeof options.rooms !== 'boolean') warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
   if (version !== undefined && version !== version >>> 0) wrong(`${prefix}version`, `must be a whole number, not ${shown('version', version)}`)
   if (previous === undefined) return
   if (typeof previous !== 'object' || previous === null) wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
+  if ((options.rooms === true) !== (previous.rooms === true)) {
+    wrong(`${prefix}rooms`, 'differs from that of "previous". An upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls')
+  }
   checkContainer(previous, others, `${prefix}previous.`)
 }
 
@@ -107,29 +122,63 @@ function checkContainer(options, others, prefix = '') {
 const isTableOfFunctions = (table) =>
   typeof table === 'object' && table !== null && !Array.isArray(table) && Object.values(table).every((value) => typeof value === 'function')
 
-/** Returns why a container's `views` and `internal` cannot be used, or `undefined` if they can. @param {any} options */
-function obstacleToUsers({ views, internal = {}, methods, initialState }) {
-  if (!isTableOfFunctions(views) || Object.keys(views).length === 0) return '"views" is not an object with at least one function'
+/** Returns why a container's `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {object} methods */
+function obstacleToInternal(internal, methods) {
   if (!isTableOfFunctions(internal)) return '"internal" is not an object of functions'
-  if (initialState === undefined) return 'without "initialState", methods get no context, so they cannot know the caller'
   const twice = Object.keys(internal).find((name) => Object.hasOwn(methods, name))
   return twice === undefined ? undefined : `"${twice}" is both in "methods" and in "internal"`
 }
 
+/** Returns why a container's `views` cannot be used, or `undefined` if they can. @param {any} options */
+function obstacleToUsers({ views, internal = {}, methods, initialState }) {
+  if (!isTableOfFunctions(views) || Object.keys(views).length === 0) return '"views" is not an object with at least one function'
+  if (initialState === undefined) return 'without "initialState", methods get no context, so they cannot know the caller'
+  return obstacleToInternal(internal, methods)
+}
+
 /**
- * Returns a container's views and internal methods. A program for an earlier release may export these names for something else, so a
- * wrong form is only a warning, as in scripts.
+ * Returns the parts of a container that depend on each other. A program for an earlier release may export these names for something else,
+ * so a wrong form is only a warning, as in scripts.
  *
  * @param {any} options
- * @returns {{ views: Record<string, Function>, internal: Record<string, Function>, obstacle?: string }}
+ * @returns {{ views: Record<string, Function>, internal: Record<string, Function>, obstacle?: string, effects?: Function, present?: Function, ended?: Function }}
  */
-function usersOf(options) {
-  const obstacle = obstacleToUsers(options)
-  if (obstacle === undefined) return { views: options.views, internal: options.internal ?? {} }
-  if (options.views !== undefined || options.internal !== undefined) {
-    warnOnce(`the container admits no users, and its "views" and "internal" are ignored: ${obstacle}`)
+function partsOf(options) {
+  /** @type {(name: string, obstacle: string | undefined) => Function | undefined} */
+  const hook = (name, obstacle) => {
+    if (typeof options[name] !== 'function') return undefined
+    if (obstacle === undefined) return options[name]
+    warnOnce(`"${name}" is ignored: ${obstacle}`)
+    return undefined
   }
-  return { views: {}, internal: {}, obstacle }
+  const obstacle = obstacleToUsers(options)
+  const effects = hook('effects', obstacleToInternal(options.internal, options.methods))
+  const hasInternal = obstacle === undefined || effects !== undefined
+  if (obstacle !== undefined && (options.views !== undefined || (options.internal !== undefined && !hasInternal))) {
+    warnOnce(`the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`)
+  }
+  const internal = hasInternal ? options.internal ?? {} : {}
+  const present = hook('present', Object.hasOwn(internal, 'presence') ? undefined : 'it needs "views" and the method "internal.presence"')
+  const ended = hook('ended', options.rooms === true ? undefined : 'it needs rooms: true')
+  return { views: obstacle === undefined ? options.views : {}, internal, obstacle, effects, present, ended }
+}
+
+/** @param {any} options */
+function checkRunEffects({ runEffects = {} }) {
+  if (typeof runEffects !== 'object' || runEffects === null || Symbol.iterator in runEffects) {
+    wrong('runEffects', `must be an object with a function for each kind of effect, not ${shown('runEffects', runEffects)}`)
+  }
+  for (const [kind, run] of Object.entries(runEffects)) {
+    if (typeof run !== 'function') wrong(`runEffects.${kind}`, `must be a function, not ${shown(kind, run)}`)
+    if (kind === 'room' || kind === '') wrong('runEffects', `has the kind "${kind}": each kind needs a name, and "room" is built in`)
+  }
+}
+
+/** Warns of a node's options that its container has no use for. @param {any} options @param {{ hasRooms: boolean, hasEffects: boolean }} editions */
+function checkUsed(options, { hasRooms, hasEffects }) {
+  for (const name of [...(hasRooms ? [] : OF_ROOMS), ...(hasEffects ? [] : OF_EFFECTS)]) {
+    if (options[name] !== undefined) warnOnce(`"${name}" is ignored: the container has no "${OF_ROOMS.includes(name) ? 'rooms' : 'effects'}"`)
+  }
 }
 
 /** @param {any} options */
@@ -153,7 +202,8 @@ function checked(options) {
   if (channel === undefined) wrong('channel', "is required: the transport between nodes, such as { name: 'memory' }")
   for (const name of ['moved', 'machine']) if (options[name] && disk === undefined) wrong(name, 'needs a data directory: pass "disk", too')
   checkContainer(options, OF_NODE)
-  checkTimes(options)
+  checkNumbers(options)
+  checkRunEffects(options)
   return options
 }
 
@@ -209,9 +259,10 @@ function describedChannel(channel) {
  */
 function described(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
+  const { runEffects = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
-    channel: describedChannel(channel),
+    effectKinds: Object.keys(runEffects), effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, channel: describedChannel(channel),
   }
 }
 
@@ -219,8 +270,12 @@ function described(options, program) {
 const WAY_FORWARD = 'To change the code, keep the old container unedited, give the new one a higher "version", and pass both: '
   + 'conflux({ ...next, previous: old }). See "Changing the code" in docs/guide/nodejs.md'
 
+/** Replaces the program's flags in a message from Rust by this package's options. @param {string} text */
+const withoutFlags = (text) => text.replace('or webhook for them (`--effect`)', 'for them in `runEffects`').replace(/`--release-effects (\d+)`/g, '`releaseEffects: $1`')
+  .replace(/`--(rooms-max|room-bytes-max)`/g, (_, flag) => (flag === 'rooms-max' ? '`roomsMax`' : '`roomBytesMax`'))
+
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
-const named = (text) => text.replace('default_deadline', 'timeout')
+const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout')
   .replace(/^.*this program lacks the code \S+version\D+(\d+).*$/s, (_, version) =>
     `its data was written by other functions or another initial state (version ${version}), and is unchanged. ${WAY_FORWARD}`)
   .replace(/start (it|both) with the (?:same source|version that the cluster runs)/, `start $1 with the same functions and initial state. ${WAY_FORWARD}`)
@@ -228,4 +283,4 @@ const named = (text) => text.replace('default_deadline', 'timeout')
   .replace('see `Recovery::changed`', 'pass changed: true')
   .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()))
 
-module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checked, described, named, usersOf, warnOnce, wrong }
+module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, described, named, partsOf, warnOnce, withoutFlags, wrong }

@@ -5,15 +5,17 @@
 const { performance } = require('node:perf_hooks')
 const { clearInterval, setImmediate, setInterval } = require('node:timers')
 const { Realm: Native } = require('./native').load()
-const { patchBetween } = require('./changes')
 const { Broken } = require('./container')
+const { Attempts } = require('./effects')
 const { failure } = require('./error')
 const { named } = require('./options')
+const { plain } = require('./rooms')
 
 /** @typedef {InstanceType<typeof import('./node').ConfluxNode>} ConfluxNode */
 /** @typedef {InstanceType<typeof import('./replica').Replica>} Replica */
 /** @typedef {import('./replica').Moment} Moment */
 /** @typedef {import('./container').User} User */
+/** @typedef {import('./rooms').Room} Room */
 
 /** How long the event loop waits for jobs, in milliseconds. */
 const BUSY_MS = 8
@@ -38,6 +40,7 @@ class Realm {
   #open = null
   /** Notifications of subscribers, after the present jobs. @type {(() => void)[]} */
   #news = []
+  #attempts = new Attempts()
 
   native = new Native(() => this.#run())
 
@@ -157,11 +160,12 @@ class Realm {
     })
   }
 
-  /** Returns a state as readers see it. `isLast` releases the actions before it. @param {number} number @param {boolean} isLast */
-  state(number, isLast) {
+  /** Returns an event of `changes`, as `requests.rs` describes it. @param {number} index @param {Room} room @param {any} action @param {number} number */
+  event(index, room, action, number) {
     const moment = this.#moment(number)
-    if (isLast) moment.step = null
-    return moment.replica.shown(moment)
+    // Release the actions before it.
+    if (room !== null || action !== null) moment.step = null
+    return moment.replica.event(moment, index, room, action)
   }
 
   /** @param {number} number */
@@ -224,17 +228,17 @@ class Realm {
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} base
-     * @param {number} time @param {number} elapsed @param {string} seed @param {any[]} calls origin and call, one after the other
-     * @param {(User | null)[]} users
+     * @param {number} time @param {number} elapsed @param {string} seed @param {any[]} calls as `calls_json` writes them
+     * @param {(User | string | null)[]} requesters
      */
-    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls, users = []) => {
+    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls, requesters) => {
       // It is answered whatever happens: the leader waits.
       let answer = 'damaged'
       const moment = this.#moment(from)
       this.#moments.set(to, moment)
       try {
         if (moment.isBroken) return
-        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, users)
+        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, requesters)
         this.#moments.set(to, judged.moment)
         answer = `whole\n${judged.lines.join('\n')}`
       } finally {
@@ -263,8 +267,8 @@ class Realm {
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} time
      * @param {number} elapsed @param {string} seed @param {any[]} action as `write_actions` writes it
      */
-    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, , action]) => this.#attempt(ticket, to, () =>
-      this.#replica(node).reduce(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, -1, action])),
+    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, , room, action]) => this.#attempt(ticket, to, () =>
+      this.#replica(node).reduce(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, -1, room, action])),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to
@@ -276,34 +280,44 @@ class Realm {
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} to @param {string} text */
     restore: (node, edition, ticket, to, text) => this.#attempt(ticket, to, () => this.#replica(node).restore(edition, text)),
 
-    /** @param {number} node @param {number} index @param {number} ticket @param {number} number */
-    wake: (node, index, ticket, number) => this.#write(ticket, [number], ({ state }) => {
-      const edition = this.#replica(node).editions.all[index]
-      return edition.container.nextWake(edition.completed(state))
-    }),
+    /** @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room[]} rooms @param {boolean} isWhole */
+    agendas: (node, edition, ticket, number, rooms, isWhole) =>
+      this.#write(ticket, [number], (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole)),
 
-    /** @param {number} node @param {number} index @param {number} ticket @param {number} number */
-    invariant: (node, index, ticket, number) => this.#write(ticket, [number], ({ state }) => {
-      const edition = this.#replica(node).editions.all[index]
-      return edition.container.violation(edition.completed(state))
-    }),
+    /** @param {number} node @param {number} edition @param {number} ticket @param {number} number */
+    invariant: (node, edition, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),
 
     /**
-     * @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {string} name @param {any[]} args
-     * @param {User} user
+     * @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room} room @param {string} name
+     * @param {any[]} args @param {User} user
      */
-    view: (node, edition, ticket, number, name, args, user) =>
-      this.#write(ticket, [number], (moment) => this.#replica(node).view(edition, moment, name, args, user)),
+    view: (node, edition, ticket, number, room, name, args, user) =>
+      this.#write(ticket, [number], (moment) => this.#replica(node).view(edition, moment, room, name, args, user)),
+
+    /**
+     * A closed node does not answer: its attempts were dropped.
+     *
+     * @param {number} node @param {number} ticket @param {number} attempt @param {string} kind @param {any} args @param {object} context
+     */
+    effect: (node, ticket, attempt, kind, args, context) => {
+      const run = this.#nodes.get(node)?.effectFunction(kind)
+      if (run !== undefined) this.#attempts.run(attempt, run, args, context).then((answer) => this.native.answer(ticket, answer))
+    },
+
+    /** @param {number} attempt */
+    abort: (attempt) => this.#attempts.abort(attempt),
 
     /** A closed node does not answer: its sockets have ended. @param {number} node @param {number} ticket @param {number} nth @param {string} token */
     authenticate: (node, ticket, nth, token) => this.#nodes.get(node)?.signIn(nth, token).then((verdict) => this.native.answer(ticket, verdict)),
 
-    /** @param {number} ticket @param {number} number @param {boolean} isShown */
-    write: (ticket, number, isShown) => this.#write(ticket, [number], (moment) => JSON.stringify(isShown ? moment.replica.shown(moment) : moment.state)),
+    /** @param {number} ticket @param {number} number @param {boolean} isShown @param {Room} room `null` for the whole state */
+    write: (ticket, number, isShown, room) => this.#write(ticket, [number], (moment) => {
+      if (room !== null) return JSON.stringify(moment.replica.shownIn(moment, room))
+      return JSON.stringify(isShown ? moment.replica.shown(moment) : plain(moment.state))
+    }),
 
     /** @param {number} ticket @param {number} from @param {number} to */
-    patch: (ticket, from, to) => this.#write(ticket, [from, to], (before, after) =>
-      patchBetween(before.replica.shown(before), after.replica.shown(after)) ?? ''),
+    patch: (ticket, from, to) => this.#write(ticket, [from, to], (before, after) => after.replica.patch(before, after) ?? ''),
 
     /** @param {number[]} numbers */
     release: (numbers) => {

@@ -2,20 +2,25 @@
 // The states of one node: runs methods and reducers for Rust, and verifies that each action has the effect that it had on the leader.
 
 const { performance } = require('node:perf_hooks')
-const { Unfit, copies, settled } = require('../cjs/values')
-const { effectOf, effectText } = require('./changes')
+const { Unfit, copies } = require('../cjs/values')
+const { agendaOf, unlessOpen } = require('./agenda')
+const { effectOf, effectText, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { Broken, failed } = require('./container')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { withoutClock } = require('./other-world')
+const { RoomMap } = require('./room-map')
+const { fromPlain, mapStates, misfit, plain, stateIn, withState } = require('./rooms')
 
 /** @typedef {import('./container').Batch} Batch */
+/** @typedef {import('./container').Decision} Decision */
 /** @typedef {import('./container').User} User */
+/** @typedef {import('./rooms').Room} Room */
 /** @typedef {InstanceType<typeof import('./editions').Edition>} Edition */
 
 /**
  * @typedef {object} Moment a state that Rust knows by a number
- * @property {any} state
+ * @property {any} state the whole state
  * @property {any} shown the state as the application's own edition has it, once that was needed
  * @property {Replica} replica
  * @property {Edition} edition
@@ -27,8 +32,9 @@ const { withoutClock } = require('./other-world')
 
 /**
  * @typedef {object} Step an action of which subscribers may still have to be notified
- * @property {any} state the state after it; `undefined` if it is reduced again for them
- * @property {any} action
+ * @property {any} state the whole state after it; `undefined` if it is reduced again for them
+ * @property {Room} room
+ * @property {any} action `null` removes the room
  * @property {string} origin
  * @property {number} index
  * @property {Batch} batch
@@ -62,12 +68,22 @@ const { now } = Date
 /** @param {any} action */
 const typeOf = (action) => (typeof action?.type === 'string' ? ` of type ${JSON.stringify(action.type.slice(0, 80))}` : '')
 
+/** @param {any} action @param {Room} room */
+const described = (action, room) => (room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`)
+
+/** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step */
+function applied(edition, whole, { room, action, origin, index, batch, nth, effect }) {
+  if (edition.container.hasRooms !== (room !== null)) throw new Broken('only one of the action and the container has rooms')
+  if (room !== null && action === null) return withState(whole, room, undefined)
+  return withState(whole, room, edition.next(stateIn(whole, room, edition.initial), action, origin, index, batch, nth, effect))
+}
+
 class Replica {
   /** The committed state. @type {Moment} */
   committed
   /** Its index. */
   index = 0
-  /** The state on which a method runs at this moment. @type {any} */
+  /** While a method runs: returns the whole state on which it runs. @type {(() => any) | undefined} */
   judged
   /** Whether there are subscribers, who need the state after each action. */
   keepsStates = false
@@ -85,18 +101,18 @@ class Replica {
     this.#options = options
     this.#check = options.checks ? new Check(options.id) : null
     this.committed = this.initial(0)
-    this.#check?.invariant(editions.own, this.committed.state, 'in the initial state')
+    this.#check?.invariant(editions.own, editions.own.initial, 'in the initial state')
   }
 
   /** @param {number} edition */
   initial(edition) {
-    return this.#start(edition, this.editions.all[edition].initial)
+    return this.#start(edition, this.editions.hasRooms ? new RoomMap() : this.editions.all[edition].initial)
   }
 
   /** @param {number} edition @param {string} text */
   restore(edition, text) {
     try {
-      return this.#start(edition, settled(JSON.parse(text), undefined, 'state'))
+      return this.#start(edition, fromPlain(JSON.parse(text), this.editions.hasRooms))
     } catch (error) {
       if (!(error instanceof Unfit || error instanceof SyntaxError)) throw error
       throw new Broken(`the state cannot be read: ${error.message}`)
@@ -108,11 +124,11 @@ class Replica {
    *
    * @param {number} edition @param {Moment} moment @param {number} earlier @param {number} version @param {boolean} isTrial
    */
-  migrate(edition, { state, isBroken }, earlier, version, isTrial) {
+  migrate(edition, { state: whole, isBroken }, earlier, version, isTrial) {
     if (isBroken) throw new Broken('the reducer failed before')
     const [to, from] = [this.editions.all[edition], { version, initial: this.editions.all[earlier]?.initial }]
-    const convert = () => this.editions.converted(state, from, to)
-    try {
+    const migrated = (/** @type {any} */ state) => {
+      const convert = () => this.editions.converted(state, from, to)
       const next = convert()
       if (isTrial && version !== to.container.version) {
         const found = Check.rerun(convert, next)
@@ -120,7 +136,10 @@ class Replica {
         const violation = to.container.violation(next)
         if (violation !== '') throw new Broken(`the invariant would not hold: ${violation}`)
       }
-      return this.#start(edition, next)
+      return next
+    }
+    try {
+      return this.#start(edition, mapStates(whole, migrated))
     } catch (error) {
       if (error instanceof Broken) warnOnce(`version ${to.container.version} cannot continue with the state of version ${version}: ${error.message}`)
       throw error
@@ -135,8 +154,26 @@ class Replica {
 
   /** Returns a state in the shape that the application expects, even while the cluster runs an earlier edition. @param {Moment} moment */
   shown(moment) {
-    if (moment.shown === undefined) moment.shown = this.#shown(moment.edition, moment.state)
+    if (moment.shown === undefined) moment.shown = this.#shownRooms(moment)
     return moment.shown
+  }
+
+  /** Like `shown`, for one room. A room that does not exist has the initial state. @param {Pick<Moment, 'edition' | 'state'>} moment @param {Room} room */
+  shownIn({ edition, state: whole }, room) {
+    const state = stateIn(whole, room)
+    return state === undefined ? this.editions.own.initial : this.#shown(edition, state)
+  }
+
+  /** @param {Pick<Moment, 'edition' | 'state'>} moment @param {string[]} [rooms] the default is all */
+  #shownRooms({ edition, state: whole }, rooms) {
+    return plain(whole, (state) => this.#shown(edition, state), rooms)
+  }
+
+  /** Returns the JSON patch between two shown states, or `null`. @param {Moment} before @param {Moment} after */
+  patch(before, after) {
+    if (!this.editions.hasRooms || before.edition !== after.edition) return patchBetween(this.shown(before), this.shown(after))
+    const rooms = after.state.changedSince(before.state)
+    return patchBetween(this.#shownRooms(before, rooms), this.#shownRooms(after, rooms))
   }
 
   /** @param {Edition} edition @param {any} state */
@@ -155,33 +192,37 @@ class Replica {
    * Decides calls, and returns the decisions as `container.rs` reads them.
    *
    * @param {number} which the edition @param {Moment} moment @param {number} base @param {Batch} batch
-   * @param {any[]} calls origin and call, one after the other
-   * @param {(User | null)[]} users one for each call, or none if all calls are operators'
+   * @param {any[]} calls origin, room, name and arguments, one after the other. The name `null` removes the room
+   * @param {(User | string | null)[]} requesters for each call its user, or the id of the effect that it completes; none if all are operators
    */
-  judge(which, moment, base, batch, calls, users) {
+  judge(which, moment, base, batch, calls, requesters) {
     const edition = this.editions.all[which]
-    const { container } = edition
     const lines = []
     let length = 0
     const until = performance.now() + BATCH_MS
-    for (let nth = 0, index = base + 1; 2 * nth < calls.length; nth++) {
-      const [origin, call] = [calls[2 * nth], calls[2 * nth + 1]]
-      const user = users[nth] ?? null
-      const state = this.judged = edition.completed(moment.state)
-      let { line, action, isSilent } = this.#exists(container, call[0])
-        ? container.judge(state, origin, call, index, batch, nth, user)
-        : this.#tooNew(container, call[0])
+    this.judged = () => plain(moment.state, (state) => edition.completed(state))
+    for (let nth = 0, index = base + 1; 4 * nth < calls.length; nth++) {
+      const [origin, room, name, args] = [calls[4 * nth], calls[4 * nth + 1], calls[4 * nth + 2], calls[4 * nth + 3]]
+      const requester = requesters[nth] ?? null
+      const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester }
+      let line
       try {
-        if (isSilent) this.#check?.method(call[0], state, () => container.stateAfterMethod(state, origin, call, index, batch, nth, user))
+        const decision = this.#withoutMethod(edition, moment.state, room, name, requester) ?? this.#decided(edition, moment.state, call, index, batch, nth)
+        const { action } = decision
+        line = decision.line
         if (action !== undefined) {
-          const before = moment.state
+          const before = stateIn(moment.state, room, edition.initial)
           copies.slots = 0
-          const next = this.#check === null
-            ? edition.next(before, action, origin, index, batch, nth)
-            : this.#check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${typeOf(action)}`)
-          const effect = edition.isLegacy ? -1 : effectOf(before, next)
+          let [next, effect] = [undefined, -1]
+          if (action !== null) {
+            next = this.#check === null
+              ? edition.next(before, action, origin, index, batch, nth)
+              : this.#check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${described(action, room)}`)
+            if (!edition.isLegacy) effect = effectOf(before, next)
+          }
           if (effect >= 0) line += effectText(effect)
-          moment = this.#after(moment, edition, { state: next, action, origin, index, batch, nth, effect, previous: moment.step })
+          const state = withState(moment.state, room, next)
+          moment = this.#after(moment, edition, { state, room, action, origin, index, batch, nth, effect, previous: moment.step })
           index += 1
         }
       } catch (error) {
@@ -197,47 +238,86 @@ class Replica {
   }
 
   /**
+   * Returns the decision of a call whose method does not run, or `undefined` if it must run.
+   *
+   * @param {Edition} edition @param {any} whole @param {Room} room @param {string | null} name @param {User | string | null} requester
+   * @returns {Decision | undefined}
+   */
+  #withoutMethod(edition, whole, room, name, requester) {
+    const [{ container }, { own }] = [edition, this.editions]
+    const why = misfit(container.hasRooms, room)
+    if (why !== undefined) return failed(why)
+    if (name === null) return stateIn(whole, room) === undefined ? { line: 'N' } : { line: 'X', action: null }
+    if (!container.has(name) && own.has(name)) {
+      return failed(`${name} needs version ${own.version}. The cluster runs version ${container.version} until all voters run the new code`)
+    }
+    return typeof requester === 'string' ? unlessOpen(container, edition.completed(stateIn(whole, room)), requester) : undefined
+  }
+
+  /**
+   * Runs a method. Throws `Broken` if it fails the development check.
+   *
+   * @param {Edition} edition @param {any} whole @param {import('./container').Call} call @param {number} index @param {Batch} batch @param {number} nth
+   */
+  #decided(edition, whole, call, index, batch, nth) {
+    const { container } = edition
+    const state = edition.completed(stateIn(whole, call.room, edition.initial))
+    const decision = container.judge(state, call, index, batch, nth)
+    if (decision.isSilent) this.#check?.method(call.name, state, () => container.stateAfterMethod(state, call, index, batch, nth))
+    return decision
+  }
+
+  /**
    * Runs a view, and returns its result as `container.rs` reads it.
    *
-   * @param {number} which the edition @param {Moment} moment @param {string} name @param {any[]} args @param {User} user
+   * @param {number} which the edition @param {Moment} moment @param {Room} room @param {string} name @param {any[]} args @param {User} user
    */
-  view(which, { state }, name, args, user) {
+  view(which, { state }, room, name, args, user) {
     const edition = this.editions.all[which]
-    const run = () => edition.container.view(edition.completed(state), name, args, user)
+    const why = misfit(this.editions.hasRooms, room)
+    if (why !== undefined) return `0${failed(why).line}`
+    const run = () => edition.container.view(edition.completed(stateIn(state, room, edition.initial)), room, name, args, user)
     return this.#check === null ? run() : withoutClock(run)
   }
 
-  /** @param {Edition['container']} container @param {string} name */
-  #exists(container, name) {
-    return container.has(name) || !this.editions.own.has(name)
+  /** Returns the agendas of rooms, as `answers.rs` reads them. @param {number} which the edition @param {Moment} moment @param {Room[]} rooms @param {boolean} isWhole */
+  agendas(which, { state }, rooms, isWhole) {
+    const edition = this.editions.all[which]
+    return rooms.flatMap((room) => agendaOf(edition.container, edition.completed(stateIn(state, room)), isWhole)).join('\n')
   }
 
-  /** @param {Edition['container']} container @param {string} name @returns {{ line: string, action?: any, isSilent?: boolean }} */
-  #tooNew({ version }, name) {
-    return failed(`${name} needs version ${this.editions.own.version}. The cluster runs version ${version} until all voters run the new code`)
+  /** Returns why a state breaks the invariant, or '' if it does not. @param {number} which the edition @param {Moment} moment */
+  violation(which, moment) {
+    const edition = this.editions.all[which]
+    for (const room of this.editions.hasRooms ? moment.state.names() : [null]) {
+      const violation = edition.container.violation(edition.completed(stateIn(moment.state, room)))
+      if (violation !== '') return room === null ? violation : `room ${JSON.stringify(room)}: ${violation}`
+    }
+    return ''
   }
 
   /**
    * Applies committed actions. Throws `Broken` if the log cannot be continued.
    *
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch
-   * @param {any[]} actions index, position in the batch, origin, recorded effect or -1, and action, one after the other
+   * @param {any[]} actions index, position in the batch, origin, recorded effect or -1, room and action, one after the other
    */
   reduce(which, moment, batch, actions) {
     const edition = this.editions.all[which]
-    for (let i = 0; i < actions.length; i += 5) {
-      const [index, nth, origin, effect, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3], actions[i + 4]]
+    for (let i = 0; i < actions.length; i += 6) {
+      const [index, nth, origin, effect, room, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3], actions[i + 4], actions[i + 5]]
+      /** @type {Step} */
+      const step = { state: undefined, room, action, origin, index, batch, nth, effect, previous: moment.step }
       copies.slots = 0
-      let state
       try {
-        state = edition.next(moment.state, action, origin, index, batch, nth, effect)
+        step.state = applied(edition, moment.state, step)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
-        throw new Broken(`the reducer fails on the committed action${typeOf(action)} at index ${index} (${error.message}). ${CAUSES}`)
+        throw new Broken(`the reducer fails on the committed action${described(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
       }
-      if (effect >= 0 && !this.#options.isChanged) this.#verify(moment, effectOf(moment.state, state), effect, action, index, batch)
-      else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), state !== moment.state)
-      moment = this.#after(moment, edition, { state, action, origin, index, batch, nth, effect, previous: moment.step })
+      if (effect >= 0 && !this.#options.isChanged) this.#verify(moment, effectOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
+      else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
+      moment = this.#after(moment, edition, step)
     }
     return moment
   }
@@ -246,12 +326,12 @@ class Replica {
    * Refuses other code: it changes the effect of a stored action, or ignores a new one. Any other difference may be the leader's fault,
    * and is left to the comparison of states.
    *
-   * @param {Moment} before @param {number} effect @param {number} recorded @param {any} action @param {number} index @param {Batch} batch
+   * @param {Moment} before @param {number} effect @param {Step} step
    */
-  #verify({ line }, effect, recorded, action, index, batch) {
+  #verify({ line }, effect, { effect: recorded, room, action, index, batch }) {
     if (effect === recorded) return
     const how = effect === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
-    const why = `the action${typeOf(action)} at index ${index} ${how} when it was committed. ${CAUSES}`
+    const why = `the action${described(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
     if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || effect === 0)) throw new Broken(why)
     line.hasDiverged = true
@@ -295,13 +375,27 @@ class Replica {
 
   /** @param {any} state @param {Moment} last @param {number} lastIndex @param {Step[] | null} steps the newest first */
   * #events(state, last, lastIndex, steps) {
-    if (steps === null) yield { index: lastIndex, state: this.shown(last), reset: true }
+    if (steps === null) yield this.event(last, lastIndex, null, null)
     for (let step = steps?.pop(); step !== undefined; step = steps?.pop()) {
-      const { action, origin, index, batch, nth, effect } = step
+      const { room, action, index } = step
       if (index === lastIndex) state = last.state
-      else state = step.state === undefined ? last.edition.next(state, action, origin, index, batch, nth, effect) : step.state
-      yield { index, action, state: index === lastIndex ? this.shown(last) : this.#shown(last.edition, state) }
+      else state = step.state === undefined ? applied(last.edition, state, step) : step.state
+      yield this.event(index === lastIndex ? last : { ...last, state, shown: undefined, step: null }, index, room, action)
     }
+  }
+
+  /**
+   * Returns the event for subscribers about the action that led to a state. With rooms, `state` is built when it is first read.
+   *
+   * @param {Moment} moment @param {number} index @param {Room} room
+   * @param {any} action `null` if the room was removed or, without a room, if the state was replaced
+   */
+  event(moment, index, room, action) {
+    if (!this.editions.hasRooms) return action === null ? { index, state: this.shown(moment), reset: true } : { index, action, state: this.shown(moment) }
+    const shown = () => this.shown(moment)
+    if (room === null) return { index, get state() { return shown() }, reset: true }
+    if (action === null) return { index, room, get state() { return shown() }, removed: true }
+    return { index, room, action, get state() { return shown() }, roomState: this.shownIn(moment, room) }
   }
 }
 

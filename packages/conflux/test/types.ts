@@ -73,4 +73,20 @@ seats.view('isMine', [1], {})
 // @ts-expect-error: null is not a user
 seats.perform('book', [1], { caller: null })
 
+const tables = conflux({
+  id: 'a', clusterSize: 1, channel, rooms: true, initialState: { n: 0, outbox: {} as Record<string, conflux.Effect> },
+  methods: { add: ({ room }, step: number) => ({ room, step }) },
+  internal: { sent: (_, id: string, { error }: conflux.EffectOutcome) => ({ id, error }) },
+  effects: ({ outbox }) => outbox,
+  ended: ({ n }) => n > 9,
+  reduce: (state) => state,
+  runEffects: { mail: async (_, { key, signal }) => [key, signal.aborted] },
+})
+tables.room('t').perform('add', [tables.room('t').getState().n + tables.getState().t.n])
+tables.subscribe(({ room, roomState }) => roomState && tables.perform('add', [roomState.n], { room }))
+// @ts-expect-error: a call needs a room
+tables.perform('add', [1])
+// @ts-expect-error: this container has no rooms
+seats.room('t')
+
 void [name, all, action, sum, by, isMine, freed]

@@ -1,0 +1,61 @@
+//! Parses the decisions and agendas that JavaScript writes. Each line is one letter for its kind, followed by JSON.
+
+use std::time::Duration;
+
+use conflux::{Agenda, Decision, Failure, Payload, Reject, RoomName, Wake};
+use conflux_script::agenda::{parse_effects, presence};
+use conflux_script::{Action, Method};
+
+pub(crate) fn failure(json: &str) -> Failure {
+    serde_json::from_str(json)
+        .unwrap_or_else(|error| Failure { message: format!("a failure cannot be read: {error}"), at: None })
+}
+
+/// Parses the decision of a call in `room`, as `replica.js` writes it.
+pub(crate) fn decision(line: &str, room: Option<&RoomName>) -> Decision<Action, Reject> {
+    let failed = |message: String| Decision::Failed(Failure { message, at: None });
+    let (kind, json) = line.split_at_checked(1).unwrap_or(("", ""));
+    match (kind, room) {
+        ("A", _) => match Action::decode(json.as_bytes()) {
+            Ok(action) => Decision::Action(room.into_iter().fold(action, Action::in_room)),
+            Err(error) => failed(format!("the action cannot be read back as it was written: {error}")),
+        },
+        ("X", Some(room)) => Decision::Action(Action::removal(room)),
+        ("N", _) => Decision::Nothing,
+        ("R", _) => match serde_json::from_str(json) {
+            Ok(rejection) => Decision::Rejected(rejection),
+            Err(error) => failed(format!("the rejection cannot be read back as it was written: {error}")),
+        },
+        ("F", _) => Decision::Failed(failure(json)),
+        _ => failed(format!("no decision begins like {:?}", line.get(..20).unwrap_or(line))),
+    }
+}
+
+/// Parses the next four lines as the agenda of `room`, as `agenda.js` writes it. An empty or missing line asks for
+/// nothing.
+pub(crate) fn agenda<'a>(lines: &mut impl Iterator<Item = &'a str>, room: Option<&RoomName>) -> Agenda<Method> {
+    let mut part = || match lines.next().and_then(|line| line.split_at_checked(1)) {
+        Some(("F", json)) => Err(failure(json)),
+        part => Ok(part),
+    };
+    let unreadable = |name: &str| Failure { message: format!("the result of {name} cannot be read"), at: None };
+    let wake = |(clock, text): (&str, &str)| wake(clock, text, room).ok_or_else(|| unreadable("wake"));
+    let present = |(_, json): (&str, &str)| match serde_json::from_str(json) {
+        Ok(users) => Ok(presence(users, room)),
+        Err(_) => Err(unreadable("present")),
+    };
+    Agenda {
+        wake: part().and_then(|part| part.map(wake).transpose()),
+        effects: part().and_then(|part| part.map_or(Ok(Vec::new()), |(_, json)| parse_effects(json, room))),
+        presence: part().and_then(|part| part.map(present).transpose()),
+        is_ended: part().map(|part| part.is_some()),
+    }
+}
+
+/// Parses a time in milliseconds and a call. The `clock` is `T` for the wall clock.
+fn wake(clock: &str, text: &str, room: Option<&RoomName>) -> Option<Wake<Method>> {
+    let (at, call) = text.split_once(' ')?;
+    let (at, method) = (at.parse().ok()?, Method::decode(call.as_bytes()).ok()?);
+    let method = room.into_iter().fold(method, Method::in_room);
+    Some(if clock == "T" { Wake::at_time(at, method) } else { Wake { at: Duration::from_millis(at), method } })
+}

@@ -1,0 +1,226 @@
+'use strict'
+// Rooms, effects and presence for nodes inside Node.
+
+const assert = require('node:assert/strict')
+const { once } = require('node:events')
+const fs = require('node:fs')
+const os = require('node:os')
+const path = require('node:path')
+const { after, test } = require('node:test')
+const { setTimeout: sleep } = require('node:timers/promises')
+const { WebSocket } = require('ws')
+const conflux = require('..')
+const { Editions } = require('../lib/editions')
+const { Replica } = require('../lib/replica')
+const { RoomMap } = require('../lib/room-map')
+const { cluster, opened } = require('./cluster')
+
+const root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-rooms-'))
+after(() => fs.rmSync(root, { recursive: true, maxRetries: 5 }))
+
+const timeout = 60_000
+
+const tables = {
+  rooms: true,
+  timeout,
+  initialState: { n: 0, here: [], outbox: {}, outcomes: [] },
+  methods: {
+    add: ({ room }, by) => ({ by, room }),
+    set: (_, changes) => ({ changes }),
+    send: ({ uuid }, run, args, changes) => ({ id: uuid(), effect: { run, args, method: 'sent' }, changes }),
+  },
+  internal: {
+    sent: (_, id, outcome) => ({ id, outcome }),
+    presence: ({ state }, arrived, left) => ({ changes: { here: [...state.here.filter((user) => !left.includes(user)), ...arrived] } }),
+  },
+  views: { table: ({ state, room }) => [room, state.n] },
+  wake: ({ due }) => (due ? { at: 0, method: 'set', args: [{ due: false }] } : null),
+  effects: ({ outbox }) => outbox,
+  present: ({ here }) => here,
+  ended: ({ isClosed }) => isClosed,
+  reduce(state, { by = 0, changes, id, effect, outcome }) {
+    Object.assign(state, changes).n += by
+    if (effect) state.outbox[id] = effect
+    if (!outcome) return
+    delete state.outbox[id]
+    state.outcomes.push(outcome)
+  },
+}
+
+const single = (options) => cluster({ ...tables, ...options }, ['a'])[0]
+
+const code = (changes) => new Editions({ ...tables, ...changes }).own.code
+
+const place = (name) => ({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: name }, disk: path.join(root, name) })
+
+async function until(isDone) {
+  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
+}
+
+test('the map of rooms agrees with a Map, and keeps its earlier versions', () => {
+  const model = new Map()
+  let rooms = new RoomMap()
+  for (let i = 0, draw = 1; i < 1500; i++) {
+    draw = (draw * 48_271) % 2_147_483_647
+    const [name, state, before] = [`r${draw % 97}`, draw % 3 === 0 ? undefined : i, rooms]
+    rooms = rooms.with(name, state)
+    assert.equal(before.get(name), model.get(name))
+    assert.deepEqual(rooms.changedSince(before), state === model.get(name) ? [] : [name])
+    if (state === undefined) model.delete(name)
+    else model.set(name, state)
+  }
+  assert.deepEqual(rooms.names().map((name) => [name, rooms.get(name)]), [...model].toSorted(([a], [b]) => (a < b ? -1 : 1)))
+  // An unbalanced tree would overflow the stack.
+  for (let i = 0; i < 20_000; i++) rooms = rooms.with(`s${100_000 + i}`, i)
+  assert.equal(rooms.names().length, model.size + 20_000)
+})
+
+test('rooms have their own states, views, timers and ends on every node', async () => {
+  const nodes = cluster(tables)
+  await Promise.all(nodes.map((node) => node.ready()))
+  const events = nodes.map(() => [])
+  nodes.forEach((node, nth) => node.subscribe((event) => events[nth].push(event)))
+  const [a, b] = nodes
+  const actions = await Promise.all([a.perform('add', [1], { room: 'x' }), a.room('__proto__').perform('add', [2]), a.room('x').perform('add', [4])])
+  assert.deepEqual(actions[1], { by: 2, room: '__proto__' })
+  assert.deepEqual(Object.entries(a.getState()).map(([room, { n }]) => [room, n]), [['__proto__', 2], ['x', 5]])
+  assert.deepEqual(await a.view('table', [], { room: 'x', caller: 'anna' }), ['x', 5])
+  assert.deepEqual(await b.room('none').view('table', [], { caller: 'anna' }), ['none', 0])
+  assert.deepEqual(b.room('none').getState(), tables.initialState)
+  await b.room('__proto__').perform('set', [{ due: true }])
+  await until(() => b.room('__proto__').getState().due === false)
+  await b.room('x').perform('set', [{ isClosed: true }])
+  await until(() => events.every((seen) => seen.at(-1)?.removed))
+  for (const [nth, node] of nodes.entries()) {
+    assert.deepEqual(node.rooms(), ['__proto__'])
+    const [first] = events[nth]
+    assert.deepEqual({ ...first }, { index: 1, room: 'x', action: actions[0], state: { x: first.roomState }, roomState: { ...tables.initialState, n: 1 } })
+    assert.deepEqual({ ...events[nth].at(-1) }, { index: 7, room: 'x', state: node.getState(), removed: true })
+    await until(async () => (await node.status()).rooms === 1)
+  }
+  for await (const change of b.changes({ from: 0 })) {
+    assert.deepEqual({ ...change }, { ...events[1][change.index - 1] })
+    if (change.removed) break
+  }
+})
+
+test('wrong rooms and options are refused', async () => {
+  const [node, plain] = [single({ roomsMax: 1 }), single({ rooms: false, ended: undefined })]
+  await assert.rejects(node.perform('add', [1]), { code: 'invalid', message: /has rooms, so name one/ })
+  await assert.rejects(plain.perform('add', [1], { room: 'x' }), { code: 'invalid', message: /has no rooms/ })
+  await assert.rejects(node.room('x').perform('add', [1], { room: 'y' }), /"room" is not an option/)
+  for (const room of ['', 7, 'a\nb', 'é'.repeat(65), '\ud800']) await assert.rejects(node.perform('add', [1], { room }), { code: 'invalid' })
+  assert.deepEqual(await plain.perform('add', [1]), { by: 1, room: null })
+  await node.room('x').perform('add', [1], { caller: 'anna' })
+  await assert.rejects(node.room('y').perform('add', [1], { caller: 'anna' }), { code: 'failed', message: /roomsMax/ })
+  assert.throws(() => single({ roomsMax: '1' }), /"roomsMax" is "1"/)
+  assert.throws(() => single({ runEffects: { mail: 'http://127.0.0.1' } }), /"runEffects.mail" must be a function/)
+  assert.throws(() => single({ runEffects: { room() {} } }), /built in/)
+  assert.throws(() => single({ version: 2, previous: { ...tables, rooms: false } }), /cannot add or remove rooms/)
+})
+
+test('rooms count for the code, and the hooks do not', () => {
+  assert.equal(code({ effects: undefined, present: undefined, ended: undefined }), code({}))
+  assert.notEqual(code({ rooms: false, ended: undefined, code: 'same' }), code({ code: 'same' }))
+})
+
+test('effects are retried, recorded once, and delay the removal of their room', async () => {
+  const attempts = []
+  const node = single({
+    runEffects: {
+      mail(args, context) {
+        attempts.push(context)
+        if (context.attempt === 1) throw Object.assign(new Error('busy'), { retryAfter: 1 })
+        return args
+      },
+      refuse: () => Promise.reject(Object.assign(new Error('no such address'), { permanent: true })),
+      odd: () => new Date(0),
+    },
+  })
+  const room = node.room('x')
+  const { id } = await room.perform('send', ['mail', { to: 'anna' }])
+  await room.perform('send', ['refuse'])
+  await room.perform('send', ['odd'])
+  await until(() => room.getState().outcomes.length === 3)
+  assert.deepEqual(attempts.map((context) => [context.id, context.room, context.attempt]), [[id, 'x', 1], [id, 'x', 2]])
+  assert.match(attempts[0].key, /^[\da-f]{64}$/)
+  assert.match(room.getState().outcomes.map((outcome) => JSON.stringify(outcome)).toSorted().join(),
+    /^{"error":"no such address"},{"error":"the function succeeded, [^"]*a Date[^"]*"},{"result":{"to":"anna"}}$/)
+  assert.equal((await node.status()).effects.find(({ kind }) => kind === 'mail').failed, 1)
+  await room.perform('send', ['room', { room: 'lobby', method: 'add', args: [3] }, { isClosed: true }])
+  await until(() => node.rooms().join() === 'lobby')
+  assert.equal(node.getState().lobby.n, 3)
+})
+
+test('closing a node without rooms or views aborts its attempts', async () => {
+  const attempts = []
+  const node = single({
+    rooms: false, ended: undefined, views: undefined, present: undefined,
+    runEffects: { mail: (_, { signal, room }) => new Promise((resolve) => attempts.push({ resolve, signal, room })) },
+  })
+  await node.perform('send', ['mail'])
+  await until(() => attempts.length === 1)
+  assert.equal(attempts[0].room, null)
+  await node.close()
+  await until(() => attempts[0].signal.aborted)
+})
+
+test('the outcome of a closed effect runs no method', () => {
+  const replica = new Replica(new Editions(tables), { id: 'a', checks: false })
+  const moment = replica.restore(0, '{"x":{"n":0,"outbox":{"one":{}},"outcomes":[]}}')
+  const calls = ['x', 'x', 'y'].map((room) => ['a', room, 'sent', ['one', { result: 1 }]])
+  const kinds = []
+  for (let last = moment; kinds.length < calls.length;) {
+    const judged = replica.judge(0, last, kinds.length, { time: 0, elapsed: 0, seed: '1' }, calls.slice(kinds.length).flat(), calls.map(() => 'one'))
+    kinds.push(...judged.lines.map(([kind]) => kind))
+    last = judged.moment
+  }
+  assert.deepEqual(kinds, ['A', 'N', 'N'])
+})
+
+test('a backup keeps rooms, and its effects wait until they are released', async () => {
+  const [node, backup] = [single({}), path.join(root, 'backup')]
+  for (const room of ['b', '10', '__proto__', '9']) await node.room(room).perform('add', [1])
+  await node.room('b').perform('send', ['mail'])
+  await node.backup(backup)
+  let sent = 0
+  const options = { ...tables, ...place('restored'), runEffects: { mail: () => ++sent } }
+  await assert.rejects(conflux.restore({ ...tables, ...place('plain'), rooms: false, ended: undefined, backup, changed: true }), /rooms/)
+  const { generation } = await conflux.restore({ ...options, backup })
+  const held = opened(options)
+  await until(async () => (await held.status()).notice?.includes(`releaseEffects: ${generation}`))
+  assert.equal(JSON.stringify(held.getState()), JSON.stringify(node.getState()))
+  assert.equal((await held.status()).rooms, 4)
+  await held.close()
+  assert.equal(sent, 0)
+  const released = opened({ ...options, releaseEffects: generation })
+  await until(() => released.room('b').getState().outcomes.length > 0)
+  assert.deepEqual(released.getState().b.outcomes, [{ result: 1 }])
+})
+
+test('an upgrade migrates every room', async () => {
+  const first = opened({ ...tables, ...place('upgrade') })
+  await first.room('x').perform('add', [1])
+  await first.room('y').perform('add', [2])
+  await first.close()
+  const initialState = { ...tables.initialState, added: true }
+  const second = opened({ ...tables, ...place('upgrade'), initialState, version: 2, previous: tables, migrate: (state) => ({ ...state, n: state.n * 10 }) })
+  await second.room('z').perform('add', [3])
+  assert.deepEqual(Object.values(second.getState()).map(({ n, added }) => [n, added]), [[10, true], [20, true], [3, true]])
+})
+
+test('both ports serve rooms, and a user with a view is present', async (t) => {
+  const node = single({})
+  await node.room('x').perform('add', [1])
+  const operators = `http://127.0.0.1:${(await node.listen()).port}`
+  assert.equal((await (await fetch(`${operators}/state?room=x`)).json()).state.n, 1)
+  assert.deepEqual((await (await fetch(`${operators}/rooms`)).json()).rooms, ['x'])
+  const { port } = await node.listenForUsers({ authenticate: (caller) => ({ caller }) })
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/socket`)
+  t.after(() => socket.terminate())
+  await once(socket, 'open')
+  socket.send(JSON.stringify({ type: 'hello', page: 'one', sent: 0, token: 'anna' }))
+  await once(socket, 'message')
+  socket.send(JSON.stringify({ type: 'view', id: 1, name: 'table', args: [], room: 'x' }))
+  await until(() => node.room('x').getState().here.join() === 'anna')
+})
