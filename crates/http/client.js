@@ -86,6 +86,7 @@ export class CallNumbers {
  *   came from, unless told.
  * @param {object} [options]
  * @param {string} [options.token] a bearer token.
+ * @param {string} [options.room] for a container with rooms: the room of all performs, reads and subscriptions.
  * @param {number} [options.timeout] how long a perform is tried, and a read, in milliseconds: 1 to 2147478647, 10,000 unless
  *   told.
  * @param {(error: ConfluxError) => void} [options.onError] is told when a subscription is refused for good.
@@ -124,6 +125,17 @@ class Client {
     this.#bases = given.map(base)
     const timeout = checkedTimeout(options.timeout ?? TIMEOUT_MS)
     this.#options = { onError: (error) => console.error(error), ...options, timeout }
+  }
+
+  /** The URLs of the nodes. */
+  get addresses() {
+    return this.#bases.map((url) => new URL(url))
+  }
+
+  /** Adds the room to the path of a read. */
+  #inRoom(path, separator = '?') {
+    const { room } = this.#options
+    return room === undefined ? path : `${path}${separator}room=${encodeURIComponent(room)}`
   }
 
   /**
@@ -229,10 +241,10 @@ class Client {
     const feed = new Feed({
       lastId,
       present: (signal) => this.#present(signal),
-      open: (lastId, signal) => this.#open(path, lastId, signal),
+      open: (lastId, signal) => this.#open(this.#inRoom(path), lastId, signal),
       silent: (from) => this.#advance(from),
       // All tabs of one origin that follow the same nodes share a stream: a browser has six connections for all of them.
-      name: `${path === 'subscribe' ? 'conflux' : `conflux ${path}`} ${this.#bases.join(' ')}`,
+      name: `${this.#inRoom(path === 'subscribe' ? 'conflux' : `conflux ${path}`)} ${this.#bases.join(' ')}`,
       background: this.#options.background === true,
       several: this.#bases.length > 1,
       isOfNode: path === 'follow',
@@ -256,10 +268,11 @@ class Client {
    * The same with its index.
    *
    * @param {AbortSignal} [signal] ends it
+   * @param {number} [seen] the index of a state that the caller got by another way
    * @returns {Promise<{ index: number, state: any }>}
    */
-  getStateWithIndex(signal) {
-    return this.#track(this.#state(signal))
+  getStateWithIndex(signal, seen) {
+    return this.#track(this.#state(signal, seen))
   }
 
   /** For how many milliseconds the cluster has served: the clock of leases. */
@@ -269,7 +282,7 @@ class Client {
 
   /** The state with what is not committed yet on top; it may never come to be. */
   getProvisionalState(callback) {
-    return this.#track(this.#read('provisional').then(({ state }) => state), callback)
+    return this.#track(this.#read(this.#inRoom('provisional')).then(({ state }) => state), callback)
   }
 
   /** Ends the subscriptions, and waits for what is under way. */
@@ -313,7 +326,7 @@ class Client {
     if (this.#closed) throw closed()
     if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a perform are an array')
     checkedTimeout(timeout)
-    const call = { method, args, request_id: requestId }
+    const call = { room: this.#options.room, method, args, request_id: requestId }
     // What cannot be written must not be tried again and again.
     JSON.stringify(call)
     const watch = new Watch()
@@ -415,10 +428,10 @@ class Client {
     await inTime(Promise.all([...this.#feeds].map((feed) => feed.begun)), timeout).catch(() => {})
   }
 
-  async #state(signal) {
-    let read = await this.#read('state', signal)
+  async #state(signal, seen = 0) {
+    let read = await this.#read(this.#inRoom('state'), signal)
     // The node is another one than before, and behind it.
-    if (read.index < this.#seen) read = await this.#read('state?linearizable=true', signal)
+    if (read.index < Math.max(this.#seen, seen)) read = await this.#read(this.#inRoom('state?linearizable=true', '&'), signal)
     this.#see(read.index)
     return read
   }
@@ -962,7 +975,7 @@ export function reusing(last, next) {
 }
 
 /** What a JSON patch (RFC 6902) makes of a frozen value. What it does not change is shared. */
-function patched(value, patch) {
+export function patched(value, patch) {
   /** Copies that were made for this patch, each with the members that come in front of others. */
   const own = new Map()
   for (const { path, ...change } of patch) {

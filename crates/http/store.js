@@ -8,10 +8,15 @@
  *     await store.perform('append', ['foo'])
  *
  * The committed state comes from the cluster only, as patches. The container's `methods` and `reduce` predict the effect of this store's
- * own calls until the cluster's state contains it. The store sends one call at a time, so its calls take effect in the order shown.
+ * own calls until the cluster's state contains it. Its calls take effect in the order shown.
+ *
+ * The store starts on a WebSocket (`store-socket.js`), and changes to HTTP (`store-http.js`) if that cannot serve it.
  */
-import conflux, { CallNumbers, ConfluxError, frozen, reusing } from './client.js'
+import { ConfluxError, default as conflux, frozen, reusing } from './client.js'
+import { roomProblem } from './connection.js'
 import { reduced } from './draft.js'
+import { HttpTransport } from './store-http.js'
+import { SocketTransport } from './store-socket.js'
 import { isObject, uuidOf } from './values.js'
 
 export { ConfluxError }
@@ -21,7 +26,10 @@ export { ConfluxError }
  * @property {(state: any, action: any, world: any) => any} [reduce] the container's reducer
  * @property {Record<string, Function>} [methods] the container's methods
  * @property {any} [initialState] shown until the cluster's state is there. If it is given, methods get a context first
+ * @property {string} [room] the room whose state the store has, for a container with rooms
  * @property {string} [token] a bearer token
+ * @property {any} [WebSocket] the class of sockets; the global one by default. With `null`, the store uses only HTTP
+ * @property {boolean} [background] follows the cluster while the page is hidden
  * @property {number} [timeout] of performs and reads, in milliseconds
  * @property {(error: Error) => void} [onError] is called when the store cannot follow the cluster
  * @property {boolean} [lazy] connects at the first `subscribe`, `perform` or `ready`, so that rendering on a server opens no connection
@@ -39,31 +47,45 @@ export { ConfluxError }
  * @typedef {object} Call a perform whose effect is not part of the committed state yet
  * @property {string} name
  * @property {any[]} args
- * @property {string} requestId empty until it is sent, unless the application chose it
+ * @property {number} timeout
+ * @property {number} begun by `performance.now`
+ * @property {string} requestId empty until it is sent by HTTP, unless the application chose it
  * @property {string} [firstTry] the cluster's time before its first try, once its outcome is unknown
  * @property {Prediction | null} [prediction] `undefined` until the method has run; `null` if there is nothing to show
- * @property {boolean} isSent
- * @property {number | null} index the index of its action, once that is known
+ * @property {boolean} isSent whether it was sent by HTTP, where a state does not say which calls it contains
+ * @property {number | null} index states from this index on contain it; `null` until that is known
+ * @property {Promise<unknown>} visible
  * @property {() => void} onVisible
+ */
+
+/**
+ * @typedef {object} Transport brings the cluster's states to the store, and the store's calls to the cluster
+ * @property {(call: Call) => Promise<any>} perform sends a call after all earlier ones. Resolves to its action once the store shows it
+ * @property {boolean} isHolding whether it has a newer state that it cannot show yet
+ * @property {() => void} close
+ */
+
+/**
+ * @typedef {object} Host the store, as a transport sees it
+ * @property {ReturnType<typeof conflux>} client
+ * @property {string | undefined} room
+ * @property {string | undefined} token
+ * @property {boolean} background
+ * @property {boolean} predicts
+ * @property {() => Call[]} calls
+ * @property {() => number | undefined} index that of the committed state
+ * @property {(next: Committed | null) => void} show shows the calls on a new state, or on the last one. Each call that the state contains has its `index`
+ * @property {(call: Call) => void} drop removes a call that has ended with an error
+ * @property {() => void} onNewHistory
+ * @property {(elapsed: number) => void} onElapsed
+ * @property {(error: Error) => void} onError
  */
 
 /** @typedef {{ timeout?: number, requestId?: string }} CallOptions */
 
 const CALL_MS = 10_000
 
-/** A new state waits this long for the answer that says whether it contains a predicted call. Then the store asks. */
-const ANSWER_MS = 100
-
-/** A committed action usually arrives by the stream. After this time the store reads the state: a hidden page has no stream. */
-const STREAM_MS = 500
-
-/** The pause after a read that failed. */
-const AGAIN_MS = 500
-
 const GIVEN_IDS_MAX = 1000
-
-/** Codes after which an earlier try of the same call may still take effect. */
-const UNDECIDED = new Set(['unknown', 'unreachable', 'never_proposed', 'busy', 'closed', 'not_ready', 'too_slow', 'bad_answer'])
 
 const OBSERVABLE = /** @type {any} */ (Symbol).observable ?? '@@observable'
 
@@ -113,28 +135,21 @@ class Prediction {
 }
 
 class Store {
-  #client
+  /** @type {Host} */
+  #host
+  /** `null` until the store connects. @type {Transport | null} */
+  #transport = null
+  #WebSocket
   #container
-  #onError
   #timeout
   /** @type {Committed | null} */
   #committed = null
-  /** A newer state that may or may not contain the call in flight. @type {Committed | null} */
-  #held = null
-  #isAsking = false
-  /** The highest index in an answer. The call in flight comes after it. */
-  #answered = 0
   /** In the order of `perform`. @type {Call[]} */
   #calls = []
-  /** Settles when the last call has its answer. @type {Promise<unknown>} */
-  #queue = Promise.resolve()
-  /** When a node last decided a call of this store. */
-  #progressAt = 0
-  /** A call that ended as `unknown`. It must be decided before the next one is sent, or it could overtake that. @type {Call | null} */
-  #undecided = null
-  /** The last request ids that the application chose. @type {string[]} */
+  /** The performs that have not ended. @type {Set<Promise<unknown>>} */
+  #pending = new Set()
+  /** The last request ids that the application chose, or got with an `unknown`. @type {string[]} */
   #givenIds = []
-  #numbers = new CallNumbers()
   /** The state that `getState` returns. */
   #shown
   #initial
@@ -142,12 +157,9 @@ class Store {
   #showsStream = false
   /** @type {Set<() => void>} */
   #listeners = new Set()
-  #isReading = false
   /** The cluster's `elapsed` at the zero of this page's clock, approximately. */
   #elapsedOffset = 0
-  #isConnected = false
   #isClosing = false
-  #end = new AbortController()
   /** @type {DevTools | null} */
   #devTools = null
   #devToolsName
@@ -157,33 +169,49 @@ class Store {
 
   /** @param {string | URL | (string | URL)[] | undefined} addresses @param {Options} options */
   constructor(addresses, options = {}) {
-    const { reduce, methods, initialState, devTools, lazy, onError = console.error, ...rest } = options
+    const { reduce, methods, initialState, devTools, lazy, WebSocket, onError = console.error, ...rest } = options
+    const { room, token, background } = rest
+    const problem = room === undefined ? null : roomProblem(room)
+    if (problem !== null) throw new ConfluxError(problem, 'invalid')
+    if (typeof (WebSocket ?? Object) !== 'function') throw new ConfluxError(`the option WebSocket must be a class or null, got ${typeof WebSocket}`, 'invalid')
+    this.#WebSocket = WebSocket
     this.#container = { reduce, methods, hasContext: initialState !== undefined }
-    this.#onError = onError
     this.#timeout = rest.timeout ?? CALL_MS
     this.#initial = initialState === undefined && reduce ? initialOf(reduce) : initialState
     this.#shown = this.#initial
-    this.#client = conflux(addresses, { ...rest, onError })
+    this.#host = {
+      client: conflux(addresses, { ...rest, onError }),
+      room,
+      token,
+      background: background === true,
+      predicts: Boolean(methods),
+      calls: () => this.#calls,
+      index: () => this.#committed?.index,
+      show: (next) => this.#show(next),
+      drop: (call) => { this.#calls = this.#calls.filter((other) => other !== call) },
+      onNewHistory: () => this.#devTools?.restart(),
+      onElapsed: (elapsed) => { this.#elapsedOffset = elapsed - performance.now() },
+      onError,
+    }
     this.#ready = new Promise((resolve) => { this.#onReady = resolve })
     this.#devToolsName = devTools
     if (!lazy) this.#connect()
   }
 
   #connect() {
-    if (this.#isConnected || this.#isClosing) return
-    this.#isConnected = true
-    this.#devTools = DevTools.connect(this.#devToolsName, this.#shown, this.#client)
-    let isFirst = true
-    this.#client.followState(({ index, state, isAnew }, keep) => {
-      // A read may be ahead of the stream, or of a history that has ended since. Another read shows which.
-      if (isFirst && index < (this.#committed?.index ?? 0)) this.#read()
-      isFirst = false
-      this.#receive({ index, state, keep }, isAnew)
-    })
-    // If no node can be reached, the read reports that.
-    this.#pause(STREAM_MS).then(() => (this.#committed === null ? this.#read() : undefined))
-    if (!this.#container.methods) return
-    this.#client.getElapsed(this.#end.signal).then((elapsed) => { this.#elapsedOffset = elapsed - performance.now() }, () => {})
+    if (this.#transport !== null || this.#isClosing) return
+    this.#devTools = DevTools.connect(this.#devToolsName, this.#shown)
+    const WebSocket = this.#WebSocket === undefined ? globalThis.WebSocket : this.#WebSocket
+    if (WebSocket) this.#transport = new SocketTransport(this.#host, WebSocket, (undecided) => this.#useHttp(undecided))
+    else this.#useHttp([])
+  }
+
+  /** @param {Call[]} undecided */
+  #useHttp(undecided) {
+    // The next state comes from another stream, and shares no parts with this one.
+    if (this.#committed !== null) this.#committed.keep = undefined
+    this.#showsStream = false
+    return this.#transport = new HttpTransport(this.#host, undecided)
   }
 
   /** Resolves once the cluster's state is there. @returns {Promise<void>} */
@@ -222,30 +250,35 @@ class Store {
     const { timeout = this.#timeout, requestId } = checkedCall(name, args, options)
     if (this.#isClosing) throw new ConfluxError('the store is closed', 'closed')
     this.#connect()
+    /** @type {(value?: any) => void} */
+    let onVisible = this.#onReady
+    const visible = new Promise((resolve) => { onVisible = resolve })
     /** @type {Call} */
-    const call = { name, args: JSON.parse(JSON.stringify(args)), requestId: requestId ?? '', isSent: false, index: null, onVisible: () => {} }
-    // The state may already contain a call that is repeated.
-    if (call.requestId === this.#undecided?.requestId || this.#givenIds.includes(call.requestId)) call.prediction = null
-    else if (requestId !== undefined) this.#givenIds = [...this.#givenIds.slice(1 - GIVEN_IDS_MAX), requestId]
-    const visible = new Promise((resolve) => { call.onVisible = () => resolve(null) })
-    const answer = this.#sendInTurn(call, timeout)
-    this.#calls.push(call)
-    this.#show()
-    try {
-      const { action, index } = await answer
-      const timer = setTimeout(() => this.#read(), STREAM_MS)
-      const deadline = performance.now() + STREAM_MS + timeout
-      if (!this.#isClosing) {
-        await inTime(visible, () => deadline - performance.now()).catch(() => {
-          throw new ConfluxError('the call is committed, but its state has not arrived in time', 'not_visible', { index, requestId: call.requestId })
-        })
-      }
-      clearTimeout(timer)
-      return action
-    } catch (error) {
-      const { rejection } = /** @type {ConfluxError} */ (error)
-      throw rejection?.data === undefined ? error : Object.assign(/** @type {ConfluxError} */ (error), { data: rejection.data })
+    const call = {
+      name, args: JSON.parse(JSON.stringify(args)), timeout, begun: performance.now(), requestId: requestId ?? '', isSent: false, index: null, visible, onVisible,
     }
+    // The state may already contain a call that is repeated.
+    if (requestId !== undefined && !this.#rememberId(requestId)) call.prediction = null
+    this.#calls.push(call)
+    const performed = /** @type {Transport} */ (this.#transport).perform(call)
+    this.#pending.add(performed)
+    this.#show(null)
+    try {
+      return actionIn(this.#host.room, await performed)
+    } catch (thrown) {
+      const error = /** @type {ConfluxError} */ (thrown)
+      if (error.code === 'unknown' && error.requestId !== undefined) this.#rememberId(error.requestId)
+      throw error.rejection?.data === undefined ? error : Object.assign(error, { data: error.rejection.data })
+    } finally {
+      this.#pending.delete(performed)
+    }
+  }
+
+  /** Returns whether the request id is new. @param {string} requestId */
+  #rememberId(requestId) {
+    if (this.#givenIds.includes(requestId)) return false
+    this.#givenIds = [...this.#givenIds.slice(1 - GIVEN_IDS_MAX), requestId]
+    return true
   }
 
   /**
@@ -280,156 +313,14 @@ class Store {
     this.#listeners.clear()
     this.#isClosing = true
     for (const call of this.#calls) call.onVisible()
-    await this.#queue
-    this.#end.abort()
-    await this.#client.close()
+    await Promise.allSettled(this.#pending)
+    this.#transport?.close()
+    await this.#host.client.close()
   }
 
-  /**
-   * Sends a call after the earlier ones. Its timeout starts again whenever one of those is decided.
-   *
-   * @param {Call} call @param {number} timeout @returns {Promise<{ index: number, action: any }>}
-   */
-  #sendInTurn(call, timeout) {
-    const begun = performance.now()
-    const left = () => Math.max(begun, this.#progressAt) + timeout - performance.now()
-    const earlier = this.#queue
-    const answer = (async () => {
-      try {
-        await inTime(earlier, left)
-        await this.#decideUndecided(call, left)
-        return await this.#send(call, Math.max(1, Math.min(timeout, left())))
-      } catch (error) {
-        this.#calls = this.#calls.filter((other) => other !== call)
-        throw error
-      } finally {
-        this.#release()
-      }
-    })()
-    this.#queue = Promise.allSettled([earlier, answer]).then(() => {})
-    return answer
-  }
-
-  /** Repeats the call whose outcome is unknown, under its request id. @param {Call} next @param {() => number} left */
-  async #decideUndecided(next, left) {
-    const call = this.#undecided
-    if (call === null) return
-    if (call.requestId === next.requestId) {
-      next.firstTry = call.firstTry
-      return
-    }
-    try {
-      await this.#send(call, Math.max(1, left()))
-    } catch (error) {
-      if (this.#undecided !== null) throw notSent(error)
-    }
-  }
-
-  /** @param {Call} call @param {number} timeout */
-  async #send(call, timeout) {
-    call.isSent = true
-    call.requestId ||= this.#numbers.next()
-    const { name, args, requestId, firstTry } = call
-    try {
-      const answer = await this.#client.performWithIndex(name, args, timeout, { requestId, firstTry })
-      this.#undecided = null
-      this.#progressAt = performance.now()
-      this.#commitAt(call, answer)
-      return answer
-    } catch (thrown) {
-      const error = /** @type {ConfluxError} */ (thrown)
-      if (error.code === 'unknown') this.#undecided = { ...call, firstTry: error.firstTry }
-      // The application may ask for the outcome, so no later call may replace it.
-      if (UNDECIDED.has(error.code)) this.#numbers = new CallNumbers()
-      else {
-        this.#undecided = null
-        this.#progressAt = performance.now()
-      }
-      throw error
-    }
-  }
-
-  /** @param {Call} call @param {{ index: number, action: any }} answer */
-  #commitAt(call, { index, action }) {
-    call.index = index
-    if (action === null) call.prediction = null
-    this.#answered = Math.max(this.#answered, index)
-  }
-
-  /** @param {Committed} next @param {boolean} isNewHistory */
-  #receive(next, isNewHistory) {
-    if (isNewHistory) {
-      // Their indexes belong to the old history.
-      for (const call of this.#calls) if (call.index !== null) call.index = 0
-      this.#answered = 0
-      this.#devTools?.restart()
-    } else if (next.index < ((this.#held ?? this.#committed)?.index ?? 0)) return
-    this.#held = next
-    this.#release()
-  }
-
-  /** Returns the predicted call that was sent and has no answer, if there is one. */
-  #inFlight() {
-    return this.#calls.find(({ isSent, index, prediction }) => isSent && index === null && prediction)
-  }
-
-  /** Shows the newest state, unless it could contain the call in flight, which would then show twice. */
-  #release() {
-    const held = this.#held
-    if (held !== null && held.index > this.#answered && this.#inFlight()) {
-      this.#askAboutHeld()
-      this.#show()
-    } else this.#show(held)
-  }
-
-  /** Asks for the outcome of the call in flight while its answer is late, so that other changes keep appearing. */
-  async #askAboutHeld() {
-    if (this.#isAsking) return
-    this.#isAsking = true
-    while (this.#held !== null && !this.#end.signal.aborted) {
-      const call = this.#inFlight()
-      await this.#pause(ANSWER_MS)
-      const held = this.#held
-      if (held === null || call === undefined || call !== this.#inFlight()) continue
-      try {
-        const answer = await this.#client.outcome(call.requestId, this.#end.signal)
-        if (call.index === null) this.#commitAt(call, answer)
-      } catch (error) {
-        const { code } = /** @type {ConfluxError} */ (error)
-        if (code === 'rejected' || code === 'failed') call.prediction = null
-        // The question was asked after this state had arrived, so the state cannot contain the call.
-        if (code === 'undecided' && this.#held !== null && call === this.#inFlight()) this.#show(held)
-      }
-      this.#release()
-    }
-    this.#isAsking = false
-  }
-
-  /** Reads the whole state, until that succeeds and covers all answered calls. */
-  async #read() {
-    if (this.#isReading) return
-    this.#isReading = true
-    for (let isNeeded = true; isNeeded && !this.#end.signal.aborted;) {
-      const before = this.#committed?.index ?? 0
-      const answered = this.#calls.filter(({ index }) => index !== null)
-      try {
-        const { index, state } = await this.#client.getStateWithIndex(this.#end.signal)
-        for (const call of answered) call.index = Math.min(call.index ?? 0, index)
-        // Within one history, a read never returns a state older than one that the client has seen.
-        this.#receive({ index, state: frozen(state) }, index < before)
-        isNeeded = this.#calls.some((call) => (call.index ?? 0) > index)
-      } catch (error) {
-        if (!this.#end.signal.aborted) this.#onError(/** @type {Error} */ (error))
-        await this.#pause(AGAIN_MS)
-      }
-    }
-    this.#isReading = false
-  }
-
-  /** Shows the committed state with the predictions on top. @param {Committed | null} [next] a new committed state */
-  #show(next = null) {
+  /** Shows the committed state with the predictions on top. @param {Committed | null} next a new committed state */
+  #show(next) {
     const isFirst = this.#committed === null
-    if (next !== null && next === this.#held) this.#held = null
     const committed = this.#committed = next ?? this.#committed
     if (committed === null) return
     const visible = this.#calls.filter(({ index }) => index !== null && index <= committed.index)
@@ -444,12 +335,13 @@ class Store {
     if (!hasShownParts) state = reusing(this.#shown, state)
     if (isCommitted) committed.state = state
     committed.keep?.(committed.state)
-    this.#showsStream = isCommitted && committed.keep !== undefined && this.#held === null
+    this.#showsStream = isCommitted && committed.keep !== undefined && !this.#transport?.isHolding
     const hasChanged = state !== this.#shown
     this.#shown = state
     if (isFirst && this.#initial === undefined) this.#initial = state
     this.#onReady()
     for (const call of visible) call.onVisible()
+    if (isFirst && !this.#isClosing) this.#devTools?.follow(this.#host, committed.index)
     if (next !== null) this.#devTools?.show(next.index, state)
     if (hasChanged) this.#notify()
   }
@@ -482,9 +374,10 @@ class Store {
   /** Runs the method of a call. @param {Call} call @param {any} state @param {number} index */
   #predict({ name, args }, state, index) {
     const { methods, hasContext } = this.#container
+    const room = this.#host.room ?? null
     if (methods === undefined || !Object.hasOwn(methods, name)) return null
     const world = { index, origin: '', time: Date.now(), elapsed: Math.round(performance.now() + this.#elapsedOffset) }
-    const context = { ...world, random: Math.random, uuid: () => uuidOf(Math.random), reject: refuseCall, caller: null, claims: null }
+    const context = { ...world, random: Math.random, uuid: () => uuidOf(Math.random), reject: refuseCall, caller: null, claims: null, room }
     const getState = () => state
     try {
       const given = JSON.parse(JSON.stringify(args))
@@ -498,20 +391,6 @@ class Store {
       return null
     }
   }
-
-  /** Resolves after some time, or when the store closes. @param {number} ms @returns {Promise<void>} */
-  #pause(ms) {
-    const { signal } = this.#end
-    return new Promise((resolve) => {
-      const end = () => {
-        clearTimeout(timer)
-        signal.removeEventListener('abort', end)
-        resolve()
-      }
-      const timer = setTimeout(end, signal.aborted ? 0 : ms)
-      signal.addEventListener('abort', end)
-    })
-  }
 }
 
 /** Shows the cluster's actions in the Redux DevTools extension, each with the first state that contains it. */
@@ -523,22 +402,25 @@ class DevTools {
   #state
   #connection
 
-  /** Returns `null` without the extension. @param {Options['devTools']} name @param {any} state @param {ReturnType<typeof conflux>} client */
-  static connect(name, state, client) {
+  /** Returns `null` without the extension. @param {Options['devTools']} name @param {any} state */
+  static connect(name, state) {
     const extension = name === false ? undefined : /** @type {any} */ (globalThis).__REDUX_DEVTOOLS_EXTENSION__
     if (extension === undefined) return null
-    const tools = new DevTools(extension.connect({ name: name ?? 'conflux', features: { jump: false, dispatch: false } }), state)
-    client.subscribe((event) => {
-      tools.#actions.push({ index: event.index, action: event.type === 'reset' ? { type: '@@conflux/RESET' } : event.action })
-      tools.#flush()
-    })
-    return tools
+    return new DevTools(extension.connect({ name: name ?? 'conflux', features: { jump: false, dispatch: false } }), state)
   }
 
   /** @param {any} connection @param {any} state */
   constructor(connection, state) {
     this.#connection = connection
     connection.init(state)
+  }
+
+  /** Subscribes to the actions after an index. They have a stream of their own. @param {Host} host @param {number} from */
+  follow({ client, room }, from) {
+    client.subscribe((event) => {
+      this.#actions.push({ index: event.index, action: event.type === 'reset' ? { type: '@@conflux/RESET' } : actionIn(room, event.action) })
+      this.#flush()
+    }, { from })
   }
 
   /** Forgets the indexes of a history that has ended. */
@@ -567,20 +449,8 @@ function refuseCall() {
   throw new Error('refused')
 }
 
-/** @param {unknown} [cause] */
-const notSent = (cause) => new ConfluxError('it was not sent: an earlier call of this store has no answer yet', 'never_proposed', { cause })
-
-/** Waits for earlier calls, while there is time left. @param {Promise<unknown>} earlier @param {() => number} left */
-function inTime(earlier, left) {
-  return new Promise((resolve, reject) => {
-    const check = () => {
-      if (left() > 0) timer = setTimeout(check, left())
-      else reject(notSent())
-    }
-    let timer = setTimeout(check, left())
-    earlier.then(() => resolve(clearTimeout(timer)))
-  })
-}
+/** With rooms, the cluster's actions are `{ room, action }` or `{ room, removed }`. @param {string | undefined} room @param {any} action */
+const actionIn = (room, action) => (room !== undefined && action?.room === room && 'action' in action ? action.action : action)
 
 /** @param {string} name @param {any[]} args @param {number | CallOptions | null} given @returns {CallOptions} */
 function checkedCall(name, args, given) {

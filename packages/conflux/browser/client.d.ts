@@ -15,19 +15,21 @@ export type ClientEvent =
 
 export interface ClientOptions {
   token?: string
+  room?: string
   timeout?: number
   onError?: (error: Error) => void
   background?: boolean
 }
 
 export interface Client {
+  readonly addresses: URL[]
   perform(method: string, args?: any[], timeout?: number): Promise<any>
   performWithIndex(method: string, args?: any[], timeout?: number, call?: { requestId?: string, firstTry?: string }): Promise<{ index: number, action: any }>
   outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number, action: any }>
   subscribe(callback: (event: ClientEvent) => void, options?: { from?: number | string }): () => void
   followState(callback: (committed: { index: number, state: any, isAnew: boolean }, keep: (state: any) => void) => void): () => void
   getState(): Promise<any>
-  getStateWithIndex(signal?: AbortSignal): Promise<{ index: number, state: any }>
+  getStateWithIndex(signal?: AbortSignal, seen?: number): Promise<{ index: number, state: any }>
   getProvisionalState(): Promise<any>
   getElapsed(signal?: AbortSignal): Promise<number>
   close(): Promise<void>
@@ -43,6 +45,9 @@ export function frozen<Value>(value: Value): Value
 
 /** Returns a frozen value equal to `next` that reuses every equal part of `last`. */
 export function reusing<Value>(last: unknown, next: Value): Value
+
+/** Applies a JSON patch to a frozen value. The result shares the unchanged parts. */
+export function patched(value: any, patch: any[]): any
 
 /** Creates a client for one cluster. */
 export default function conflux(addresses?: string | URL | (string | URL)[], options?: ClientOptions): Client

@@ -5,7 +5,9 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { transformSync } = require('esbuild')
 
-const SHARED = ['client.js', 'draft.js', 'store.js', 'users.js', 'values.js']
+const SHARED = [
+  'client.js', 'connection.js', 'draft.js', 'page-id.js', 'patch.js', 'store.js', 'store-http.js', 'store-socket.js', 'users.js', 'values.js',
+]
 
 /** esbuild exports by getters, which are slow in the path of each action. */
 const PLAIN_EXPORTS = 'module.exports = Object.defineProperty({ ...module.exports }, "__esModule", { value: true });\n'

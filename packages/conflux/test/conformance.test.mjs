@@ -90,7 +90,7 @@ const PLANTED = {
   'a prediction changes the committed state': [
     [
       ['cjs/store.js', /\(0, import_draft\.reduced\)\(before, /, '((state, run) => run(state) ?? state)(before, '],
-      ['cjs/store.js', /this\.#held = next;/, 'this.#held = { ...next, state: JSON.parse(JSON.stringify(next.state)) };'],
+      ['cjs/store.js', /#show\(next\) \{/, '#show(next) { if (next) next.state = JSON.parse(JSON.stringify(next.state));'],
     ],
     /changed after it was shown|differs from its cluster/,
   ],

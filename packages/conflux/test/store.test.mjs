@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
 import { after, before, test } from 'node:test'
-import { connect } from 'conflux/client'
+import * as client from 'conflux/client'
+import { WebSocket } from 'ws'
 import { cluster } from './cluster.js'
 
 /** @typedef {{ n: number, log: string[] }} State */
@@ -18,6 +19,23 @@ const container = {
   },
   /** @param {State} state @param {any} action */
   reduce: (state, action) => (action.type === 'ADD' ? { ...state, n: state.n + action.by } : state),
+}
+
+/** The class of sockets for the current test. @type {any} */
+let Socket = WebSocket
+
+/** @type {(address: string, options?: any) => import('conflux/client').Store} */
+const connect = (address, options) => client.connect(address, { WebSocket: Socket, ...options })
+
+/** Runs a test on both transports. @param {string} name @param {(t: import('node:test').TestContext) => Promise<void>} run */
+function testBoth(name, run) {
+  for (const [transport, own] of [['HTTP', null], ['socket', WebSocket]]) {
+    test(`${name} (${transport})`, (t) => {
+      Socket = own
+      t.after(() => { Socket = WebSocket })
+      return run(t)
+    })
+  }
 }
 
 /** @type {any} */
@@ -55,7 +73,7 @@ function seen(store, isGood) {
   })
 }
 
-test('a store with the reducer follows the cluster, and keeps what is the same', async () => {
+testBoth('a store with the reducer follows the cluster, and keeps what is the same', async () => {
   const store = await connected({ reduce: container.reduce })
   const { n, log } = store.getState()
   await node.perform('add', [1])
@@ -63,7 +81,7 @@ test('a store with the reducer follows the cluster, and keeps what is the same',
   assert.equal(store.getState().log, log)
 })
 
-test('a store without the reducer gets what changed', async () => {
+testBoth('a store without the reducer gets what changed', async () => {
   const store = await connected()
   const { n, log } = store.getState()
   await node.perform('add', [1])
@@ -71,7 +89,7 @@ test('a store without the reducer gets what changed', async () => {
   assert.equal(store.getState().log, log)
 })
 
-test('a store goes on with the new state when the cluster was begun anew', async () => {
+testBoth('a store goes on with the new state when the cluster was begun anew', async () => {
   const [first] = cluster(container, ['a'])
   const { port } = await first.listen()
   for (let n = 0; n < 3; n += 1) await first.perform('add', [1])
@@ -86,7 +104,7 @@ test('a store goes on with the new state when the cluster was begun anew', async
   await Promise.all(following.map((store) => seen(store, (state) => state.n === 7)))
 })
 
-test('a perform is shown at once, and taken back when the leader refuses it', async () => {
+testBoth('a perform is shown at once, and taken back when the leader refuses it', async () => {
   const store = await connected(container)
   const { n } = store.getState()
   /** @type {number[]} */
@@ -105,7 +123,7 @@ test('a perform is shown at once, and taken back when the leader refuses it', as
   assert.deepEqual(shown, [n + 2])
 })
 
-test('many performs of two stores end in the same state', async () => {
+testBoth('many performs of two stores end in the same state', async () => {
   const [one, other] = await Promise.all([connected(container), connected(container)])
   const { n } = one.getState()
   const steps = [1, -1, 1, 1, -2, 1, 1, -1]
@@ -114,7 +132,7 @@ test('many performs of two stores end in the same state', async () => {
   assert.equal(node.getState().n, n)
 })
 
-test('an effect is shown once, also where the browser cannot predict the action or the state', async () => {
+testBoth('an effect is shown once, also where the browser cannot predict the action or the state', async () => {
   const timed = {
     initialState: { n: 0, until: 0 },
     methods: { add: (/** @type {any} */ { time }) => ({ by: 1, at: time }) },
@@ -150,7 +168,7 @@ test('a store that is there before its node gets the state later', async () => {
   assert.equal(store.getState().n, 3)
 })
 
-test('performs that were begun together are predicted one after the other', async () => {
+testBoth('performs that were begun together are predicted one after the other', async () => {
   const numbered = {
     initialState: /** @type {number[]} */ ([]),
     methods: { add: (/** @type {any} */ { index }) => index },
@@ -166,7 +184,7 @@ test('performs that were begun together are predicted one after the other', asyn
   assert.deepEqual(store.getState(), [1, 2])
 })
 
-test('a store can be closed while its node is away, and a listener that throws stops nothing', async () => {
+testBoth('a store can be closed while its node is away, and a listener that throws stops nothing', async () => {
   const [other] = cluster(container, ['a'])
   const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, { ...container, onError() {} })
   await store.ready()
@@ -189,7 +207,7 @@ test('a store can be closed while its node is away, and a listener that throws s
   await store.close()
 })
 
-test('a store that starts on the initial state applies an in-place reducer once', async () => {
+testBoth('a store that starts on the initial state applies an in-place reducer once', async () => {
   const words = { initialState: [], methods: { append: (_, word) => word }, reduce: (state, word) => { state.push(word) } }
   const [other] = cluster({ ...words, initialState: [] }, ['a'])
   const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, words)
@@ -201,7 +219,7 @@ test('a store that starts on the initial state applies an in-place reducer once'
   assert.deepEqual([shown, words.initialState], [[['foo']], []])
 })
 
-/** A proxy in front of a node. `onPerform(body, forward, response)` decides what becomes of each perform. */
+/** A proxy in front of a node. It refuses sockets, so the store uses HTTP. `onPerform(body, forward, response)` decides what becomes of each perform. */
 async function proxied(t, other, onPerform) {
   const { port } = await other.listen()
   const requests = []
@@ -212,7 +230,8 @@ async function proxied(t, other, onPerform) {
       http.request({ host: '127.0.0.1', port, method: request.method, path: request.url, headers: request.headers }, resolve).on('error', () => {}).end(body)
     })
     const pass = async (answer) => (answer ??= await forward()).on('error', () => {}).pipe(response.writeHead(answer.statusCode, answer.headers))
-    if (request.url.startsWith('/perform')) onPerform(JSON.parse(body), { forward, pass, response })
+    if (request.url === '/socket') response.writeHead(404).end()
+    else if (request.url.startsWith('/perform')) onPerform(JSON.parse(body), { forward, pass, response })
     else pass()
   }).listen(0, '127.0.0.1')
   await once(server, 'listening')
@@ -272,7 +291,7 @@ test('while an answer is late, its effect shows once, and the changes of others 
   assert.deepEqual(shown, ['a', 'ax'])
 })
 
-test('a call that is repeated under its request id shows once', async () => {
+testBoth('a call that is repeated under its request id shows once', async () => {
   const [other] = cluster(appending, ['a'])
   const { store, shown } = await recording(`http://127.0.0.1:${(await other.listen()).port}`)
   for (let i = 0; i < 2; i++) await store.perform('append', ['a'], { requestId: 'once' })
@@ -290,7 +309,7 @@ test('a lazy store sends nothing until it is used', async (t) => {
   await store.close()
 })
 
-test('a method runs once for each perform, and DevTools get each action with its state', async (t) => {
+testBoth('a method runs once for each perform, and DevTools get each action with its state', async (t) => {
   const sent = []
   globalThis.__REDUX_DEVTOOLS_EXTENSION__ = { connect: () => ({ init() {}, send: (action, state) => sent.push([action.type, state.n]) }) }
   t.after(() => delete globalThis.__REDUX_DEVTOOLS_EXTENSION__)
@@ -299,11 +318,104 @@ test('a method runs once for each perform, and DevTools get each action with its
   const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, { ...container, methods: { add } })
   stores.push(store)
   await store.ready()
-  const count = () => sent.filter(([type]) => type === 'ADD').length
-  // The actions have a stream of their own, which starts at some moment.
-  while (count() === 0) await store.perform('add', [0])
   await Promise.all([1, 2, 3].map((by) => store.perform('add', [by])))
+  // The actions have a stream of their own.
   while (sent.at(-1)[1] !== 6) await store.perform('add', [0])
   assert.deepEqual(add.mock.calls.map((call) => call.arguments[1]).filter(Boolean), [1, 2, 3])
   assert.deepEqual(sent.at(-1), ['ADD', 6])
+})
+
+testBoth('a store with a room has that state, and performs there', async () => {
+  const [other] = cluster({ ...appending, rooms: true }, ['a'])
+  const address = `http://127.0.0.1:${(await other.listen()).port}`
+  const { store, shown } = await recording(address, { room: 'a & b' })
+  assert.equal(await store.perform('append', ['a']), 'a')
+  await other.perform('append', ['y'], { room: 'other' })
+  await other.perform('append', ['x'], { room: 'a & b' })
+  await seen(store, (state) => state.includes('x'))
+  await store.close()
+  assert.deepEqual(shown, ['a', 'ax'])
+  assert.throws(() => connect(address, { room: '' }), { code: 'invalid', message: /room's name/ })
+})
+
+testBoth('errors have their codes and fields', async () => {
+  const store = await connected()
+  const rejected = await store.perform('add', [50]).catch((error) => error)
+  assert.deepEqual([rejected.code, rejected.status, rejected.rejection, typeof rejected.index], ['rejected', 409, { message: 'too much' }, 'number'])
+  await assert.rejects(store.perform('ad'), { code: 'unknown_method', status: 400, message: /add/ })
+  await store.perform('add', [0])
+  await assert.rejects(store.perform('add', ['\ud800']), { status: 400 })
+  await store.perform('add', [0])
+})
+
+/** Returns a store whose sockets the test sees. `onCall(call, pass, socket)` decides what becomes of each call. */
+async function intercepted(t, onCall) {
+  const [other] = cluster(appending, ['a'])
+  const address = `http://127.0.0.1:${(await other.listen()).port}`
+  const sockets = []
+  class Intercepted extends WebSocket {
+    constructor(target) {
+      super(target)
+      sockets.push(this)
+    }
+
+    send(text) {
+      const message = JSON.parse(text)
+      if (message.type === 'call') onCall(message, () => super.send(text), this)
+      else super.send(text)
+    }
+  }
+  const fetched = t.mock.method(globalThis, 'fetch').mock
+  const { store, shown } = await recording(address, { WebSocket: Intercepted })
+  stores.push(store)
+  return { other, address, store, shown, sockets, fetched }
+}
+
+test('pipelined calls show once and in order across a lost socket', async (t) => {
+  const { other, store, shown, sockets, fetched } = await intercepted(t, ({ number, again }, pass, socket) => {
+    if (again || number <= 8) pass()
+    else if (number === 16) socket.close()
+  })
+  const letters = [...'abcdefghijklmnopqrst']
+  // The first socket closes only once 16 calls are under way.
+  assert.deepEqual(await Promise.all(letters.map((letter) => store.perform('append', [letter])).slice(0, 16)), letters.slice(0, 16))
+  await store.close()
+  assert.deepEqual([other.getState(), shown.length, shown.at(-1), sockets.length, fetched.callCount()], [letters, 20, letters.join(''), 2, 0])
+})
+
+test('the request id of an unknown call on the socket works everywhere', async (t) => {
+  let release
+  const { other, address, store, fetched } = await intercepted(t, ({ args: [word] }, pass) => (word === 'a' ? release = pass : pass()))
+  const { code, requestId } = await store.perform('append', ['a'], 20).catch((error) => error)
+  assert.deepEqual([code, store.getState()], ['unknown', []])
+  await assert.rejects(store.perform('append', ['x'], 20), { code: 'never_proposed' })
+  release()
+  assert.equal(await store.perform('append', ['a'], { requestId }), 'a')
+  // The cluster remembers only 16 calls of a page.
+  await Promise.all(Array.from({ length: 17 }, () => store.perform('append', ['b'])))
+  assert.equal(fetched.callCount(), 0)
+  const { store: reloaded } = await recording(address)
+  assert.equal(await reloaded.perform('append', ['a'], { requestId }), 'a')
+  await reloaded.close()
+  assert.equal(other.getState().join(''), `a${'b'.repeat(17)}`)
+})
+
+test('after `unsupported`, HTTP decides the open calls before later ones', async (t) => {
+  const { other, store, sockets } = await intercepted(t, ({ number }, pass) => number === 1 && pass())
+  const outcomes = [...'ab'].map((word) => store.perform('append', [word]).catch(({ code }) => code))
+  sockets[0].emit('message', JSON.stringify({ type: 'error', code: 'unsupported', message: '' }), false)
+  await store.perform('append', ['c'])
+  assert.deepEqual([await Promise.all(outcomes), other.getState(), store.getState()], [['unknown', 'unknown'], [...'abc'], [...'abc']])
+})
+
+test('a hidden page has a socket only while it performs', async (t) => {
+  const document = globalThis.document = Object.assign(new EventTarget(), { hidden: true })
+  t.after(() => delete globalThis.document)
+  const { other, store, sockets } = await intercepted(t, (_, pass) => pass())
+  await store.perform('append', ['a'])
+  assert.deepEqual(sockets.map(({ readyState }) => readyState >= WebSocket.CLOSING), [true, true])
+  await other.perform('append', ['b'])
+  document.hidden = false
+  document.dispatchEvent(new Event('visibilitychange'))
+  await seen(store, (state) => state.length === 2)
 })

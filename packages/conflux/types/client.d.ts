@@ -39,8 +39,12 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   methods?: Methods
   /** The container's initial state. It is shown until the cluster's state arrives. Required if the methods take a context. */
   initialState?: State
+  /** For a container with rooms: the room whose state the store has, and in which it performs. */
+  room?: string
   /** A bearer token. */
   token?: string
+  /** The class of sockets. Default: the global one. Without one, as in Node 20, or with `null`, the store uses only HTTP. */
+  WebSocket?: (new (url: string) => unknown) | null
   /** The timeout of performs and reads, in milliseconds. Default: 10,000. */
   timeout?: number
   onError?: (error: Error) => void

@@ -14,12 +14,16 @@ use super::world::World;
 /// How long the stores may take to finish their calls in a healed cluster.
 const END_PATIENCE: Duration = Duration::from_secs(60);
 
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 10] = [
     ("package.json", r#"{"type":"module"}"#),
     ("stores.mjs", include_str!("stores.mjs")),
     ("client.js", include_str!("../../../crates/http/client.js")),
+    ("connection.js", include_str!("../../../crates/http/connection.js")),
     ("draft.js", include_str!("../../../crates/http/draft.js")),
+    ("page-id.js", include_str!("../../../crates/http/page-id.js")),
     ("store.js", include_str!("../../../crates/http/store.js")),
+    ("store-http.js", include_str!("../../../crates/http/store-http.js")),
+    ("store-socket.js", include_str!("../../../crates/http/store-socket.js")),
     ("values.js", include_str!("../../../crates/http/values.js")),
 ];
 

@@ -20,7 +20,9 @@ before(async () => {
     response.end(`<script type="module">
       import { connect } from 'http://${host}:${port}/store.js'
       window.errors = []
-      window.store = connect('http://${host}:${port}', { onError: (error) => errors.push(error.message) })
+      // Web Locks matter only to HTTP.
+      const WebSocket = location.pathname === '/socket' ? undefined : null
+      window.store = connect('http://${host}:${port}', { WebSocket, onError: (error) => errors.push(error.message) })
     </script>`)
   })
   await once(site.listen(0, '127.0.0.1'), 'listening')
@@ -52,6 +54,14 @@ async function follows(...pages) {
 }
 
 const hasLocks = (page, kind) => page.waitForFunction(async (name) => (await navigator.locks.query())[name].length > 0, POLLING, kind)
+
+test('the store follows and performs by its socket alone', async (t) => {
+  const page = await visit(t, '/socket')
+  await page.evaluate(() => Promise.all([1, 2, 3].map(() => window.store.perform('add'))))
+  await follows(page)
+  const fetched = await page.evaluate(() => performance.getEntriesByType('resource').filter(({ initiatorType }) => initiatorType === 'fetch').length)
+  assert.equal(fetched, 0)
+})
 
 test('the store follows when Web Locks are refused', async (t) => {
   const page = await visit(t, '/sandboxed')

@@ -1,0 +1,316 @@
+// A page's WebSocket, its reconnects and its numbered calls. The users' client and the Redux store both use this file.
+// `docs/reference/users-socket.md` describes the messages.
+
+/**
+ * @typedef {object} Owner the code that uses a connection
+ * @property {(url: string) => any} createSocket
+ * @property {() => Promise<() => object>} prepare is awaited before each attempt. Its result returns the credentials for `hello`
+ * @property {(welcome: any, isRenewal: boolean) => boolean} onWelcome opens the views. Returns `false` if it has ended the socket
+ * @property {() => void} onReady is called once a new socket carries calls
+ * @property {(update: any) => void} onUpdate
+ * @property {(error: { code: string, message: string }) => void} onRefusal must end the socket
+ * @property {(link: Link) => void} onLoss is called after the next attempt has been scheduled
+ * @property {(call: any) => boolean} admits whether a call may be sent now. Later calls wait behind it, unless it is removed
+ */
+
+/**
+ * @typedef {object} Link one attempt to connect, and its socket
+ * @property {any} socket `null` while the credentials are awaited
+ * @property {boolean} isOpened
+ * @property {boolean} isWelcomed
+ * @property {number} heardAt when the timer for silence was last set, by `performance.now`
+ */
+
+/**
+ * @typedef {object} Numbered a call without a final answer
+ * @property {string} body the fields `room`, `method` and `args`, as a JSON object
+ * @property {number} number 0 until it is first sent, so that a call that never leaves makes no gap
+ * @property {string} since the cluster's time when it was first sent
+ * @property {boolean} isDue whether it must be sent again
+ */
+
+// The node's limits. It closes a socket that exceeds one.
+const CALLS_MAX = 16
+const ROOM_BYTES_MAX = 128
+export const NAME_BYTES_MAX = 256
+
+/** The part of a message that is reserved for its numbers and times. */
+export const ENVELOPE_BYTES = 256
+
+/** A node pings every 5 s. */
+const SILENCE_MS = 15_000
+
+/** The time to open a socket while there is another way to try. */
+const OPEN_MS = 4000
+
+const RETRY_MS = 50
+const BACKOFF_MS_MIN = 200
+const BACKOFF_MS_MAX = 5000
+const BUSY_MS = 2000
+
+/** @template {Numbered} Call */
+export class Connection {
+  /** @type {Link | null} */
+  link = null
+  /** The number of sockets that have ended since one last worked. */
+  failures = 0
+  /** The reason that the last socket ended. */
+  lastFailure = ''
+  /** The limits in the last `welcome`. Until then, views and calls wait unchecked. */
+  limits = { views: Infinity, messageBytes: Infinity, argumentBytes: Infinity }
+  /** Identifies the calls of this connection across sockets. */
+  page = randomHex(16)
+  /** The calls that were never sent, in order. @type {Set<Call>} */
+  queued = new Set()
+  /** The calls that were sent, in the order of their numbers. @type {Map<number, Call>} */
+  sent = new Map()
+  #urls
+  #owner
+  /** The number of attempts in a row that get only `OPEN_MS`. */
+  #shortAttempts
+  /** The index of the current address. */
+  #turn = 0
+  /** These timers end with the link. @type {Map<string, ReturnType<typeof setTimeout>>} */
+  #timers = new Map()
+  #lastNumber = 0
+  /** The cluster's time in the last `welcome` or `ping`. */
+  #time = ''
+
+  /** @param {string[]} urls @param {Owner} owner @param {boolean} hasFallback whether the owner can do without a socket */
+  constructor(urls, owner, hasFallback) {
+    this.#urls = urls
+    this.#owner = owner
+    this.#shortAttempts = hasFallback ? urls.length : urls.length - 1
+  }
+
+  get isWelcomed() {
+    return this.link !== null && this.link.isWelcomed
+  }
+
+  /** The number of times that every address has failed since a socket last worked. */
+  get rounds() {
+    return this.failures / this.#urls.length
+  }
+
+  /** Opens a socket now, in place of the current one. */
+  async connect() {
+    this.disconnect()
+    /** @type {Link} */
+    const link = this.link = { socket: null, isOpened: false, isWelcomed: false, heardAt: 0 }
+    this.#expect('the token function did not return', SILENCE_MS)
+    try {
+      // `prepare` may use the owner, whose constructor has not returned yet.
+      await Promise.resolve()
+      if (link !== this.link) return
+      const credentials = await this.#owner.prepare()
+      if (link === this.link) this.#openSocket(link, credentials())
+    } catch (error) {
+      if (link === this.link) this.#lose(messageOf(error))
+    }
+  }
+
+  /** Ends the current socket, and opens another after a pause. @param {number} [pauseMin] */
+  connectLater(pauseMin = 0) {
+    this.disconnect()
+    const pause = Math.min(BACKOFF_MS_MIN * 2 ** Math.floor(this.rounds), BACKOFF_MS_MAX)
+    this.failures += 1
+    this.after('link', jittered(Math.max(pauseMin, pause)), () => this.connect())
+  }
+
+  /** Ends the current socket and all timers. The calls stay. */
+  disconnect() {
+    const socket = this.link?.socket
+    this.link = null
+    for (const timer of this.#timers.values()) clearTimeout(timer)
+    this.#timers.clear()
+    // `close` of the package `ws` waits 30 s for a dead peer, and keeps the process alive.
+    if (socket?.terminate) socket.terminate()
+    else socket?.close()
+  }
+
+  /** Tries the next address after a node has refused the socket for now. @param {{ code: string, message: string }} error */
+  moveOn({ code, message }) {
+    this.#lose(message, code === 'busy' ? BUSY_MS : 0)
+  }
+
+  /** Numbers calls from 1 again, under a new identity. No call may be in `sent`, and the next message must be `hello`. */
+  newPage() {
+    this.page = randomHex(16)
+    this.#lastNumber = 0
+  }
+
+  /** Sets a timer that ends with the socket, in place of the one with the same name. @param {string} name @param {number} ms @param {() => void} run */
+  after(name, ms, run) {
+    clearTimeout(this.#timers.get(name))
+    this.#timers.set(name, setTimeout(() => {
+      this.#timers.delete(name)
+      run()
+    }, ms))
+  }
+
+  /** @param {object | string} message an object, or its JSON */
+  send(message) {
+    const socket = this.link?.socket
+    // A socket that is closing reports that by an event.
+    if (socket?.readyState === 1) socket.send(typeof message === 'string' ? message : JSON.stringify(message))
+  }
+
+  /** Sends a call after all earlier ones, and repeats it until it is removed. @param {Call} call */
+  add(call) {
+    this.queued.add(call)
+    this.sendCalls()
+  }
+
+  /** @param {Call} call */
+  remove(call) {
+    if (call.number > 0) this.sent.delete(call.number)
+    else this.queued.delete(call)
+  }
+
+  /** Returns the call that an answer ends. Returns nothing if the call was removed, or is to be repeated. @param {{ number: number, outcome: string }} answer */
+  endedBy({ number, outcome }) {
+    const call = this.sent.get(number)
+    if (call === undefined || outcome !== 'retry') return call
+    call.isDue = true
+    this.pauseCalls()
+    return undefined
+  }
+
+  /** Sends as many new calls as the node allows. */
+  sendCalls() {
+    if (this.queued.size === 0 || !this.isWelcomed || this.#timers.has('retry')) return
+    const oldest = this.sent.keys().next().value ?? this.#lastNumber + 1
+    for (const call of this.queued) {
+      if (this.#lastNumber + 1 >= oldest + CALLS_MAX) break
+      if (!this.#owner.admits(call)) {
+        if (this.queued.has(call)) break
+        continue
+      }
+      call.number = ++this.#lastNumber
+      call.since = this.#time
+      this.queued.delete(call)
+      this.sent.set(call.number, call)
+      this.#sendCall(call, oldest)
+    }
+  }
+
+  /** Sends no call for a moment. New calls wait as well: the leader would refuse them until the earlier ones are repeated. */
+  pauseCalls() {
+    if (this.isWelcomed && !this.#timers.has('retry')) this.after('retry', jittered(RETRY_MS), () => this.#resume())
+  }
+
+  /** Sends the repeats that are due, and then new calls. */
+  #resume() {
+    const [oldest] = this.sent.keys()
+    for (const call of this.sent.values()) if (call.isDue) this.#sendCall(call, oldest)
+    this.sendCalls()
+  }
+
+  /** @param {Call} call @param {number} oldest */
+  #sendCall(call, oldest) {
+    const { number, since, isDue, body } = call
+    call.isDue = false
+    this.send(`{"type":"call","number":${number},"oldest":${oldest},"since":${JSON.stringify(since)},"again":${isDue},${body.slice(1)}`)
+  }
+
+  /** @param {Link} link @param {object} credentials */
+  #openSocket(link, credentials) {
+    const socket = link.socket = this.#owner.createSocket(this.#urls[this.#turn])
+    const on = (/** @type {string} */ type, /** @type {(event: any) => void} */ handle) => {
+      socket.addEventListener(type, (/** @type {any} */ event) => {
+        if (link === this.link) handle(event)
+      })
+    }
+    this.#expect('the socket did not open', this.failures < this.#shortAttempts ? OPEN_MS : SILENCE_MS)
+    on('open', () => {
+      link.isOpened = true
+      this.#expect('the node did not answer', SILENCE_MS)
+      this.send({ type: 'hello', page: this.page, ...credentials, sent: Math.max(0, ...this.sent.keys()) })
+    })
+    on('message', ({ data }) => {
+      try {
+        this.#receive(link, JSON.parse(data))
+      } catch (error) {
+        this.#lose(`a message could not be read: ${messageOf(error)}`)
+      }
+    })
+    on('error', ({ message }) => this.#lose(message || "the socket failed; if the node is up, check that it admits this page's origin (--origin)"))
+    on('close', () => this.#lose('the socket closed'))
+  }
+
+  /** @param {Link} link @param {any} message */
+  #receive(link, message) {
+    const now = performance.now()
+    // Updates can be too frequent to set a timer for each.
+    if (message.type !== 'update' || now - link.heardAt > 1000) {
+      link.heardAt = now
+      this.#expect('the node was silent', SILENCE_MS)
+    }
+    switch (message.type) {
+      case 'update':
+        this.failures = 0
+        return this.#owner.onUpdate(message)
+      case 'welcome':
+        return this.#welcome(link, message)
+      case 'ping':
+        this.#time = message.time
+        this.failures = 0
+        return this.send({ type: 'pong' })
+      case 'error':
+        return this.#owner.onRefusal(message)
+    }
+  }
+
+  /** @param {Link} link @param {{ time: string, limits?: object }} welcome */
+  #welcome(link, welcome) {
+    this.#time = welcome.time
+    this.limits = { ...this.limits, ...welcome.limits }
+    // Views go first, so that they include every call that is answered.
+    if (!this.#owner.onWelcome(welcome, link.isWelcomed) || link.isWelcomed) return
+    link.isWelcomed = true
+    for (const call of this.sent.values()) call.isDue = true
+    this.#resume()
+    this.#owner.onReady()
+  }
+
+  /** Gives up the current socket, and tries the next address. @param {string} why @param {number} [pauseMin] */
+  #lose(why, pauseMin) {
+    const { link } = this
+    if (link === null) return
+    this.lastFailure = `${this.#urls[this.#turn]}: ${why}`
+    this.#turn = (this.#turn + 1) % this.#urls.length
+    this.connectLater(pauseMin)
+    this.#owner.onLoss(link)
+  }
+
+  /** Gives up the link unless something happens in time. @param {string} failure @param {number} ms */
+  #expect(failure, ms) {
+    this.after('link', ms, () => this.#lose(`${failure} for ${ms / 1000} s`))
+  }
+}
+
+/** Returns the address of a port's socket. @param {URL} url */
+export const socketUrlOf = (url) => `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/\/(socket)?$/, '')}/socket${url.search}`
+
+/** Returns why a value is not the name of a room, or `null` if it is one. @param {unknown} room */
+export function roomProblem(room) {
+  const isText = typeof room === 'string'
+  if (isText && room.isWellFormed() && /^\P{Cc}+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.includes('$serde_json::')) return null
+  const got = isText ? JSON.stringify(room.slice(0, 140)) : room === null ? 'null' : typeof room
+  return `a room's name must be text of 1 to ${ROOM_BYTES_MAX} bytes without control characters, got ${got}`
+}
+
+/** @param {any} error */
+export const messageOf = (error) => (typeof error === 'object' && error !== null ? error.message ?? 'an error without a message' : String(error))
+
+/** Returns the length in UTF-8. jsdom has no `TextEncoder`. @param {string} text */
+export const bytesOf = (text) => (/^[ -~]*$/.test(text) ? text.length : new Blob([text]).size)
+
+/** Encoding is slow, and a UTF-16 unit takes at most 3 bytes. @param {string} text @param {number} bytes */
+export const fits = (text, bytes) => text.length * 3 <= bytes || bytesOf(text) <= bytes
+
+/** @param {number} bytes */
+export const randomHex = (bytes) => Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) => byte.toString(16).padStart(2, '0')).join('')
+
+/** Spreads out the pages that lost the same node. @param {number} ms */
+const jittered = (ms) => ms * (0.5 + Math.random() / 2)

@@ -1,0 +1,111 @@
+// Frozen JSON values that share their unchanged parts. `client.js` has its own version: programs copy it as a single file.
+import { isObject } from './values.js'
+
+/** Deeply freezes a JSON value. @param {any} value @returns {any} */
+export function frozen(value) {
+  if (!isObject(value) || Object.isFrozen(value)) return value
+  Object.values(value).forEach(frozen)
+  return Object.freeze(value)
+}
+
+/** Returns a value equal to `next` that reuses the equal parts of `last`. Both are frozen. @param {any} last @param {any} next @returns {any} */
+export function reusing(last, next) {
+  if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next)) return next
+  const isList = Array.isArray(next)
+  const [lastNames, names] = [Object.keys(last), Object.keys(next)]
+  // An item that has only moved keeps its identity.
+  const kept = new Set(isList ? last : [])
+  let isSame = names.length === lastNames.length
+  let copy = null
+  for (const [i, name] of names.entries()) {
+    const old = Object.hasOwn(last, name) ? last[name] : undefined
+    const part = kept.has(next[name]) ? next[name] : reusing(old, next[name])
+    isSame &&= lastNames[i] === name && part === old
+    if (part !== next[name]) setMember(copy ??= isList ? [...next] : { ...next }, name, part)
+  }
+  return isSame ? last : copy === null ? next : Object.freeze(copy)
+}
+
+/** Lists up to this length are searched for an item that has moved. */
+const SHORT_LIST = 32
+
+/** Freezes `next`, which was just parsed, with the equal parts of `last` in place of its own. @param {any} last @param {any} next @returns {any} */
+export function adopted(last, next) {
+  if (!isObject(next)) return next
+  if (!isObject(last) || Array.isArray(last) !== Array.isArray(next)) return frozen(next)
+  if (isEqual(last, next)) return last
+  if (!Array.isArray(next)) {
+    for (const name of Object.keys(next)) {
+      if (isObject(next[name])) setMember(next, name, adopted(Object.hasOwn(last, name) ? last[name] : undefined, next[name]))
+    }
+    return Object.freeze(next)
+  }
+  for (let i = 0; i < next.length; i++) {
+    const item = next[i]
+    if (!isObject(item)) continue
+    const candidates = last.length <= SHORT_LIST ? last : [last[i + last.length - next.length]]
+    next[i] = isEqual(last[i], item) ? last[i] : candidates.find((/** @type {any} */ old) => isEqual(old, item)) ?? adopted(last[i], item)
+  }
+  return Object.freeze(next)
+}
+
+/** Compares JSON values. The order of keys counts. @param {any} one @param {any} other @returns {boolean} */
+function isEqual(one, other) {
+  if (!isObject(one) || !isObject(other)) return one === other
+  if (Array.isArray(one)) return Array.isArray(other) && one.length === other.length && one.every((item, i) => isEqual(item, other[i]))
+  if (Array.isArray(other)) return false
+  const [names, otherNames] = [Object.keys(one), Object.keys(other)]
+  return names.length === otherNames.length && names.every((name, i) => name === otherNames[i] && isEqual(one[name], other[name]))
+}
+
+/** The objects that a patch has copied. Each has its new members, by the key that they precede. @typedef {Map<any, Map<string, [string, any]>>} Copies */
+
+/** Applies a JSON patch to a frozen value. The result shares the unchanged parts. @param {any} value @param {any[]} patch */
+export function patched(value, patch) {
+  /** @type {Copies} */
+  const own = new Map()
+  for (const change of patch) {
+    const names = change.path.split('/').slice(1).map((/** @type {string} */ name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
+    value = withChange(value, names, change, own)
+  }
+  for (const [object, inFront] of own) {
+    if (inFront.size > 0) insertMembers(object, inFront)
+    Object.freeze(object)
+  }
+  return value
+}
+
+/** @param {any} value @param {string[]} path @param {{ op: string, value?: any, before?: string }} change @param {Copies} own @returns {any} */
+function withChange(value, [name, ...rest], change, own) {
+  const { op, before } = change
+  const part = frozen(change.value)
+  if (name === undefined) return reusing(value, part)
+  const isList = Array.isArray(value)
+  if (!own.has(value)) {
+    value = isList ? [...value] : { ...value }
+    own.set(value, new Map())
+  }
+  if (rest.length > 0 || op === 'replace') setMember(value, name, withChange(value[name], rest, change, own))
+  else if (isList) value.splice(Number(name), op === 'remove' ? 1 : 0, ...(op === 'add' ? [part] : []))
+  else if (op === 'remove') delete value[name]
+  else if (before === undefined) setMember(value, name, part)
+  else own.get(value)?.set(before, [name, part])
+  return value
+}
+
+/** Rebuilds an object, because its keys keep the order of insertion. @param {any} object @param {Map<string, [string, any]>} inFront */
+function insertMembers(object, inFront) {
+  const members = Object.entries(object)
+  for (const [name] of members) delete object[name]
+  for (const member of members) {
+    const run = [member]
+    for (let next = inFront.get(member[0]); next; next = inFront.get(next[0])) run.push(next)
+    for (const [name, value] of run.toReversed()) setMember(object, name, value)
+  }
+}
+
+/** Also sets a member that is called `__proto__`. @param {any} object @param {string} name @param {any} value */
+function setMember(object, name, value) {
+  if (name === '__proto__') Object.defineProperty(object, name, { value, configurable: true, enumerable: true, writable: true })
+  else object[name] = value
+}

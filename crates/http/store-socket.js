@@ -1,0 +1,255 @@
+// The store's transport over the operators' socket. One WebSocket carries the state and up to 16 calls.
+import { ConfluxError, frozen, patched, reusing } from './client.js'
+import { Connection, ENVELOPE_BYTES, NAME_BYTES_MAX, fits, socketUrlOf } from './connection.js'
+import { requestIdOf } from './page-id.js'
+import { copied } from './values.js'
+
+/**
+ * @typedef {import('./connection.js').Numbered & {
+ *   call: import('./store.js').Call, requestId: string, waiters: Set<Waiter>, answer: any,
+ * }} Entry a call on the socket. After a timeout it has no waiter, and is still repeated until the cluster decides it
+ */
+
+/**
+ * @typedef {object} Waiter a perform that waits for the answer to an entry
+ * @property {import('./store.js').Call} call
+ * @property {(action: any) => void} resolve
+ * @property {(error: Error) => void} reject
+ * @property {ReturnType<typeof setTimeout>} [timer]
+ */
+
+/** The status that HTTP gives each error. @type {Record<string, number>} */
+const STATUSES = { rejected: 409, conflict: 409, failed: 500, unknown_method: 400, bad_arguments: 400, forbidden: 403 }
+
+/** The number of calls with an `unknown` outcome that can be repeated without HTTP. */
+const UNKNOWN_MAX = 100
+
+export class SocketTransport {
+  isHolding = false
+  #host
+  #fallBack
+  /** @type {Connection<Entry>} */
+  #connection
+  /** The node's state. @type {any} */
+  #state
+  #index = -1
+  /** @type {unknown} */
+  #generation
+  /** When a node last decided a call of this store. */
+  #progressAt = 0
+  /** The calls that timed out after they were sent, by request id. @type {Map<string, Entry>} */
+  #unknown = new Map()
+  /** The cluster remembers 16 calls of a page. After an `unknown`, later calls use a new page, so that they do not displace it. */
+  #isPageSpent = false
+  /** Whether the socket is closed because the page is hidden. */
+  #isPaused = false
+  /** The number of sockets that have not opened since HTTP was found to work; `null` while that is not known. @type {number | null} */
+  #refusedUpgrades = null
+  #isProbing = false
+  #end = new AbortController()
+
+  /**
+   * @param {import('./store.js').Host} host
+   * @param {any} WebSocket
+   * @param {(undecided: import('./store.js').Call[]) => import('./store.js').Transport} fallBack replaces this transport
+   */
+  constructor(host, WebSocket, fallBack) {
+    this.#host = host
+    this.#fallBack = fallBack
+    this.#connection = new Connection(host.client.addresses.map(socketUrlOf), {
+      createSocket: (url) => new WebSocket(url),
+      prepare: async () => () => ({ token: host.token }),
+      onWelcome: (welcome) => this.#welcome(welcome),
+      onReady: () => this.#proceed(),
+      onUpdate: (update) => this.#update(update),
+      // HTTP gives the application the errors that it expects, such as `unauthorized`.
+      onRefusal: (error) => (['unavailable', 'busy', 'timeout'].includes(error.code) ? this.#connection.moveOn(error) : this.#leave()),
+      onLoss: ({ isOpened }) => this.#lose(isOpened),
+      admits: (entry) => !this.#isPageSpent && !this.#needsHttp(entry),
+    }, true)
+    globalThis.document?.addEventListener('visibilitychange', this.#proceed)
+    this.#connection.connect()
+  }
+
+  /** @param {import('./store.js').Call} call @returns {Promise<any>} */
+  perform(call) {
+    return new Promise((resolve, reject) => {
+      const body = JSON.stringify({ room: this.#host.room, method: call.name, args: call.args })
+      const earlier = this.#unknown.get(call.requestId)
+      /** @type {Entry} */
+      const entry = earlier?.body === body ? earlier : { body, number: 0, since: '', isDue: false, call, requestId: '', waiters: new Set(), answer: null }
+      /** @type {Waiter} */
+      const waiter = { call, resolve, reject }
+      entry.waiters.add(waiter)
+      this.#watch(entry, waiter)
+      if (entry !== earlier) this.#connection.add(entry)
+      else if (entry.answer !== null) this.#settle(entry)
+      this.#proceed()
+    })
+  }
+
+  close() {
+    this.#end.abort()
+    globalThis.document?.removeEventListener('visibilitychange', this.#proceed)
+    this.#connection.disconnect()
+  }
+
+  /** @param {{ generation: unknown, elapsed: number }} welcome */
+  #welcome({ generation, elapsed }) {
+    this.#refusedUpgrades = null
+    if (this.#generation !== undefined && generation !== this.#generation) this.#host.onNewHistory()
+    this.#generation = generation
+    this.#host.onElapsed(elapsed)
+    this.#connection.send({ type: 'view', id: 1, room: this.#host.room, name: 'state', args: [] })
+    return true
+  }
+
+  /** @param {{ views?: any[], answers?: any[], last?: number, index?: number }} update */
+  #update({ views: [item] = [], answers = [], last = 0, index = this.#index }) {
+    if (item?.error) return this.#leave()
+    if (item) this.#state = item.patch ? patched(this.#state, item.patch) : reusing(this.#state, frozen(item.value))
+    // A socket starts with everything that was committed, so only another history has a lower index.
+    if (index < this.#index) this.#host.onNewHistory()
+    this.#index = index
+    for (const { number, call } of this.#connection.sent.values()) if (number <= last) call.index = 0
+    for (const answer of answers) {
+      const entry = this.#connection.endedBy(answer)
+      if (entry === undefined) continue
+      this.#connection.remove(entry)
+      this.#progressAt = performance.now()
+      entry.answer = answer
+      this.#settle(entry)
+    }
+    // A refusal may precede the first state.
+    this.#host.show(index < 0 ? null : { index, state: this.#state, keep: (state) => { this.#state = state } })
+    this.#proceed()
+  }
+
+  /** Ends the performs that wait for an entry. The state includes its effect. @param {Entry} entry */
+  #settle(entry) {
+    const { number: _, outcome, action, code = outcome, message, ...more } = entry.answer
+    if (outcome === 'unknown') return this.#abandon(entry, 'the cluster no longer knows the outcome: the call may have taken effect')
+    for (const { call, resolve, reject, timer } of entry.waiters) {
+      clearTimeout(timer)
+      if (outcome === 'done') {
+        call.index = 0
+        resolve(action)
+      } else {
+        this.#host.drop(call)
+        reject(new ConfluxError(message, code, { ...more, status: STATUSES[code] }))
+      }
+    }
+    entry.waiters.clear()
+  }
+
+  /** Ends performs as `unknown`. @param {Entry} entry @param {string} message @param {Iterable<Waiter>} [waiters] */
+  #abandon(entry, message, waiters = entry.waiters) {
+    entry.requestId ||= requestIdOf(this.#connection.page, entry.number)
+    this.#isPageSpent = true
+    this.#unknown.set(entry.requestId, entry)
+    if (this.#unknown.size > UNKNOWN_MAX) this.#unknown.delete([...this.#unknown.keys()][0])
+    for (const waiter of waiters) {
+      this.#fail(entry, waiter, new ConfluxError(message, 'unknown', { requestId: entry.requestId, firstTry: entry.since }))
+    }
+  }
+
+  /** @param {Entry} entry @param {Waiter} waiter @param {Error} error */
+  #fail(entry, waiter, error) {
+    clearTimeout(waiter.timer)
+    entry.waiters.delete(waiter)
+    this.#host.drop(waiter.call)
+    waiter.reject(error)
+  }
+
+  /** Ends a perform at its timeout, which starts again whenever a call is decided. @param {Entry} entry @param {Waiter} waiter */
+  #watch(entry, waiter) {
+    const { begun, timeout } = waiter.call
+    const left = () => Math.max(begun, this.#progressAt) + timeout - performance.now()
+    waiter.timer = setTimeout(() => {
+      if (left() > 0) return this.#watch(entry, waiter)
+      const connection = this.#connection
+      if (entry.number > 0) this.#abandon(entry, `no answer arrived within ${timeout} ms: the call may have taken effect, or may still`, [waiter])
+      else {
+        connection.remove(entry)
+        this.#fail(entry, waiter, connection.sent.size > 0
+          ? new ConfluxError('it was not sent: an earlier call of this store has no answer yet', 'never_proposed')
+          : new ConfluxError(`no node can be reached: ${connection.lastFailure || 'the socket is not ready'}`, 'unreachable'))
+      }
+      this.#host.show(null)
+      this.#proceed()
+    }, left())
+  }
+
+  /** The socket has no request ids. And a call that a node cannot read would close it, whereas HTTP refuses that call alone. @param {Entry} entry */
+  #needsHttp({ call: { name, args, requestId }, body }) {
+    if (requestId !== '' || !fits(name, NAME_BYTES_MAX) || body.includes('$serde_json::private::')) return true
+    try {
+      copied([name, args], '')
+    } catch {
+      return true
+    }
+    return !fits(body, this.#connection.limits.messageBytes - ENVELOPE_BYTES)
+  }
+
+  /** Takes the next step after any change of the calls or of the page's visibility. */
+  #proceed = () => {
+    if (this.#end.signal.aborted) return
+    const connection = this.#connection
+    connection.sendCalls()
+    const [next] = connection.queued
+    const isIdle = Array.from(connection.sent.values()).every(({ waiters }) => waiters.size === 0)
+    if (isIdle && next !== undefined && this.#needsHttp(next)) return this.#leave()
+    const isHidden = !this.#host.background && globalThis.document?.hidden === true
+    if (isHidden && isIdle && next === undefined && this.#index >= 0) {
+      this.#isPaused = true
+      return connection.disconnect()
+    }
+    const needsPage = this.#isPageSpent && connection.sent.size === 0 && next !== undefined
+    if (needsPage) {
+      connection.newPage()
+      this.#isPageSpent = false
+    }
+    if (needsPage || this.#isPaused) connection.connect()
+    this.#isPaused = false
+  }
+
+  /** @param {boolean} wasOpened */
+  #lose(wasOpened) {
+    const { rounds, failures } = this.#connection
+    // A browser cannot tell an earlier release or a proxy without upgrades from a node that is down.
+    if (this.#index < 0 && rounds >= 1) return this.#leave()
+    if (wasOpened) this.#refusedUpgrades = null
+    else if (this.#refusedUpgrades === null) {
+      if (rounds >= 2) this.#probe()
+    } else if ((this.#refusedUpgrades += 1) > failures / rounds) this.#leave()
+  }
+
+  /** Finds out whether the nodes answer by HTTP, although no socket opens. */
+  async #probe() {
+    if (this.#isProbing) return
+    this.#isProbing = true
+    try {
+      await this.#host.client.getElapsed(this.#end.signal)
+      if (!this.#connection.isWelcomed) this.#refusedUpgrades = 0
+    } catch (error) {
+      // A status means that something has answered.
+      const { status = 500 } = /** @type {ConfluxError} */ (error)
+      if (status < 500) this.#refusedUpgrades = 0
+    }
+    this.#isProbing = false
+  }
+
+  /** Hands the store over to HTTP for good. That decides the calls that were sent, before it sends the others. */
+  #leave() {
+    const { sent, queued } = this.#connection
+    this.close()
+    for (const entry of sent.values()) this.#abandon(entry, 'the socket ended before the answer: the call may have taken effect, or may still')
+    const transport = this.#fallBack(Array.from(sent.values(), ({ call, requestId, since }) => ({ ...call, requestId, firstTry: since })))
+    for (const { waiters: [{ call, resolve, reject, timer }] } of queued) {
+      clearTimeout(timer)
+      call.begun = Math.max(call.begun, this.#progressAt)
+      transport.perform(call).then(resolve, reject)
+    }
+    this.#host.show(null)
+  }
+}
