@@ -84,8 +84,11 @@ mod handlers;
 mod protocol;
 mod router;
 mod server;
+mod socket;
 mod startup;
 pub mod users;
+#[cfg(feature = "webhooks")]
+pub mod webhook;
 
 pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS, USERS_JS};
 pub use protocol::json;
@@ -99,7 +102,9 @@ pub use embed::{performed, status_of};
 pub use handlers::metrics::metrics_text;
 pub use handlers::static_files::{with_pages, with_pages_except};
 pub use protocol::event_id::{EventId, EventIdError};
-pub use protocol::status::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
+pub use protocol::status::{
+    EditionReport, EffectReport, MemberReport, NodeReport, RoomList, SnapshotReport, StatusReport, TrialReport,
+};
 pub use router::router;
 pub use server::{ServeError, serve};
 pub use startup::Opening;

@@ -24,6 +24,7 @@ use crate::handlers::events::subscribe;
 use crate::handlers::metrics;
 use crate::handlers::perform;
 use crate::handlers::read;
+use crate::handlers::socket::{self, Sockets};
 use crate::handlers::static_files::NoSuchPath;
 use crate::protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
 use crate::protocol::response::Refused;
@@ -32,6 +33,7 @@ use crate::protocol::response::Refused;
 ///
 /// It implements the API in [`OPENAPI`](OPENAPI) and enforces [`Options::access`].
 pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
+    let sockets = Arc::new(Sockets::new(node.clone()));
     let front = Arc::new(Front {
         node,
         counters: Counters::default(),
@@ -45,6 +47,7 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     let mut router = Router::new();
     for (path, need, handlers) in routes() {
         let gate_state = Gate { front: front.clone(), need, path };
+        let handlers = if path == "/socket" { handlers.layer(Extension(sockets.clone())) } else { handlers };
         router = router.route(path, handlers.layer(from_fn_with_state(gate_state, gate)));
     }
     router
@@ -70,6 +73,7 @@ fn routes() -> Vec<Route> {
         ("/methods", Need::READ, get(read::methods)),
         ("/state", Need::READ, get(read::state)),
         ("/provisional", Need::READ, get(read::provisional)),
+        ("/rooms", Need::READ, get(read::rooms)),
         ("/time", Need::READ, get(read::time)),
         ("/digest", Need::READ, get(read::digest)),
         ("/members", Need::LOOK, get(admin::members)),
@@ -83,6 +87,8 @@ fn routes() -> Vec<Route> {
         ("/incident", Need::ADMIN, get(admin::incident)),
         ("/subscribe", Need::FOLLOW, get(subscribe::subscribe)),
         ("/follow", Need::FOLLOW, get(follow::follow)),
+        // A browser cannot send headers with a WebSocket, so the socket checks the token itself.
+        ("/socket", Need::NOTHING, get(socket::socket)),
         ("/status", Need::LOOK, get(read::status)),
         ("/metrics", Need::LOOK, get(metrics::metrics)),
         ("/healthz", Need::NOTHING, get(read::health)),

@@ -19,7 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The timeout for the response headers when there is only one address.
 const HEAD_TIME: Duration = Duration::from_secs(10);
 
-/// A blocking iterator over committed actions, in order and without gaps.
+/// A blocking iterator over committed actions, in order and without gaps. In a [room](Client::in_room), it skips the
+/// actions of other rooms.
 ///
 /// When a connection breaks, the iterator resumes from the last event at the next address. It ends after an error,
 /// which occurs when a node refuses the subscription or none of several nodes has served it for a minute. With a single
@@ -81,6 +82,8 @@ struct Source {
     has_told: bool,
     /// Whether the node reported that it is not ready.
     waits: bool,
+    /// Whether the stream has only the actions of one room, so that its indexes have gaps.
+    is_room: bool,
 }
 
 /// The result of one read from a connection.
@@ -107,7 +110,7 @@ impl Events {
         for _ in 0..self.client.addresses.len() {
             let address = self.client.addresses[self.turn].clone();
             self.turn = (self.turn + 1) % self.client.addresses.len();
-            let request = self.client.agent.get(address.join("/subscribe")).config();
+            let request = self.client.agent.get(address.join(&self.client.with_room("/subscribe"))).config();
             let request = request
                 .timeout_recv_response(Some(self.client.patience(HEAD_TIME, 1)))
                 .timeout_per_read(Some(SILENCE))
@@ -119,7 +122,8 @@ impl Events {
             match request.call() {
                 Ok(response) if response.status() == StatusCode::OK => {
                     let lines = BufReader::new(response.into_body().into_with_config().limit(u64::MAX).reader());
-                    self.source = Some(Source { address: address.to_string(), lines, has_told: false, waits: false });
+                    let (address, is_room) = (address.to_string(), self.client.room.is_some());
+                    self.source = Some(Source { address, lines, has_told: false, waits: false, is_room });
                     return Ok(());
                 }
                 Ok(response) => {
@@ -294,7 +298,7 @@ impl Source {
         match kind {
             "change" => {
                 let ChangeData { index, action, origin, time_ms } = json::read(data.as_bytes()).map_err(bad)?;
-                if last.is_some_and(|last| last.0.checked_add(1) != Some(index.0)) {
+                if last.is_some_and(|last| index <= last || (index.0 - last.0 > 1 && !self.is_room)) {
                     let last = last.unwrap_or_default();
                     return Err(self.bad(format!("got action {index} after {last}: the indexes are not consecutive")));
                 }

@@ -33,8 +33,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use conflux::Index;
 use conflux::ids::NumberedCall;
+use conflux::{Index, RoomName};
 use rand::RngExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,7 @@ use crate::protocol::status::{EditionReport, MemberReport, NodeReport, SnapshotR
 pub use self::error::{ClientError, Refusal};
 pub use self::events::Events;
 pub use self::perform::random_request_id;
+pub use crate::protocol::status::RoomList;
 
 /// The connect timeout.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
@@ -83,6 +84,8 @@ pub struct Client {
     addresses: Vec<Address>,
     /// The value of the `Authorization` header.
     authorization: Option<String>,
+    /// The room of calls, reads of the state and subscriptions.
+    room: Option<RoomName>,
     /// The timeout for a read, across all addresses.
     read_time: Duration,
     /// The time limit for all attempts of a call without `first_try`: `UNDER_WAY_TIME`, except in tests.
@@ -225,6 +228,7 @@ impl Client {
             agent: config.new_agent(),
             addresses,
             authorization: None,
+            room: None,
             read_time: READ_TIME,
             under_way: UNDER_WAY_TIME,
             last_calls: Arc::default(),
@@ -244,6 +248,18 @@ impl Client {
     pub fn within(mut self, time: Duration) -> Client {
         self.read_time = time;
         self
+    }
+
+    /// Returns a client that performs, reads the state and subscribes in one room. All else is unchanged.
+    #[must_use]
+    pub fn in_room(&self, room: &RoomName) -> Client {
+        Client { room: Some(room.clone()), ..self.clone() }
+    }
+
+    /// Adds this client's room, if it has one, to the query of `path`.
+    fn with_room(&self, path: &str) -> String {
+        let Some(room) = &self.room else { return path.to_owned() };
+        format!("{path}{}room={}", if path.contains('?') { '&' } else { '?' }, escaped(room))
     }
 
     /// Returns the normalized addresses.
@@ -292,7 +308,17 @@ impl Client {
     /// # Errors
     /// Fails if no node responds or, for a linearizable read, none has a leader.
     pub fn state(&self, linearizable: bool) -> Result<State, ClientError> {
-        self.get(if linearizable { "/state?linearizable=true" } else { "/state" })
+        self.get(&self.with_room(if linearizable { "/state?linearizable=true" } else { "/state" }))
+    }
+
+    /// Lists the rooms whose names start with `prefix`, in order, beginning after the name `after`. The list has at
+    /// most `limit` names, and never more than 10,000.
+    ///
+    /// # Errors
+    /// Fails if no node responds, or with the code `bad_room` if the container has no rooms.
+    pub fn rooms(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<RoomList, ClientError> {
+        let (prefix, after) = (escaped(prefix), escaped(after.unwrap_or_default()));
+        self.get(&format!("/rooms?prefix={prefix}&after={after}&limit={limit}"))
     }
 
     /// Returns the state including the node's uncommitted actions.
@@ -300,7 +326,7 @@ impl Client {
     /// # Errors
     /// Fails if no node responds successfully.
     pub fn provisional(&self) -> Result<State, ClientError> {
-        self.get("/provisional")
+        self.get(&self.with_room("/provisional"))
     }
 
     /// Returns the status of the first node that responds.

@@ -102,7 +102,7 @@ impl Client {
         args: Vec<Value>,
         options: &PerformOptions,
     ) -> Result<Performed, ClientError> {
-        let body = body_of(method, args, &request_id);
+        let body = body_of(self.room.as_deref(), method, args, &request_id);
         let mut fate = self.fate(request_id, options);
         let begun = self.first_try(fate.deadline())?;
         self.perform_from(begun, Run::Only, body, &mut fate).1
@@ -150,7 +150,7 @@ impl Client {
             let refusal = Box::new(Refusal { status: 422, code, message, details: Map::new() });
             return Err(ClientError::Refused { address: self.addresses[0].to_string(), refusal });
         };
-        let body = body_of(method, args, request_id);
+        let body = body_of(self.room.as_deref(), method, args, request_id);
         let mut fate = self.fate(request_id.clone(), options);
         if let Some(time) = first_try {
             let begun = FirstTry { time: Ok(time.clone()), turn: 0 };
@@ -309,8 +309,13 @@ impl Client {
 }
 
 /// Builds the request body that all attempts of a call share.
-fn body_of(method: &str, args: Vec<Value>, request_id: &str) -> Value {
-    json!({"method": method, "args": args, "request_id": request_id})
+fn body_of(room: Option<&str>, method: &str, args: Vec<Value>, request_id: &str) -> Value {
+    let mut body = json!({"method": method, "args": args, "request_id": request_id});
+    // Earlier releases refuse the field, even if it is null.
+    if let Some(room) = room {
+        body["room"] = room.into();
+    }
+    body
 }
 
 /// Returns a random, unique request id for [`PerformOptions::request_id`].

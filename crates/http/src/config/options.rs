@@ -48,7 +48,8 @@ pub enum Access {
     Loopback,
     /// Clients that present one of these tokens.
     Tokens(Arc<Tokens>),
-    /// The router checks nothing. The application controls access.
+    /// The router checks nothing. The application controls access. The WebSocket `/socket` is not served, because the
+    /// application could not check the calls inside it.
     Application,
 }
 
@@ -88,7 +89,7 @@ pub struct Limits {
     /// Each 128 KiB of a body counts as one more call. Reads have a separate limit of 256. Status, metrics, member and
     /// admin requests share a limit of 32. Neither limit exceeds this value.
     pub in_flight_max: usize,
-    /// The maximum number of subscribers. Further ones are refused as `busy`. Default: 1,024.
+    /// The maximum number of subscribers and sockets. Further ones are refused as `busy`. Default: 1,024.
     pub subscribers_max: usize,
     /// The maximum bytes of state in transit to readers and subscribers. Default: 256 MiB.
     ///

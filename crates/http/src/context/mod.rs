@@ -5,6 +5,7 @@ pub(crate) mod body;
 pub(crate) mod counters;
 pub(crate) mod patch_cache;
 pub(crate) mod permits;
+pub(crate) mod scope;
 pub(crate) mod state_cache;
 
 use std::sync::Arc;

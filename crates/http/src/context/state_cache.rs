@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use crate::config::options::Limits;
 use crate::context::blocking::blocking;
+use crate::context::scope::Scope;
 use crate::protocol::event_id::History;
 use crate::protocol::response::Refused;
 
@@ -119,8 +120,15 @@ impl States {
         }
     }
 
-    /// Returns a state at least as new as the node's at the time of the call. Concurrent callers share it.
-    pub(crate) async fn newest(&self, node: &Arc<dyn JsonNode>) -> Result<Arc<Shown>, Refused> {
+    /// Returns a state at least as new as the node's at the time of the call. Concurrent callers share it, unless it is
+    /// the state of a room.
+    pub(crate) async fn newest(&self, scope: &Scope) -> Result<Arc<Shown>, Refused> {
+        let node = &scope.node;
+        if scope.is_room {
+            let _one = timeout(self.patience, self.unshared.lock()).await.map_err(|_| busy())?;
+            let era = Era::of(&node.status());
+            return self.serialize(node.clone(), era).await;
+        }
         let asked = node.status();
         self.waiting.fetch_add(1, Ordering::SeqCst);
         let waiting = ReaderGuard(self);
@@ -133,14 +141,7 @@ impl States {
         }
         // A state that is too old for this reader is also too old for later ones.
         self.hold(None);
-        let shower = node.clone();
-        let (index, bytes) = blocking(move || {
-            let (index, state) = shower.writable_state(false);
-            (index, written(index, &*state))
-        })
-        .await?;
-        let json = self.with_room(bytes).await?;
-        let shown = Arc::new(Shown { index, history: era.history, era, json });
+        let shown = self.serialize(node.clone(), era).await?;
         // Do not share a state that was replaced in the meantime.
         if Era::of(&node.status()) == era {
             *newest = Arc::downgrade(&shown);
@@ -151,6 +152,16 @@ impl States {
         drop(newest);
         drop(waiting);
         Ok(shown)
+    }
+
+    async fn serialize(&self, node: Arc<dyn JsonNode>, era: Era) -> Result<Arc<Shown>, Refused> {
+        let (index, bytes) = blocking(move || {
+            let (index, state) = node.writable_state(false);
+            (index, written(index, &*state))
+        })
+        .await?;
+        let json = self.with_room(bytes).await?;
+        Ok(Arc::new(Shown { index, history: era.history, era, json }))
     }
 
     /// Serializes a state without sharing it with readers of the newest state.

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError};
 
 use axum::extract::State;
 use axum::response::IntoResponse;
-use conflux::metrics::{Distribution, LogMetrics};
+use conflux::metrics::{Distribution, EffectMetrics, LogMetrics};
 use conflux::{Metrics, Role};
 
 use crate::context::Front;
@@ -29,6 +29,7 @@ pub fn metrics_text(metrics: &Metrics) -> String {
     let mut page = Page { text: String::with_capacity(16 << 10), node: metrics.node.to_string() };
     render_node(&mut page, metrics);
     render_load(&mut page, metrics);
+    render_effects(&mut page, &metrics.effects);
     render_below(&mut page, metrics);
     page.text
 }
@@ -95,6 +96,9 @@ fn render_node(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
     page.gauge("conflux_node_voters", "How many members vote.", metrics.voters);
     page.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
+    if let Some(rooms) = metrics.rooms {
+        page.gauge("conflux_rooms", "Rooms in the node's committed state.", rooms);
+    }
 
     let LogMetrics { last, committed, applied, snapshot, purged, entries, bytes } = metrics.log;
     let help = "Positions in the log, by kind. These are Raft log indexes, not action indexes.";
@@ -146,6 +150,28 @@ fn render_load(page: &mut Page, metrics: &Metrics) {
     let help = "How long each batch took from being decided until it was committed and applied here.";
     page.histogram("conflux_batch_commit_seconds", help, &metrics.batch_commit_us, MICROS);
     page.counter("conflux_forks_total", "How often the sequencer started again from the applied state.", metrics.forks);
+}
+
+/// Renders the effects, by kind.
+fn render_effects(page: &mut Page, effects: &[EffectMetrics]) {
+    if effects.is_empty() {
+        return;
+    }
+    let mut family = |name: &str, kind: &str, help: &str, value: fn(&EffectMetrics) -> String| {
+        let name = format!("conflux_effects_{name}");
+        page.family(&name, kind, help);
+        for effect in effects {
+            page.sample(&name, &[("kind", effect.kind.as_str())], value(effect));
+        }
+    };
+    family("open", "gauge", "Effects without an outcome. Only the leader has any.", |it| it.open.to_string());
+    family("running", "gauge", "Attempts in progress.", |it| it.running.to_string());
+    family("stuck", "gauge", "Open effects that have failed, or that the node cannot run.", |it| it.stuck.to_string());
+    let help = "How long this leader has had the oldest open effect.";
+    family("oldest_seconds", "gauge", help, |it| it.oldest.as_secs_f64().to_string());
+    family("succeeded_total", "counter", "Attempts that succeeded.", |it| it.succeeded.to_string());
+    family("failed_total", "counter", "Attempts that failed.", |it| it.failed.to_string());
+    family("given_up_total", "counter", "Effects that ended with an error.", |it| it.given_up.to_string());
 }
 
 /// Renders disk, snapshot and connection metrics.

@@ -6,4 +6,5 @@ pub(crate) mod events;
 pub(crate) mod metrics;
 pub(crate) mod perform;
 pub(crate) mod read;
+pub(crate) mod socket;
 pub(crate) mod static_files;

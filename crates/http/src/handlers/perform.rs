@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::context::Front;
 use crate::context::body;
+use crate::context::scope::Scope;
 use crate::protocol::response::{self, Refused};
 
 /// The largest timeout that a request may specify.
@@ -31,6 +32,8 @@ struct PerformRequest {
     #[serde(default)]
     args: Option<Vec<Value>>,
     #[serde(default)]
+    room: Option<String>,
+    #[serde(default)]
     request_id: Option<String>,
     #[serde(default)]
     first_try: Option<String>,
@@ -42,7 +45,7 @@ struct PerformRequest {
 
 impl PerformRequest {
     const FORM: &str = "method (a string), and optionally args (an array), request_id (a string), first_try (a \
-        string), timeout_ms (a number), proposed (true or false)";
+        string), timeout_ms (a number), proposed (true or false), room (a string)";
 
     /// Returns the time of the call's first attempt, if the caller sent it.
     fn first_try(&self) -> Result<Option<ClusterTime>, Refused> {
@@ -113,19 +116,20 @@ async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, R
     let asked: PerformRequest = body::read(request, &front.options.limits, PerformRequest::FORM).await?;
     asked.check()?;
     let first_try = asked.first_try()?;
-    let PerformRequest { method, args, request_id, timeout_ms, proposed, .. } = asked;
+    let PerformRequest { method, args, room, request_id, timeout_ms, proposed, .. } = asked;
+    let node = Scope::new(&front.node, room.as_deref())?.node;
     let args = args.unwrap_or_default();
     await_edition(front, &method).await;
     let options = JsonPerform { timeout: timeout_ms.map(Duration::from_millis), request_id };
     if proposed.unwrap_or_default() {
-        return Ok(match front.node.propose(&method, args, options)?.await {
+        return Ok(match node.propose(&method, args, options)?.await {
             Ok(proposal) => ("proposed", response::proposal(proposal)),
             Err(outcome) => response::outcome(outcome),
         });
     }
     let performed = match first_try {
-        Some(first_try) => front.node.perform_again(&method, args, options, first_try)?,
-        None => front.node.perform(&method, args, options)?,
+        Some(first_try) => node.perform_again(&method, args, options, first_try)?,
+        None => node.perform(&method, args, options)?,
     };
     Ok(response::outcome(performed.await))
 }

@@ -1,4 +1,4 @@
-//! Read-only handlers: state, methods, status and health.
+//! Read-only handlers: state, rooms, methods, status and health.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,9 @@ use serde_json::json;
 use crate::auth::guard::may_read;
 use crate::context::Front;
 use crate::context::blocking::blocking;
+use crate::context::scope::Scope;
 use crate::protocol::response::{self, Refused};
-use crate::protocol::status::NodeReport;
+use crate::protocol::status::{NodeReport, RoomList};
 
 /// Parses the query parameters. Rejects unknown and duplicate ones.
 pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<[Option<String>; N], Refused> {
@@ -44,7 +45,8 @@ pub(crate) async fn methods(State(front): State<Arc<Front>>) -> Response<Body> {
 
 /// `GET /state`.
 pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
-    let [linearizable] = parameters(&uri, ["linearizable"])?;
+    let [linearizable, room] = parameters(&uri, ["linearizable", "room"])?;
+    let scope = Scope::new(&front.node, room.as_deref())?;
     let linearizable = match linearizable.as_deref() {
         None | Some("false") => false,
         Some("true") => true,
@@ -58,18 +60,45 @@ pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
         let read = front.node.linearizable_index().await;
         read.map_err(|why| Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", why.to_string()))?;
     }
-    let shown = front.states.newest(&front.node).await?;
+    let shown = front.states.newest(&scope).await?;
     Ok(response::written(StatusCode::OK, shown.bytes()))
 }
 
 /// `GET /provisional`: returns the committed state with the node's uncommitted actions applied.
-pub(crate) async fn provisional(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
-    let node = front.node.clone();
+pub(crate) async fn provisional(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    let [room] = parameters(&uri, ["room"])?;
+    let node = Scope::new(&front.node, room.as_deref())?.node;
     let bytes = front.states.unshared(heavy(&front, move || node.writable_state(true))).await?;
     Ok(response::written(StatusCode::OK, bytes))
 }
 
-/// Like [`blocking`], for work that runs the reducer. Runs one job at a time, so that readers cannot starve calls.
+/// The number of names in one response of `/rooms`: by default, and at most.
+const ROOMS_DEFAULT: usize = 1_000;
+const ROOMS_MAX: usize = 10_000;
+
+/// `GET /rooms`: returns one part of the sorted list of rooms.
+pub(crate) async fn rooms(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    let [prefix, after, limit] = parameters(&uri, ["prefix", "after", "limit"])?;
+    let limit = match limit {
+        None => ROOMS_DEFAULT,
+        Some(text) => text
+            .parse::<usize>()
+            .map_err(|_| Refused::bad("bad_query", format!("limit must be a whole number, got {text:?}")))?,
+    };
+    let (node, prefix, after) = (front.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
+    let list = move || {
+        let (index, mut names) = node.rooms()?;
+        names.retain(|name| name.starts_with(prefix.as_str()));
+        let rest = &names[names.partition_point(|name| **name <= *after)..];
+        let rooms: Vec<String> = rest.iter().take(limit.min(ROOMS_MAX)).map(ToString::to_string).collect();
+        Some(RoomList { index: index.0, count: names.len(), more: rooms.len() < rest.len(), rooms })
+    };
+    let list = heavy(&front, list).await?.ok_or_else(|| Refused::bad("bad_room", "the container has no rooms"))?;
+    Ok(response::value(StatusCode::OK, &json!(list)))
+}
+
+/// Like [`blocking`], for work that may occupy the container. Runs one job at a time, so that readers cannot starve
+/// calls.
 async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
     let turn = front.heavy.clone().acquire_owned().await.expect("it is never closed");
     // The work continues if the client disconnects, so it must keep the permit.

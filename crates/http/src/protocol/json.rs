@@ -68,7 +68,7 @@ pub(crate) fn reserved_strings(mut text: &str) -> impl Iterator<Item = bool> {
 }
 
 /// Returns the nesting depth, assuming valid JSON.
-fn nesting(bytes: &[u8]) -> usize {
+pub(crate) fn nesting(bytes: &[u8]) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);
     let (mut in_string, mut escaped) = (false, false);
     for byte in bytes {

@@ -5,6 +5,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTIC
 use axum::http::{HeaderValue, Response, StatusCode};
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use conflux::room_access::NEEDS_ROOM;
 use conflux::{CallError, JsonOutcome, JsonPrediction, JsonProposal};
 use serde_json::{Map, Value, json};
 
@@ -84,6 +85,9 @@ impl From<CallError> for Refused {
         match error {
             CallError::UnknownMethod { near, methods, .. } => {
                 Refused::bad("unknown_method", message).with("near", near).with("methods", methods)
+            }
+            CallError::Arguments { message, .. } if message == NEEDS_ROOM => {
+                Refused::bad("bad_room", format!("{NEEDS_ROOM}: add `room` to the request, or --room to the command"))
             }
             CallError::Arguments { .. } => Refused::bad("bad_arguments", message),
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conflux::metrics::EffectMetrics;
 use conflux::{Compacted, Edition, Index, MemberStatus, Status, UpgradeTrial};
 use serde::{Deserialize, Serialize};
 
@@ -59,15 +60,66 @@ pub struct NodeReport {
     /// schedules them, fails, or the scheduled call does.
     #[serde(default)]
     pub wake_failing: bool,
+    /// The number of rooms, or `None` if the container has no rooms.
+    #[serde(default)]
+    pub rooms: Option<usize>,
+    /// The effects, by kind.
+    #[serde(default)]
+    pub effects: Vec<EffectReport>,
 }
 
 impl NodeReport {
     /// Returns the current report of a node.
     #[must_use]
     pub fn of(node: &dyn conflux::JsonNode) -> NodeReport {
-        let conflux::Metrics { format_level, is_wake_failing, .. } = node.metrics();
-        NodeReport { status: node.status().into(), format_level, wake_failing: is_wake_failing }
+        let conflux::Metrics { format_level, is_wake_failing, rooms, effects, .. } = node.metrics();
+        let effects = effects.into_iter().map(EffectReport::from).collect();
+        NodeReport { status: node.status().into(), format_level, wake_failing: is_wake_failing, rooms, effects }
     }
+}
+
+/// The counters of one kind of effect. Only the leader has open effects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EffectReport {
+    /// The name of the kind.
+    pub kind: String,
+    /// The number of effects without an outcome.
+    pub open: usize,
+    /// The number of attempts in progress.
+    pub running: usize,
+    /// The number of open effects that have failed at least once, or that the node cannot run.
+    pub stuck: usize,
+    /// How long this leader has had the oldest open effect, in milliseconds.
+    pub oldest_ms: u64,
+    /// The number of attempts that succeeded.
+    pub succeeded: u64,
+    /// The number of attempts that failed.
+    pub failed: u64,
+    /// The number of effects that ended with an error.
+    pub given_up: u64,
+    /// Why effects are stuck, if any are.
+    pub problem: Option<String>,
+}
+
+impl From<EffectMetrics> for EffectReport {
+    fn from(metrics: EffectMetrics) -> EffectReport {
+        let EffectMetrics { kind, open, running, stuck, oldest, succeeded, failed, given_up, problem, .. } = metrics;
+        EffectReport { kind, open, running, stuck, oldest_ms: millis(oldest), succeeded, failed, given_up, problem }
+    }
+}
+
+/// The response of `GET /rooms`: one part of the sorted list of rooms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoomList {
+    /// The index of the state that was listed.
+    pub index: u64,
+    /// The number of rooms with the requested prefix, including those in other parts.
+    pub count: usize,
+    /// The names in this part.
+    pub rooms: Vec<String>,
+    /// Whether more names follow the last one.
+    pub more: bool,
 }
 
 impl From<Status> for StatusReport {

@@ -128,8 +128,8 @@ pub(crate) async fn serve_port(
         match accepted {
             Ok((stream, peer)) => {
                 let ending = Ending(Some(ending.clone()));
-                let is_crowded = is_public && connections.len() * 2 > allowed.min(limits.connections_max);
-                let token = peers.admit(peer.ip(), is_crowded);
+                let is_crowded = connections.len() * 2 > allowed.min(limits.connections_max);
+                let token = if is_public { peers.admit(peer.ip(), is_crowded).map(Some) } else { Some(None) };
                 if let Some(place) = token.zip(places.clone().try_acquire_owned().ok()).zip(Counted::within(allowed)) {
                     let connection = connection(stream, peer, router.clone(), limits.clone(), ending);
                     connections.spawn(async move {

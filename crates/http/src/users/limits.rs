@@ -6,40 +6,14 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ring::digest::{SHA256, digest};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::server::peers::network_of;
 use crate::server::resources::{Counted, public_connections_allowed};
+use crate::socket::debt::{BURST, Debt};
 use crate::users::options::UserLimits;
-
-/// The cost of a failed call, in messages. A method that loops stops the whole cluster until its time limit.
-pub(super) const FAILURE_COST: u32 = 100;
-
-/// The burst allowance: a client may send this much time's worth of messages at once.
-const BURST: Duration = Duration::from_secs(2);
-
-/// A leaky-bucket rate limiter. Each use adds a duration to the debt, which shrinks as real time passes.
-pub(super) struct Debt(Mutex<Instant>);
-
-impl Debt {
-    fn new() -> Debt {
-        Debt(Mutex::new(Instant::now()))
-    }
-
-    /// Adds `time` to the debt. Returns the instant at which the debt will be down to [`BURST`], so that work may
-    /// continue.
-    pub(super) fn add(&self, time: Duration) -> Instant {
-        let now = Instant::now();
-        let mut paid_at = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *paid_at = now.max(*paid_at) + time;
-        now + (*paid_at - now).saturating_sub(BURST)
-    }
-
-    fn is_paid(&self) -> bool {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) <= Instant::now()
-    }
-}
 
 /// The rate limiters of one user or IP address. Each socket holds a reference, so the reference count is the number of
 /// sockets, plus one for the table.
@@ -47,12 +21,12 @@ pub(super) struct Budget {
     per_message: Duration,
     pub(super) messages: Debt,
     /// Limits the time spent computing views. Used only for IP addresses, not for users.
-    pub(super) views: Arc<Debt>,
+    pub(super) views: Debt,
 }
 
 impl Budget {
-    /// Charges for `count` messages. Returns when the next one may be read.
-    pub(super) fn charge(&self, count: u32) -> Instant {
+    /// Charges for `count` messages. Returns the time until which the sender must pause, if any.
+    pub(super) fn charge(&self, count: u32) -> Option<Instant> {
         self.messages.add(self.per_message * count)
     }
 }
@@ -81,8 +55,7 @@ impl<K: Eq + Hash> Table<K> {
             });
             *sweep_at = budgets.len() * 2 + 64;
         }
-        let new =
-            || Arc::new(Budget { per_message: self.per_message, messages: Debt::new(), views: Arc::new(Debt::new()) });
+        let new = || Arc::new(Budget { per_message: self.per_message, messages: Debt::new(), views: Debt::new() });
         let budget = budgets.entry(key).or_insert_with(new);
         (Arc::strong_count(budget) <= self.sockets_max).then(|| budget.clone())
     }
@@ -97,6 +70,8 @@ pub(super) struct Quotas {
 /// An admitted socket's references to its rate limiters. It counts against the socket limits until it is dropped.
 pub(super) struct Admitted {
     pub(super) address: Arc<Budget>,
+    /// A nonzero hash of the address, which is the same on every node.
+    pub(super) source: u64,
     _socket: (OwnedSemaphorePermit, Counted),
 }
 
@@ -111,12 +86,15 @@ impl Quotas {
 
     /// Admits a socket before its user is known. The error names the limit.
     pub(super) fn admit_address(&self, address: IpAddr) -> Result<Admitted, &'static str> {
-        let address = self.addresses.admit(network_of(address)).ok_or("this address has too many sockets")?;
-        if address.charge(0) > Instant::now() + BURST {
+        let network = network_of(address);
+        let address = self.addresses.admit(network).ok_or("this address has too many sockets")?;
+        if address.charge(0).is_some_and(|until| until > Instant::now() + BURST) {
             return Err("this address has sent too much");
         }
         let socket = self.sockets.clone().try_acquire_owned().ok().zip(Counted::within(public_connections_allowed()));
-        Ok(Admitted { address, _socket: socket.ok_or("this node has too many sockets")? })
+        let hash = digest(&SHA256, network.to_string().as_bytes());
+        let source = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).max(1);
+        Ok(Admitted { address, source, _socket: socket.ok_or("this node has too many sockets")? })
     }
 
     pub(super) fn admit_user(&self, id: &str) -> Option<Arc<Budget>> {
@@ -133,11 +111,11 @@ mod tests {
         let table = Table::new(1, 10);
         let first = table.admit(0).unwrap();
         assert!(table.admit(0).is_none(), "one socket is the limit");
-        assert!(first.charge(20) <= Instant::now(), "a burst passes");
+        assert!(first.charge(20).is_none(), "a burst passes");
         first.charge(1000);
         drop(first);
         (1..1000).for_each(|other| drop(table.admit(other)));
-        assert!(table.admit(0).unwrap().charge(0) > Instant::now() + Duration::from_secs(50));
+        assert!(table.admit(0).unwrap().charge(0) > Some(Instant::now() + Duration::from_secs(50)));
         assert!(table.budgets.lock().unwrap().0.len() < 100, "unused budgets are removed");
     }
 }

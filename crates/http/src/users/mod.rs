@@ -14,24 +14,22 @@
 //! # Ok(()) }
 //! ```
 
-mod hub;
 #[cfg(feature = "jwt")]
 mod jwt;
 mod limits;
-mod messages;
 mod options;
 mod socket;
-mod update;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, State, WebSocketUpgrade};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use conflux::JsonNode;
+use conflux::pages::Pages;
 use tokio::net::TcpListener;
 
 use crate::config::options::{Access, Options};
@@ -40,28 +38,26 @@ use crate::protocol::assets::USERS_JS;
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::{Ending, ServeError};
-use crate::users::hub::Hub;
+use crate::socket::handshake::{foreign_origin, limited};
+use crate::socket::session;
 use crate::users::limits::Quotas;
-use crate::users::socket::Port;
+use crate::users::socket::{Port, User, busy};
 
+#[doc(hidden)]
+pub use crate::socket::messages::fuzz_message;
 #[doc(hidden)]
 #[cfg(feature = "jwt")]
 pub use jwt::fuzz_jwt;
 #[cfg(feature = "jwt")]
 pub use jwt::{Issuer, Jwt, JwtError};
-#[doc(hidden)]
-pub use messages::fuzz_message;
 pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};
-
-/// The size of a socket's read buffer. The library's default of 128 KiB would dominate the memory of a socket.
-const READ_BUFFER_BYTES: usize = 2 << 10;
 
 /// Builds the routes for end users' browsers: the WebSocket `/socket`, and the client `/users.js`.
 ///
 /// If axum serves them, use `into_make_service_with_connect_info::<SocketAddr>()`. Otherwise all users share the limits
 /// of one address.
 pub fn router(node: Arc<dyn JsonNode>, options: UserOptions) -> Router {
-    let port = Port { hub: Hub::new(node.clone()), quotas: Quotas::new(&options.limits), node, options };
+    let port = Port { pages: Pages::new(node.clone()), quotas: Quotas::new(&options.limits), node, options };
     let client = [
         ("content-type", "text/javascript; charset=utf-8"),
         ("cache-control", "no-cache"),
@@ -105,24 +101,8 @@ async fn upgrade(
     let address = address_of(peer.to_canonical(), &headers, &port.options.trusted_proxies);
     let (ending, bytes_max) = (ending.map(|it| it.0).unwrap_or_default(), port.options.limits.message_bytes_max);
     // Count the socket now: the connection's own permit ends with this response.
-    let admitted = port.quotas.admit_address(address);
-    upgrade
-        .read_buffer_size(READ_BUFFER_BYTES)
-        .write_buffer_size(0)
-        .max_message_size(bytes_max)
-        .max_frame_size(bytes_max)
-        .on_upgrade(move |socket| socket::serve(socket, port, admitted, ending))
-}
-
-/// Returns the request's `Origin` unless it is the port's own or listed. Browsers always send one, and CORS does not
-/// protect WebSockets.
-fn foreign_origin(headers: &HeaderMap, listed: &[String]) -> Option<String> {
-    let origin = String::from_utf8_lossy(headers.get(header::ORIGIN)?.as_bytes());
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
-    let is_own = authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host));
-    let is_listed = listed.iter().any(|known| known == "*" || known.eq_ignore_ascii_case(&origin));
-    (!is_own && !is_listed).then(|| origin.chars().take(200).collect())
+    let user = port.quotas.admit_address(address).map(|admitted| User::new(port.clone(), admitted)).map_err(busy);
+    limited(upgrade, bytes_max).on_upgrade(move |socket| session::serve(socket, user, ending))
 }
 
 /// Returns the user's address. Each trusted proxy vouches only for the entry of `X-Forwarded-For` that it appended.
@@ -140,6 +120,8 @@ fn address_of(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::header;
+
     use super::*;
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
@@ -153,14 +135,5 @@ mod tests {
         assert_eq!(address_of(proxy, &forwarded, &[proxy]), user);
         assert_eq!(address_of(stranger, &forwarded, &[proxy]), stranger);
         assert_eq!(address_of(proxy, &headers(&[("x-forwarded-for", "unknown")]), &[proxy]), proxy);
-    }
-
-    #[test]
-    fn an_origin_must_be_the_ports_own_or_listed() {
-        let listed = ["https://app.example".to_owned()];
-        let is_foreign =
-            |origin| foreign_origin(&headers(&[("host", "shop.example"), ("origin", origin)]), &listed).is_some();
-        assert!(!is_foreign("https://shop.example") && !is_foreign("https://app.example"));
-        assert!(["null", "https://shop.example:444", "https://shop.example.evil.example"].into_iter().all(is_foreign));
     }
 }

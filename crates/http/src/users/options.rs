@@ -87,7 +87,8 @@ pub struct UserLimits {
     /// The maximum size of a message from a browser, in bytes. Default: 64 KiB.
     pub message_bytes_max: usize,
     /// The messages per second that one user may send before the node pauses their sockets. A failed call counts as 100
-    /// messages. Bursts of twice this number pass at once. Default: 100.
+    /// messages, and a call that would create a room as 20 more. Bursts of twice this number pass at once.
+    /// Default: 100.
     pub user_rate: u32,
     /// Like `user_rate`, for one address. Opening a socket counts as one message. Default: 500.
     pub address_rate: u32,

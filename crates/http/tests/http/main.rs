@@ -16,4 +16,6 @@ mod schema;
 mod scripted;
 mod subscribe;
 mod users;
+#[cfg(feature = "webhooks")]
+mod webhook;
 mod world;

@@ -38,6 +38,10 @@ impl Walk {
         for (path, methods) in self.document["paths"].as_object().expect("it has paths") {
             for (method, operation) in methods.as_object().expect("a path has methods") {
                 for (status, response) in operation["responses"].as_object().expect("it has responses") {
+                    // The tests of the socket cover the upgrade.
+                    if status == "101" {
+                        continue;
+                    }
                     let response = resolved(&self.document, response);
                     let seen = |code: &str| (path.clone(), method.clone(), status.clone(), code.to_owned());
                     match response["x-codes"].as_array() {
@@ -157,6 +161,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
         json!({"method": "committed", "request_id": ""}),
         json!({"method": "committed", "request_id": "x", "first_try": "now"}),
         json!({"method": "committed", "more": 1}),
+        json!({"method": "committed", "room": "r1"}),
         json!({"args": []}),
     ] {
         walk.perform(&server, body).await;
@@ -179,9 +184,11 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     walk.ask(&server, "/digest", "/digest?index=4", &[], "").await;
     walk.ask(&server, "/digest", "/digest", &[], "").await;
     walk.ask(&server, "/state", "/state?linearizable=true", &[], "").await;
-    walk.ask(&server, "/state", "/state?x=1", &[], "").await;
+    for path in ["/state", "/provisional", "/subscribe", "/rooms"] {
+        walk.ask(&server, path, &format!("{path}?x=1"), &[], "").await;
+        walk.ask(&server, path, &format!("{path}?room=r1"), &[], "").await;
+    }
     walk.ask(&server, "/subscribe", "/subscribe?from=x", &[], "").await;
-    walk.ask(&server, "/subscribe", "/subscribe?x=1", &[], "").await;
     walk.ask(&server, "/follow", "/follow?x=1", &[], "").await;
     walk.ask(&server, "/follow", "/follow", &[("last-event-id", "x")], "").await;
     server.end().await;
@@ -191,11 +198,13 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
         walk.ask(&server, path, &actual(path), headers, "").await;
     }
     walk.ask(&server, "/incident", "/incident", &[], "").await;
+    walk.ask(&server, "/rooms", "/rooms", &[], "").await;
     walk.ask(&server, "post /snapshot", "/snapshot", &headers, "{}").await;
     server.end().await;
 
-    let server = Server::start(Scripted::default(), Options::default()).await;
+    let server = Server::start(Scripted { has_rooms: true, ..Scripted::default() }, Options::default()).await;
     walk.ask(&server, "/backup", "/backup", &[], "").await;
+    walk.ask(&server, "/rooms", "/rooms", &[], "").await;
     server.end().await;
 
     let time = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use conflux::incident::RecordError;
 use conflux::{
     Backup, CallError, ClusterTime, CompactError, Compacted, Digest, Edition, Failure, Incarnation, Incident, Index,
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MemberError, MemberStatus,
-    Metrics, NewEdition, NodeName, ReadError, Role, Status, Store, TakeError, UpgradeError,
+    Metrics, NewEdition, NodeName, ReadError, Role, RoomName, Status, Store, TakeError, UpgradeError,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -33,6 +33,8 @@ pub(crate) struct Scripted {
     pub(crate) show_time: Duration,
     /// Whether showing the state breaks.
     pub(crate) broken: bool,
+    /// Whether it lists a room.
+    pub(crate) has_rooms: bool,
     /// What a backup gives; without one, no leader can be asked.
     pub(crate) backup: Option<Backup>,
     /// What is recorded; without it, nothing can be.
@@ -99,6 +101,11 @@ impl JsonNode for Scripted {
             return Vec::new();
         }
         ["committed", "nothing", "rejected", "failed", "strict"].map(str::to_owned).to_vec()
+    }
+
+    fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
+        assert!(!self.broken, "planned");
+        self.has_rooms.then(|| (Index(3), vec![RoomName::new("r1").expect("it is valid")]))
     }
 
     fn perform(

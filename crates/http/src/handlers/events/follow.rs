@@ -29,6 +29,10 @@ pub(crate) async fn follow(
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Response<Body>, Refused> {
+    if let Ok([Some(_)]) = parameters(&uri, ["room"]) {
+        let message = "/follow has only the whole state: for one room, use /socket, or /subscribe with `room`";
+        return Err(Refused::bad("bad_query", message));
+    }
     let [] = parameters(&uri, [])?;
     let begun = Follower::begin(front.clone(), last_event_id(&headers)?);
     feed(front, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))

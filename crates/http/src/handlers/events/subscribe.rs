@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::EventId;
 use crate::context::Front;
+use crate::context::scope::Scope;
 use crate::context::state_cache::Shown;
 use crate::handlers::events::sse::{RETRY_MS, feed};
 use crate::handlers::read::parameters;
@@ -31,16 +32,18 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// The delay before retrying a read that failed because there was no leader.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// `GET /subscribe`: streams each committed action, in order.
+/// `GET /subscribe`: streams each committed action, or those of one room, in order.
 pub(crate) async fn subscribe(
     State(front): State<Arc<Front>>,
     ending: Option<Extension<Ending>>,
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Response<Body>, Refused> {
-    let start = start(&headers, &uri)?;
+    let [from, room] = parameters(&uri, ["from", "room"])?;
+    let scope = Scope::new(&front.node, room.as_deref())?;
+    let start = start(&headers, from)?;
     let start = start.unwrap_or_else(|| EventId { history: None, index: front.node.status().index });
-    let chunks = stream::once(begin(front.clone(), start)).filter_map(ready).flat_map(Following::chunks);
+    let chunks = stream::once(begin(front.clone(), scope, start)).filter_map(ready).flat_map(Following::chunks);
     feed(front, ending, chunks)
 }
 
@@ -49,7 +52,7 @@ pub(crate) async fn subscribe(
 ///
 /// A position that the node has already reached is accepted immediately. Otherwise the node may be lagging, or the
 /// position may not be in this history. A linearizable read distinguishes the two.
-async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
+async fn begin(front: Arc<Front>, scope: Scope, start: EventId) -> Option<Following> {
     let fits = |history: History| start.history.is_none_or(|seen| seen == history);
     let status = front.node.status();
     let mut history = History::of(&status);
@@ -70,15 +73,15 @@ async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
         // An id without data is not an event, but sets the resume position. The client then misses nothing if it
         // reconnects before the first event.
         let first = format!("{first}id: {history}-{}\n\n", start.index);
-        let events = front.node.subscribe(Some(start.index));
+        let events = scope.node.subscribe(Some(start.index));
         let ready = [first.into()].into();
-        Some(Following { front, ready, history, told: Index(0), events, resetting: None })
+        Some(Following { front, scope, ready, history, told: Index(0), events, resetting: None })
     } else {
         // Subscribe first, so that a later replacement of the state arrives as a reset.
-        let events = front.node.subscribe(None);
-        let shown = present(front.clone()).await?;
+        let events = scope.node.subscribe(None);
+        let shown = present(front.clone(), scope.clone()).await?;
         let ready = [(first + "\n").into()].into();
-        let mut following = Following { front, ready, history, told: Index(0), events, resetting: None };
+        let mut following = Following { front, scope, ready, history, told: Index(0), events, resetting: None };
         following.reset(shown);
         Some(following)
     }
@@ -86,9 +89,9 @@ async fn begin(front: Arc<Front>, start: EventId) -> Option<Following> {
 
 /// Returns the current state as JSON, retrying while too many states are being sent. Returns `None` if it cannot be
 /// serialized.
-async fn present(front: Arc<Front>) -> Option<Arc<Shown>> {
+async fn present(front: Arc<Front>, scope: Scope) -> Option<Arc<Shown>> {
     loop {
-        match front.states.newest(&front.node).await {
+        match front.states.newest(&scope).await {
             Ok(shown) => return Some(shown),
             Err(refused) if refused.code() == "busy" => {}
             Err(_) => return None,
@@ -97,8 +100,7 @@ async fn present(front: Arc<Front>) -> Option<Arc<Shown>> {
 }
 
 /// Returns the start position: `Last-Event-ID`, then the `from` parameter, or `None` for the current index.
-fn start(headers: &HeaderMap, uri: &Uri) -> Result<Option<EventId>, Refused> {
-    let [from] = parameters(uri, ["from"])?;
+fn start(headers: &HeaderMap, from: Option<String>) -> Result<Option<EventId>, Refused> {
     match (last_event_id(headers)?, from) {
         (Some(id), _) => Ok(Some(id)),
         (None, Some(from)) => event_id("from", &from).map(Some),
@@ -131,6 +133,7 @@ fn write_event(text: &mut String, history: History, kind: &str, index: Index, da
 /// The position and the queued output of one `/subscribe` client.
 struct Following {
     front: Arc<Front>,
+    scope: Scope,
     /// Chunks queued for sending.
     ready: VecDeque<Bytes>,
     /// The cluster id and generation that prefix the event ids.
@@ -179,7 +182,7 @@ impl Following {
                 }
                 // Use the current state, which concurrent readers share.
                 JsonNews::Reset(_) => {
-                    self.resetting = Some(present(self.front.clone()).boxed());
+                    self.resetting = Some(present(self.front.clone(), self.scope.clone()).boxed());
                     break;
                 }
             }

@@ -2,11 +2,13 @@
 
 #[cfg(feature = "jwt")]
 mod jwt;
+mod operators;
+mod rooms;
 mod support;
 
 use std::time::{Duration, Instant};
 
-use conflux::{Caller, PerformError};
+use conflux::{Caller, NewEdition, PerformError};
 use conflux_http::Options;
 use conflux_http::users::{UserLimits, UserOptions};
 use futures_util::SinkExt;
@@ -16,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use self::support::{Cluster, Method, Page, SECRET};
+use self::support::{Cluster, Method, Notes, Page, SECRET, SLOW, edition};
 use crate::world::Server;
 
 fn limited(change: impl FnOnce(&mut UserLimits)) -> UserOptions {
@@ -37,7 +39,7 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
     cluster.nodes[0].perform(Method::NoteForHunter2("bob".into(), SECRET.into())).await.unwrap();
     anna.call((1, 1), "note", json!(["one"])).await;
     let update = anna.next().await;
-    assert_eq!(update["views"], json!([{"id": 1, "patch": [{"op": "add", "path": "/0", "value": "one"}]}]));
+    assert_eq!(update["views"], json!([{"id": 1, "value": ["one"]}]));
     assert_eq!(update["last"], 1, "the view names the call that it includes");
     if update["answers"].is_null() {
         assert_eq!(anna.next().await["answers"], json!([{"number": 1, "outcome": "done"}]));
@@ -53,6 +55,9 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
     for (number, (method, args)) in (3..).zip(failing) {
         assert_eq!(anna.perform((number, number), method, args).await, json!({"number": number, "outcome": "failed"}));
     }
+    assert_eq!(anna.view(5, "edition", json!([])).await["value"], 1);
+    cluster.nodes[0].upgrade(NewEdition::new(edition(2)).note(SECRET, SECRET)).await.unwrap();
+    assert_eq!(anna.next().await["views"], json!([{"id": 5, "value": 2}]));
     anna.send(json!({"type": "token", "token": "forged"})).await;
     assert_eq!(anna.error().await, "unauthorized");
     let all = anna.received.concat();
@@ -170,6 +175,8 @@ async fn bad_messages_and_foreign_origins_are_refused() {
         json!({"type": "hello", "page": "2", "token": "anna user 1"}).to_string(),
         json!({"type": "view", "id": 2, "name": "mine"}).to_string(),
         json!({"type": "close", "id": 1, "more": {"$serde_json::private::RawValue": "[]"}}).to_string(),
+        // An invalid string must not hide a reserved one that follows it.
+        r#"{"type":"pong","more":"\ud800","args":[{"$serde_json::private::RawValue":"[]"}]}"#.into(),
         call(17, 1).to_string(),
         call(0, 0).to_string(),
         call(u64::MAX, u64::MAX).to_string(),
@@ -211,6 +218,20 @@ async fn a_failed_call_pauses_its_user_for_a_hundred_messages() {
     let mut again = Page::of(cluster.ports[0], "anna").await;
     assert_eq!(again.perform((2, 2), "note", json!(["late"])).await["outcome"], "done");
     assert!(begun.elapsed() >= Duration::from_secs(2), "4 s of debt, less the burst");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_looping_method_pauses_only_its_callers_address() {
+    let options = limited(|limits| limits.address_rate = 1).trusted_proxy([127, 0, 0, 1].into());
+    let cluster = Cluster::of(|| Notes(SLOW), 1, options).await;
+    let connect = async |address: &str| Page::forwarded(cluster.ports[0], Some(address)).await;
+    let mut mallory = connect("192.0.2.1").await.sign_in("mallory").await;
+    assert_eq!(mallory.perform((1, 1), "loop", json!([])).await["outcome"], "failed");
+    mallory.call((2, 2), "note", json!(["paused"])).await;
+    assert_eq!(connect("192.0.2.1").await.next().await["code"], "busy", "a new identity does not help");
+    let mut bob = connect("192.0.2.2").await.sign_in("bob").await;
+    assert_eq!(bob.perform((1, 1), "note", json!(["served"])).await["outcome"], "done");
+    assert!(cluster.notes("mallory").await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use conflux::{Caller, Container, Context, MemoryChannel, Node, Reject, Users, Viewer};
+use conflux::{Caller, Container, Context, Digest, MemoryChannel, Node, Reject, Users, Viewer};
 use conflux_http::users::{self, SignInError, SignedIn, UserOptions};
 use futures_util::{SinkExt, StreamExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 pub(super) const SECRET: &str = "hunter2";
@@ -21,12 +22,22 @@ pub(super) const SECRET: &str = "hunter2";
 pub(super) enum Method {
     Note(String),
     Crash,
+    /// Fails as a script does at its time limit.
+    Loop,
     /// Internal.
     NoteForHunter2(String, String),
 }
 
-/// Each user's notes.
-pub(super) struct Notes;
+/// Each user's notes. The number is that of the edition.
+pub(super) struct Notes(pub(super) u8);
+
+/// The edition that declares, as scripts do, that its methods may be slow.
+pub(super) const SLOW: u8 = 9;
+
+/// Returns the code of an edition, which contains the secret.
+pub(super) fn edition(number: u8) -> Arc<[u8]> {
+    std::iter::once(number).chain(SECRET.bytes()).collect()
+}
 
 type State = BTreeMap<String, Vec<String>>;
 
@@ -45,6 +56,10 @@ impl Container for Notes {
             Method::Note(text) if text.is_empty() => Err(Reject { message: "empty".into(), data: Some(json!(0)) }),
             Method::Note(text) => Ok(Some((context.caller().ok_or("sign in")?.id().into(), text, SECRET.into()))),
             Method::Crash => panic!("planned: {SECRET}"),
+            Method::Loop => {
+                std::thread::sleep(Duration::from_millis(450));
+                panic!("planned: the time is up")
+            }
             Method::NoteForHunter2(user, text) => Ok(Some((user, text, SECRET.into()))),
         }
     }
@@ -54,13 +69,31 @@ impl Container for Notes {
         state.entry(user.clone()).or_default().push(text.clone());
     }
 
+    fn code(&self) -> Digest {
+        Digest(self.0.into())
+    }
+
+    fn edition(&self) -> Option<Arc<[u8]>> {
+        Some(edition(self.0))
+    }
+
+    fn of_edition(&self, edition: &[u8]) -> Result<Notes, String> {
+        Ok(Notes(edition[0]))
+    }
+
+    fn may_take_long(&self) -> bool {
+        self.0 == SLOW
+    }
+
     fn users(&self) -> Users<State, Method> {
+        let number = self.0;
         let mine = |state: &State, viewer: &Viewer<'_>, ()| {
             let notes = state.get(viewer.caller().id()).cloned().unwrap_or_default();
             if notes.last().is_some_and(|note| note == "banned") { Err("banned".into()) } else { Ok(notes) }
         };
         Users::new(|method| !matches!(method, Method::NoteForHunter2(..)))
             .view("mine", mine)
+            .view("edition", move |_, _, ()| Ok(number))
             .view("role", |_, viewer, ()| Ok(viewer.caller().claims().get("role").cloned()))
             .view("padded", |state, _, (bytes,): (usize,)| {
                 Ok(state.values().flatten().count().to_string().repeat(bytes))
@@ -78,16 +111,17 @@ async fn authenticate(token: String) -> Result<SignedIn, SignInError> {
     Ok(SignedIn::new(caller).until(SystemTime::now() + Duration::from_millis(life.parse().unwrap())))
 }
 
-pub(super) struct Cluster {
-    pub(super) nodes: Vec<Node<Notes>>,
+pub(super) struct Cluster<C: Container = Notes> {
+    pub(super) nodes: Vec<Node<C>>,
     pub(super) ports: Vec<SocketAddr>,
 }
 
-impl Cluster {
-    pub(super) async fn open(count: usize, options: UserOptions) -> Cluster {
+impl<C: Container> Cluster<C> {
+    pub(super) async fn of(container: impl Fn() -> C, count: usize, options: UserOptions) -> Cluster<C> {
         let (channel, mut nodes, mut ports) = (MemoryChannel::new(), Vec::new(), Vec::new());
         for name in &["a", "b", "c"][..count] {
-            let node = Node::builder(Notes, *name).cluster_size(count).channel(channel.clone()).open().await.unwrap();
+            let node =
+                Node::builder(container(), *name).cluster_size(count).channel(channel.clone()).open().await.unwrap();
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             ports.push(listener.local_addr().unwrap());
             let routes = users::router(Arc::new(node.clone()), options.clone().authenticate(authenticate));
@@ -99,6 +133,12 @@ impl Cluster {
         }
         Cluster { nodes, ports }
     }
+}
+
+impl Cluster {
+    pub(super) async fn open(count: usize, options: UserOptions) -> Cluster {
+        Cluster::of(|| Notes(1), count, options).await
+    }
 
     pub(super) async fn notes(&self, user: &str) -> Vec<String> {
         self.nodes[0].linearizable_state().await.unwrap().get(user).cloned().unwrap_or_default()
@@ -109,22 +149,36 @@ pub(super) struct Page {
     pub(super) socket: WebSocketStream<TcpStream>,
     /// Every message that was received.
     pub(super) received: Vec<String>,
+    /// The room of further calls and views.
+    pub(super) room: Option<&'static str>,
     time: Value,
 }
 
 impl Page {
     pub(super) async fn connect(port: SocketAddr) -> Page {
-        let stream = TcpStream::connect(port).await.unwrap();
-        let (socket, _) = client_async(format!("ws://{port}/socket"), stream).await.unwrap();
-        Page { socket, received: Vec::new(), time: Value::Null }
+        Page::forwarded(port, None).await
+    }
+
+    /// Connects as a proxy does for a user at `address`.
+    pub(super) async fn forwarded(port: SocketAddr, address: Option<&str>) -> Page {
+        let mut request = format!("ws://{port}/socket").into_client_request().unwrap();
+        if let Some(address) = address {
+            request.headers_mut().insert("x-forwarded-for", address.parse().unwrap());
+        }
+        let (socket, _) = client_async(request, TcpStream::connect(port).await.unwrap()).await.unwrap();
+        Page { socket, received: Vec::new(), room: None, time: Value::Null }
+    }
+
+    pub(super) async fn of(port: SocketAddr, user: &str) -> Page {
+        Page::connect(port).await.sign_in(user).await
     }
 
     /// Signs in for an hour, always as the same page.
-    pub(super) async fn of(port: SocketAddr, user: &str) -> Page {
-        let mut page = Page::connect(port).await;
-        page.send(json!({"type": "hello", "page": "1", "token": format!("{user} user 3600000")})).await;
-        assert_eq!(page.next().await["caller"], user);
-        page
+    pub(super) async fn sign_in(mut self, user: &str) -> Page {
+        self.send(json!({"type": "hello", "page": "1", "token": format!("{user} user 3600000")})).await;
+        let welcome = self.next().await;
+        assert!(welcome["caller"] == user && welcome["limits"]["argumentBytes"] == 65_536, "{welcome}");
+        self
     }
 
     pub(super) async fn send(&mut self, message: Value) {
@@ -148,7 +202,7 @@ impl Page {
     }
 
     pub(super) async fn call(&mut self, (number, oldest): (u64, u64), method: &str, args: Value) {
-        self.send(json!({"type": "call", "number": number, "oldest": oldest, "since": self.time, "method": method, "args": args})).await;
+        self.send(json!({"type": "call", "number": number, "oldest": oldest, "since": self.time, "room": self.room, "method": method, "args": args})).await;
     }
 
     /// Makes a call and returns its answer. Other messages are skipped.
@@ -165,7 +219,7 @@ impl Page {
 
     /// Opens a view, and returns its first item.
     pub(super) async fn view(&mut self, id: u32, name: &str, args: Value) -> Value {
-        self.send(json!({"type": "view", "id": id, "name": name, "args": args})).await;
+        self.send(json!({"type": "view", "id": id, "room": self.room, "name": name, "args": args})).await;
         self.next().await["views"][0].clone()
     }
 

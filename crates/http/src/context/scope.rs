@@ -1,0 +1,25 @@
+//! The part of a node that a request addresses.
+
+use std::sync::Arc;
+
+use conflux::room_access::HAS_NO_ROOMS;
+use conflux::{JsonNode, RoomName};
+
+use crate::protocol::response::Refused;
+
+/// A whole node, or one of its rooms.
+#[derive(Clone)]
+pub(crate) struct Scope {
+    pub(crate) node: Arc<dyn JsonNode>,
+    pub(crate) is_room: bool,
+}
+
+impl Scope {
+    /// Restricts `node` to the room that a request names, if it names one.
+    pub(crate) fn new(node: &Arc<dyn JsonNode>, room: Option<&str>) -> Result<Scope, Refused> {
+        let Some(room) = room else { return Ok(Scope { node: node.clone(), is_room: false }) };
+        let room = RoomName::new(room).map_err(|error| Refused::bad("bad_room", error.to_string()))?;
+        let node = node.in_room(&room).ok_or_else(|| Refused::bad("bad_room", HAS_NO_ROOMS))?;
+        Ok(Scope { node, is_room: true })
+    }
+}

@@ -1,0 +1,199 @@
+//! The operators' WebSocket: the protocol of the users' socket, with the state itself as the only view.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::{State, WebSocketUpgrade};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::Response;
+use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::room_access::HAS_NO_ROOMS;
+use conflux::{FORMAT_LEVEL, JsonNode, RoomName};
+use serde_json::{Value, json};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use crate::config::options::{Access, Cors};
+use crate::config::tokens::Role;
+use crate::context::Front;
+use crate::protocol::refusals;
+use crate::protocol::response::Refused;
+use crate::server::Ending;
+use crate::server::resources::{Counted, connections_allowed};
+use crate::socket::debt::{Debt, TIME_SHARES};
+use crate::socket::handshake::{foreign_origin, limited};
+use crate::socket::messages::{End, Greeting};
+use crate::socket::session::{self, Visitor, page_key};
+
+/// The maximum number of open views on one socket.
+const VIEWS_MAX: usize = 64;
+
+/// The maximum number of sockets that have not sent `hello`. They have shown no token, so they must not take the places
+/// of subscribers.
+const STRANGERS_MAX: usize = 256;
+
+/// The state that the sockets of one router share.
+pub(crate) struct Sockets {
+    pages: Pages,
+    strangers: Arc<Semaphore>,
+    views: Debt,
+}
+
+impl Sockets {
+    pub(crate) fn new(node: Arc<dyn JsonNode>) -> Sockets {
+        Sockets { pages: Pages::new(node), strangers: Arc::new(Semaphore::new(STRANGERS_MAX)), views: Debt::new() }
+    }
+}
+
+/// `GET /socket`.
+pub(crate) async fn socket(
+    State(front): State<Arc<Front>>,
+    Extension(sockets): Extension<Arc<Sockets>>,
+    ending: Option<Extension<Ending>>,
+    headers: HeaderMap,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Result<Response, Refused> {
+    let foreign = match &front.options.cors {
+        Cors::Off => foreign_origin(&headers, &[]),
+        Cors::Origins(listed) => foreign_origin(&headers, listed),
+        Cors::Any => None,
+    };
+    if let Some(origin) = foreign {
+        let message =
+            format!("pages from {origin:?} may not open a socket; if they should, allow that origin (--cors)");
+        return Err(Refused::new(StatusCode::FORBIDDEN, "origin_refused", message));
+    }
+    let upgrade = upgrade.map_err(|rejection| {
+        let message = format!("this path is a WebSocket, and a proxy must pass the upgrade on: {rejection}");
+        Refused::new(StatusCode::BAD_REQUEST, "not_websocket", message)
+    })?;
+    let upgrade = limited(upgrade, front.options.limits.body_bytes_max);
+    let operator = Operator::admit(front, sockets, headers.contains_key(header::AUTHORIZATION));
+    let ending = ending.map(|it| it.0).unwrap_or_default();
+    Ok(upgrade.on_upgrade(move |socket| session::serve(socket, operator, ending)))
+}
+
+/// A socket's place among the subscribers, and the time for views that all operators share.
+struct Subscriber {
+    sockets: Arc<Sockets>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Account for Subscriber {
+    fn charge_views(&self, spent: Duration) -> Option<Instant> {
+        self.sockets.views.add(spent * TIME_SHARES)
+    }
+}
+
+struct Operator {
+    front: Arc<Front>,
+    sockets: Arc<Sockets>,
+    /// Whether the request for the socket had the header `Authorization`.
+    has_header: bool,
+    may_perform: bool,
+    /// Held until `hello` arrives.
+    stranger: Option<OwnedSemaphorePermit>,
+    _counted: Counted,
+}
+
+fn busy(message: &str) -> End {
+    refusals::record("busy", message);
+    End::Error("busy", message.into())
+}
+
+fn unsupported(why: &str) -> End {
+    End::Error("unsupported", format!("{why}; use /perform and /follow instead"))
+}
+
+impl Operator {
+    fn admit(front: Arc<Front>, sockets: Arc<Sockets>, has_header: bool) -> Result<Operator, End> {
+        // Count the socket now: the connection's own permit ends with the response.
+        let place = sockets.strangers.clone().try_acquire_owned().ok().zip(Counted::within(connections_allowed()));
+        let (stranger, counted) = place.ok_or_else(|| busy("too many sockets are open; try again in a moment"))?;
+        Ok(Operator { front, sockets, has_header, may_perform: false, stranger: Some(stranger), _counted: counted })
+    }
+
+    /// Checks a token, and adopts its role.
+    fn authorize(&mut self, token: Option<&str>) -> Result<(), End> {
+        let unauthorized = |why: &str| End::Error("unauthorized", why.into());
+        self.may_perform = match (&self.front.options.access, token) {
+            (Access::Loopback, _) => true,
+            // An application may allow every `GET`, and guard only `POST /perform`. It would not see a socket's calls.
+            (Access::Application, _) => return Err(unsupported("the application controls access to this node")),
+            (Access::Tokens(tokens), Some(token)) => {
+                let role =
+                    tokens.role_of(token).ok_or_else(|| unauthorized("the token is not known to this server"))?;
+                role >= Role::Perform
+            }
+            // The same holds for a proxy that adds the token.
+            (Access::Tokens(_), None) if self.has_header => {
+                return Err(unsupported("a socket takes its token from `hello`, not from the header Authorization"));
+            }
+            (Access::Tokens(_), None) => {
+                return Err(unauthorized("this server has tokens, and `hello` has no `token`"));
+            }
+        };
+        Ok(())
+    }
+}
+
+impl Visitor for Operator {
+    const REFUSALS: (&'static str, &'static str) = ("bad_message", "too_slow");
+
+    fn node(&self) -> &dyn JsonNode {
+        &*self.front.node
+    }
+
+    fn limits(&self) -> (usize, usize) {
+        (VIEWS_MAX, self.front.options.limits.body_bytes_max)
+    }
+
+    async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, End> {
+        let Greeting { page, token, guest, sent } = greeting;
+        if guest.is_some() {
+            return Err(End::bad_message("this is the operators' port; guests connect to the users' port (--users)"));
+        }
+        self.authorize(token.as_deref())?;
+        drop(self.stranger.take());
+        if self.front.node.users().is_none() {
+            return Err(unsupported("this node has no socket"));
+        }
+        let permit = self.front.subscribers.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| busy("too many subscribers are connected; try again in a moment"))?;
+        let account = Arc::new(Subscriber { sockets: self.sockets.clone(), _permit: permit });
+        let hello = Hello { key: page_key(None, &page), caller: None, sent, source: 0, account };
+        let page = self.sockets.pages.open(hello).await.map_err(End::unavailable)?;
+        // The node has caught up now, so it knows the level.
+        if self.front.node.metrics().format_level.is_some_and(|level| level < FORMAT_LEVEL) {
+            return Err(unsupported("the socket needs format level 3 (`conflux upgrade --format-level`)"));
+        }
+        Ok(page)
+    }
+
+    async fn renew(&mut self, _: &mut Page, token: String) -> Result<(), End> {
+        self.authorize(Some(&token))
+    }
+
+    fn extend_welcome(&self, welcome: &mut Value) {
+        welcome["generation"] = json!(self.front.node.status().generation);
+        welcome["elapsed"] = json!(self.front.node.elapsed().map(|elapsed| elapsed.as_millis() as u64));
+    }
+
+    fn check_room(&self, room: &RoomName) -> Result<(), End> {
+        self.front.node.in_room(room).map(drop).ok_or_else(|| End::bad_message(HAS_NO_ROOMS))
+    }
+
+    fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {
+        if self.may_perform {
+            page.call(call);
+            return None;
+        }
+        // An earlier copy may have taken effect with another token.
+        let outcome = if call.again { "unknown" } else { "failed" };
+        let message = "the token has the role read, but a call needs perform";
+        let answer = json!({"number": call.number, "outcome": outcome, "code": "forbidden", "message": message});
+        Some(json!({"type": "update", "answers": [answer]}).to_string())
+    }
+}

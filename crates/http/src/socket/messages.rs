@@ -1,0 +1,175 @@
+//! The WebSocket messages from a browser, and the errors that close the socket.
+//! `docs/reference/users-socket.md` describes them.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::str::FromStr;
+
+use conflux::ids::PageCall;
+use conflux::pages::Call;
+use conflux::{ClusterTime, RoomName};
+use serde::de::{self, IgnoredAny, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+use crate::protocol::json;
+
+/// JavaScript's largest exact integer.
+const NUMBER_MAX: u64 = (1 << 53) - 1;
+
+/// The maximum length of the name of a method or view.
+const NAME_BYTES_MAX: usize = 256;
+
+pub(crate) enum FromPage {
+    Hello(Greeting),
+    Token(String),
+    View { id: u32, room: Option<RoomName>, name: String, args: Vec<Value> },
+    Close { id: u32 },
+    Call(Call),
+    Pong,
+}
+
+/// The fields of the message `hello`.
+pub(crate) struct Greeting {
+    pub(crate) page: String,
+    pub(crate) token: Option<String>,
+    pub(crate) guest: Option<String>,
+    pub(crate) sent: u64,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Kind {
+    Hello,
+    Token,
+    View,
+    Close,
+    Call,
+    Pong,
+}
+
+/// The fields of all messages. An enum with a tag would make serde buffer each message before parsing it.
+#[derive(Deserialize)]
+#[serde(expecting = "an object")]
+struct Fields {
+    #[serde(rename = "type")]
+    kind: Kind,
+    page: Option<String>,
+    token: Option<String>,
+    guest: Option<String>,
+    #[serde(default)]
+    sent: u64,
+    id: Option<u32>,
+    name: Option<String>,
+    room: Option<Parsed<RoomName>>,
+    #[serde(default)]
+    args: Vec<Value>,
+    number: Option<u64>,
+    oldest: Option<u64>,
+    since: Option<Parsed<ClusterTime>>,
+    #[serde(default)]
+    again: bool,
+    method: Option<String>,
+    /// Makes serde parse unknown fields. Skipping them would accept an invalid string, at which
+    /// [`json::reserved_strings`] stops searching.
+    #[serde(flatten)]
+    _unknown: IgnoredAny,
+}
+
+/// A value that is parsed from a JSON string, without a copy of the string.
+struct Parsed<T>(T);
+
+impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for Parsed<T> {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_str(Parser(PhantomData))
+    }
+}
+
+struct Parser<T>(PhantomData<T>);
+
+impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for Parser<T> {
+    type Value = Parsed<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Parsed<T>, E> {
+        text.parse::<T>().map(Parsed).map_err(E::custom)
+    }
+}
+
+/// The reason that a socket ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// The browser has disconnected.
+    Gone,
+    /// The browser has stopped reading.
+    Stalled,
+    /// An error, whose code and message are sent to the browser before the socket closes.
+    Error(&'static str, String),
+}
+
+impl End {
+    pub(crate) fn bad_message(message: impl Into<String>) -> End {
+        End::Error("bad_message", message.into())
+    }
+
+    pub(crate) fn unavailable(message: &str) -> End {
+        End::Error("unavailable", message.into())
+    }
+}
+
+fn required<T>(value: Option<T>, name: &str) -> Result<T, End> {
+    value.ok_or_else(|| End::bad_message(format!("missing field `{name}`")))
+}
+
+/// Parses a message and checks its values. The parser limits the nesting to 128 levels.
+pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
+    // Values are refused as well as keys, because a method may turn one into the other.
+    if json::reserved_strings(text).next().is_some() {
+        return Err(End::bad_message("a string contains the reserved text `$serde_json::private::`"));
+    }
+    let Fields { kind, page, token, guest, sent, id, name, room, args, number, oldest, since, again, method, .. } =
+        serde_json::from_str(text)
+            .map_err(|error| End::bad_message(error.to_string().chars().take(200).collect::<String>()))?;
+    let room = room.map(|room| room.0);
+    let message = match kind {
+        Kind::Hello => FromPage::Hello(Greeting { page: required(page, "page")?, token, guest, sent }),
+        Kind::Token => FromPage::Token(required(token, "token")?),
+        Kind::View => FromPage::View { id: required(id, "id")?, room, name: required(name, "name")?, args },
+        Kind::Close => FromPage::Close { id: required(id, "id")? },
+        Kind::Call => FromPage::Call(Call {
+            number: required(number, "number")?,
+            oldest: required(oldest, "oldest")?,
+            since: required(since, "since")?.0,
+            again,
+            room,
+            method: required(method, "method")?,
+            args,
+        }),
+        Kind::Pong => FromPage::Pong,
+    };
+    let wrong = match &message {
+        FromPage::Hello(Greeting { page, .. }) if !(1..=64).contains(&page.len()) => "`page` must have 1 to 64 bytes",
+        FromPage::Hello(Greeting { guest: Some(secret), .. }) if !(32..=256).contains(&secret.len()) => {
+            "`guest` must have 32 to 256 bytes"
+        }
+        FromPage::View { name, .. } | FromPage::Call(Call { method: name, .. }) if name.len() > NAME_BYTES_MAX => {
+            "a name may have at most 256 bytes"
+        }
+        FromPage::Call(Call { number, oldest, .. })
+            if !(1..=NUMBER_MAX).contains(oldest) || !(*oldest..oldest + PageCall::WINDOW).contains(number) =>
+        {
+            "`oldest` must be at least 1, and `number` one of the 16 numbers from `oldest` on"
+        }
+        _ => return Ok(message),
+    };
+    Err(End::bad_message(wrong))
+}
+
+/// Fuzzing hook: parses a WebSocket message from a browser, and returns whether it is valid.
+#[must_use]
+pub fn fuzz_message(text: &str) -> bool {
+    parse(text).is_ok()
+}

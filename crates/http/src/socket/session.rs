@@ -1,0 +1,253 @@
+//! Serves one browser tab's WebSocket: forwards its calls and views to a [`Page`], and sends the page's updates.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::extract::ws::{Message, WebSocket};
+use conflux::pages::{Call, Page, VIEW_ARGUMENT_BYTES_MAX};
+use conflux::{Caller, JsonNode, RoomName};
+use futures_util::future::poll_immediate;
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_tungstenite::tungstenite;
+
+use crate::protocol::refusals;
+use crate::server::Ending;
+use crate::socket::messages::{self, End, FromPage, Greeting};
+
+/// The timeout for each step of signing in, such as receiving `hello` or verifying the token.
+pub(crate) const SIGN_IN_TIME: Duration = Duration::from_secs(5);
+const PING_PAUSE: Duration = Duration::from_secs(5);
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// A browser that takes longer than this to read one message is disconnected.
+const WRITE_TIME: Duration = Duration::from_secs(20);
+/// The time allowed for delivering the error that ends a socket.
+const FAREWELL_TIME: Duration = Duration::from_secs(1);
+/// For rate limiting, a large message counts as one more message per this many bytes.
+const BYTES_PER_MESSAGE: usize = 4 << 10;
+
+/// The party at the other end of a socket, a user or an operator, with the rules that apply to it.
+pub(crate) trait Visitor: Send {
+    /// The codes under which a bad message and a stalled page are counted.
+    const REFUSALS: (&'static str, &'static str);
+
+    fn node(&self) -> &dyn JsonNode;
+
+    /// Returns the maximum number of open views, and the maximum size of a message in bytes.
+    fn limits(&self) -> (usize, usize);
+
+    /// Handles the message `hello`.
+    fn sign_in(&mut self, greeting: Greeting) -> impl Future<Output = Result<Page, End>> + Send;
+
+    /// Handles the message `token`.
+    fn renew(&mut self, page: &mut Page, token: String) -> impl Future<Output = Result<(), End>> + Send;
+
+    /// Returns when the sign-in ends, if it does.
+    fn expires(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Adds this port's own fields to the message `welcome`.
+    fn extend_welcome(&self, _welcome: &mut Value) {}
+
+    /// Counts a message of `cost` units against the rate limits. Returns the time until which it must wait, if any.
+    fn charge(&self, _message: Option<&FromPage>, _cost: u32) -> Option<Instant> {
+        None
+    }
+
+    /// Checks the room of a view that is about to be opened.
+    fn check_room(&self, _room: &RoomName) -> Result<(), End> {
+        Ok(())
+    }
+
+    /// Queues a call, or returns the message that refuses it.
+    fn call(&mut self, page: &mut Page, call: Call) -> Option<String>;
+}
+
+/// Serves a socket until it ends. `visitor` is an error if the socket was not admitted.
+pub(crate) async fn serve<V: Visitor>(mut socket: WebSocket, mut visitor: Result<V, End>, mut ending: Ending) {
+    let end = match &mut visitor {
+        Ok(visitor) => tokio::select! {
+            biased;
+            () = ending.begins() => End::unavailable("this node is closing"),
+            Err(end) = converse(&mut socket, visitor) => end,
+        },
+        Err(end) => end.clone(),
+    };
+    match end {
+        End::Gone => {}
+        End::Stalled => refusals::record(V::REFUSALS.1, &format!("a page read nothing for {WRITE_TIME:?}")),
+        End::Error(code, message) => {
+            if code == "bad_message" {
+                refusals::record(V::REFUSALS.0, &message);
+            }
+            let is_admitted = visitor.is_ok();
+            Box::pin(say_why(&mut socket, code, message, is_admitted)).await;
+        }
+    }
+}
+
+/// Sends the error that ends a socket.
+async fn say_why(socket: &mut WebSocket, code: &str, message: String, is_admitted: bool) {
+    let text = json!({"type": "error", "code": code, "message": message}).to_string();
+    let farewell = async {
+        socket.send(text.into()).await?;
+        socket.send(Message::Close(None)).await?;
+        // Closing with unread input would reset the connection, and the page could lose the error. A socket that was
+        // not admitted must free its file descriptor at once.
+        while is_admitted && socket.recv().await.is_some_and(|message| message.is_ok()) {}
+        Ok::<(), axum::Error>(())
+    };
+    let _ = timeout(FAREWELL_TIME, farewell).await;
+}
+
+/// Signs the visitor in, and exchanges messages. It returns only with an error.
+async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(), End> {
+    // Boxed, so that the large state of signing in is freed afterwards.
+    let mut page = Box::pin(begin(socket, visitor)).await?;
+    let (mut heard, mut ping_at) = (Instant::now(), Instant::now() + PING_PAUSE);
+    // A message that exceeds the rate limit, and the time at which it is handled. No other is read until then.
+    let mut held: Option<(Instant, Box<FromPage>)> = None;
+    let mut timer = pin!(sleep_until(ping_at));
+    loop {
+        let deadlines = [visitor.expires(), held.as_ref().map(|(until, _)| *until)];
+        let wake_at = deadlines.into_iter().flatten().fold(ping_at, Instant::min);
+        if timer.deadline() != wake_at {
+            timer.as_mut().reset(wake_at);
+        }
+        let step = tokio::select! {
+            biased;
+            update = page.next() => Step::Send(update.map_err(End::unavailable)?),
+            () = &mut timer => {
+                let now = Instant::now();
+                if visitor.expires().is_some_and(|expires| expires <= now) {
+                    return Err(End::Error("expired", "the token has expired".into()));
+                }
+                if now.saturating_duration_since(heard) > SILENCE_MAX {
+                    return Err(End::Error("timeout", "the page did not answer".into()));
+                }
+                if let Some((_, message)) = held.take_if(|(until, _)| *until <= now) {
+                    handle(*message, &mut page, visitor)?
+                } else {
+                    ping_at = now + PING_PAUSE;
+                    Step::Send(json!({"type": "ping", "time": time(visitor.node())}).to_string())
+                }
+            }
+            received = socket.recv(), if held.is_none() => {
+                let (message, cost) = read(received)?;
+                // Charging first also delays the message for the failures of earlier calls.
+                if let Some(until) = visitor.charge(Some(&message), cost) {
+                    (heard, held) = (until, Some((until, Box::new(message))));
+                    continue;
+                }
+                heard = Instant::now();
+                handle(message, &mut page, visitor)?
+            }
+        };
+        match step {
+            Step::Nothing => {}
+            Step::Send(text) => send(socket, text).await?,
+            Step::Renew(token) => {
+                Box::pin(visitor.renew(&mut page, token)).await?;
+                let text = welcome(&page, visitor);
+                send(socket, text).await?;
+            }
+        }
+    }
+}
+
+/// The asynchronous work that remains after an event.
+enum Step {
+    Nothing,
+    Send(String),
+    Renew(String),
+}
+
+async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<Page, End> {
+    let pause = visitor.charge(None, 1);
+    if let Some(until) = pause {
+        sleep_until(until).await;
+    }
+    let first = timeout(SIGN_IN_TIME, socket.recv()).await;
+    let first = first.map_err(|_| End::Error("timeout", "the page sent no `hello`".into()))?;
+    let (FromPage::Hello(greeting), _) = read(first)? else {
+        return Err(End::bad_message("the first message must be `hello`"));
+    };
+    let page = visitor.sign_in(greeting).await?;
+    let text = welcome(&page, visitor);
+    send(socket, text).await?;
+    Ok(page)
+}
+
+fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Result<Step, End> {
+    match message {
+        FromPage::Call(call) => return Ok(visitor.call(page, call).map_or(Step::Nothing, Step::Send)),
+        FromPage::Token(token) => return Ok(Step::Renew(token)),
+        FromPage::Hello(_) => return Err(End::bad_message("`hello` may come only once")),
+        FromPage::View { id, room, name, args } => {
+            let (views_max, _) = visitor.limits();
+            if page.view_count() >= views_max {
+                return Err(End::bad_message(format!("a page may have at most {views_max} open views")));
+            }
+            if let Some(room) = &room {
+                visitor.check_room(room)?;
+            }
+            if !page.open_view(id, room, name, args) {
+                return Err(End::bad_message(format!("the view {id} is open already")));
+            }
+        }
+        FromPage::Close { id } => page.close_view(id),
+        FromPage::Pong => {}
+    }
+    Ok(Step::Nothing)
+}
+
+fn time(node: &dyn JsonNode) -> Option<String> {
+    node.time().map(|time| time.to_string())
+}
+
+fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
+    let expires = visitor.expires().map(|at| at.saturating_duration_since(Instant::now()).as_millis() as u64);
+    let (views, message_bytes) = visitor.limits();
+    let mut welcome = json!({
+        "type": "welcome",
+        "caller": page.caller().map(Caller::id),
+        "time": time(visitor.node()),
+        "expires": expires,
+        "limits": {"views": views, "messageBytes": message_bytes, "argumentBytes": VIEW_ARGUMENT_BYTES_MAX},
+    });
+    visitor.extend_welcome(&mut welcome);
+    welcome.to_string()
+}
+
+async fn send(socket: &mut WebSocket, text: String) -> Result<(), End> {
+    let mut sending = pin!(socket.send(text.into()));
+    // Most messages fit into the operating system's buffer, and need no timer.
+    if let Some(sent) = poll_immediate(&mut sending).await {
+        return sent.map_err(|_| End::Gone);
+    }
+    Box::pin(timeout(WRITE_TIME, sending)).await.map_err(|_| End::Stalled)?.map_err(|_| End::Gone)
+}
+
+/// Returns a received message, and how many messages it counts as for rate limiting. A control frame counts as `pong`.
+fn read(received: Option<Result<Message, axum::Error>>) -> Result<(FromPage, u32), End> {
+    match received {
+        Some(Ok(Message::Text(text))) => Ok((messages::parse(&text)?, 1 + (text.len() / BYTES_PER_MESSAGE) as u32)),
+        Some(Ok(Message::Binary(_))) => Err(End::bad_message("messages must be text")),
+        Some(Ok(Message::Ping(_) | Message::Pong(_))) => Ok((FromPage::Pong, 1)),
+        Some(Ok(Message::Close(_))) | None => Err(End::Gone),
+        Some(Err(error)) => Err(match error.into_inner().downcast::<tungstenite::Error>().map(|error| *error) {
+            Ok(tungstenite::Error::Capacity(error)) => End::bad_message(error.to_string()),
+            Ok(tungstenite::Error::Utf8(_)) => End::bad_message("messages must be UTF-8"),
+            _ => End::Gone,
+        }),
+    }
+}
+
+/// Derives the key that identifies a browser tab in request ids from the user, if any, and the tab's id. The hash is
+/// cryptographic, so that no user can produce the key of another user's tab.
+pub(crate) fn page_key(caller: Option<&Caller>, page: &str) -> u128 {
+    let hash = digest(&SHA256, json!([caller.map(Caller::id), page]).to_string().as_bytes());
+    u128::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}

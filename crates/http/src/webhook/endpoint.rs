@@ -1,0 +1,169 @@
+//! A receiver's address, and the open connections to it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::response::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::StreamExt;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsConnector;
+
+use crate::webhook::error::WebhookError;
+
+/// The maximum size of a response's body.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+const CONNECT_TIME: Duration = Duration::from_secs(10);
+
+/// A connection that was idle for this long is not used again. A firewall may have dropped it silently.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+
+/// The maximum number of idle connections.
+const IDLE_MAX: usize = 256;
+
+type Connection = SendRequest<String>;
+
+/// A response's head, and its body unless that exceeds [`RESPONSE_BYTES_MAX`].
+pub(super) type Reply = (Parts, Option<Vec<u8>>);
+
+pub(super) struct Endpoint {
+    host: String,
+    port: u16,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+    /// The path and the query. Like `headers`, it may be confidential.
+    target: Uri,
+    /// The headers of every request.
+    headers: HeaderMap,
+    /// The idle connections, with the time of their last use. The most recent one is last.
+    idle: Mutex<Vec<(Connection, Instant)>>,
+}
+
+impl Endpoint {
+    pub(super) fn parse(url: &str) -> Result<Endpoint, WebhookError> {
+        let wrong = |why: &str| WebhookError(format!("the webhook's URL {why}; write it as https://example.com/hook"));
+        let uri: Uri = url.parse().map_err(|_| wrong("is malformed"))?;
+        let (is_secure, authority) = match (uri.scheme_str(), uri.authority()) {
+            (Some(scheme @ ("http" | "https")), Some(authority)) => (scheme == "https", authority),
+            _ => return Err(wrong("does not start with http:// or https://")),
+        };
+        let (credentials, address) = authority.as_str().rsplit_once('@').unwrap_or(("", authority.as_str()));
+        let port = match authority.port_u16() {
+            Some(port) => port,
+            None if address != authority.host() => return Err(wrong("has an invalid port")),
+            None if is_secure => 443,
+            None => 80,
+        };
+        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        let name = ServerName::try_from(host.clone()).map_err(|_| wrong("has an invalid host"))?;
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let target = format!("{}{query}", uri.path()).parse().map_err(|_| wrong("has an invalid path"))?;
+
+        let mut headers = HeaderMap::new();
+        headers.insert(header::HOST, HeaderValue::from_str(address).map_err(|_| wrong("has an invalid host"))?);
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert(header::USER_AGENT, HeaderValue::from_static(concat!("conflux/", env!("CARGO_PKG_VERSION"))));
+        if !credentials.is_empty() {
+            let mut pair: Vec<u8> = percent_decode_str(credentials).collect();
+            if !credentials.contains(':') {
+                pair.push(b':');
+            }
+            let basic = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(pair)));
+            headers.insert(header::AUTHORIZATION, basic.expect("base64 is valid in a header"));
+        }
+        let tls = is_secure.then(|| (connector(), name));
+        Ok(Endpoint { host, port, tls, target, headers, idle: Mutex::default() })
+    }
+
+    /// Returns the host and the port: the only parts of the URL that may be shown.
+    pub(super) fn shown(&self) -> String {
+        let Endpoint { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Posts `body`, on an idle connection if there is one.
+    pub(super) async fn post(&self, headers: &[(&'static str, String)], body: String) -> Result<Reply, String> {
+        let request = |body: String| {
+            let mut request = Request::new(body);
+            *request.method_mut() = Method::POST;
+            *request.uri_mut() = self.target.clone();
+            *request.headers_mut() = self.headers.clone();
+            for (name, value) in headers {
+                request.headers_mut().insert(*name, HeaderValue::from_str(value).expect("the value is ASCII"));
+            }
+            request
+        };
+        let reused = {
+            let mut idle = self.idle();
+            idle.retain(|(connection, used)| !connection.is_closed() && used.elapsed() < IDLE_TIME);
+            idle.pop()
+        };
+        // The receiver may be closing an idle connection just now. Repeating is safe, because the id stays the same.
+        if let Some((connection, _)) = reused
+            && let Ok(reply) = self.exchange(connection, request(body.clone())).await
+        {
+            return Ok(reply);
+        }
+        let connection = timeout(CONNECT_TIME, Box::pin(self.connect())).await;
+        let connection = connection.unwrap_or_else(|_| Err(format!("no answer within {CONNECT_TIME:?}")));
+        let connection = connection.map_err(|why| format!("cannot connect to {}: {why}", self.shown()))?;
+        let reply = self.exchange(connection, request(body)).await;
+        reply.map_err(|why| format!("the request to {} failed: {why}", self.shown()))
+    }
+
+    async fn connect(&self) -> Result<Connection, String> {
+        let stream = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| error.to_string())?;
+        stream.set_nodelay(true).map_err(|error| error.to_string())?;
+        let Some((connector, name)) = &self.tls else { return handshake(stream).await };
+        let stream = connector.connect(name.clone(), stream).await.map_err(|error| error.to_string())?;
+        handshake(stream).await
+    }
+
+    /// Sends a request and reads the response. The connection is kept only if that was read to its end.
+    async fn exchange(&self, mut connection: Connection, request: Request<String>) -> Result<Reply, String> {
+        connection.ready().await.map_err(|error| error.to_string())?;
+        let (head, body) = connection.send_request(request).await.map_err(|error| error.to_string())?.into_parts();
+        let (mut parts, mut bytes) = (Body::new(body).into_data_stream(), Vec::new());
+        while let Some(part) = parts.next().await {
+            bytes.extend_from_slice(&part.map_err(|error| error.to_string())?);
+            if bytes.len() > RESPONSE_BYTES_MAX {
+                return Ok((head, None));
+            }
+        }
+        let mut idle = self.idle();
+        if idle.len() < IDLE_MAX {
+            idle.push((connection, Instant::now()));
+        }
+        Ok((head, Some(bytes)))
+    }
+}
+
+/// Starts the task that drives a connection. The task ends when the result is dropped.
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Connection, String> {
+    let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+    // The request in progress reports the driver's error.
+    tokio::spawn(driver);
+    Ok(connection)
+}
+
+fn connector() -> TlsConnector {
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has what TLS needs")
+        .with_root_certificates(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() })
+        .with_no_client_auth();
+    TlsConnector::from(Arc::new(config))
+}

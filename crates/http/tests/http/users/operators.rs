@@ -1,0 +1,59 @@
+//! The operators' socket.
+
+use std::net::SocketAddr;
+
+use conflux::{MemoryChannel, Node};
+use conflux_http::{Access, Limits, Options};
+use serde_json::{Value, json};
+
+use super::support::Page;
+use crate::world::{PERFORM, READ, Server, Words, World, with_tokens};
+
+/// Says `hello`, and returns the page with the node's reply.
+async fn greet(port: SocketAddr, token: Option<&str>) -> (Page, Value) {
+    let mut page = Page::connect(port).await;
+    page.send(json!({"type": "hello", "page": "1", "token": token})).await;
+    let reply = page.next().await;
+    (page, reply)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_sees_the_state_actions_and_failures() {
+    let world = World::one().await;
+    let (mut page, welcome) = greet(world.server().address, None).await;
+    assert!(welcome["caller"].is_null() && welcome["generation"] == 0 && welcome["elapsed"].is_u64(), "{welcome}");
+    assert_eq!(page.view(1, "state", json!([])).await, json!({"id": 1, "value": []}));
+    let done = json!({"number": 1, "outcome": "done", "index": 1, "action": {"appended": "foo"}});
+    assert_eq!(page.perform((1, 1), "append", json!(["foo"])).await, done);
+    assert_eq!(page.perform((2, 2), "nonsense", json!([])).await["code"], "unknown_method");
+    page.send(json!({"type": "view", "id": 2, "name": "state", "room": "r1"})).await;
+    assert_eq!(page.error().await, "bad_message", "the whole state must not pass for a room's");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_origins_and_the_subscriber_limit_apply() {
+    let limits = Limits { subscribers_max: 2, ..Limits::default() };
+    let world = World::open(1, Options { limits, ..with_tokens() }).await;
+    let port = world.server().address;
+    for token in [None, Some("wrong")] {
+        assert_eq!(greet(port, token).await.1["code"], "unauthorized");
+    }
+    let (mut reader, mut writer) = (greet(port, Some(READ)).await.0, greet(port, Some(PERFORM)).await.0);
+    assert_eq!(reader.perform((1, 1), "append", json!(["no"])).await["code"], "forbidden");
+    assert_eq!(writer.perform((1, 1), "append", json!(["yes"])).await["index"], 1);
+    assert_eq!(greet(port, Some(READ)).await.1["code"], "busy");
+    world.server().ask("GET", "/socket", &[("origin", "http://localhost:1")], "").await.error(403, "origin_refused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_formats_and_embedded_routers_have_no_socket() {
+    let world = World::open(1, Options { access: Access::Application, ..Options::default() }).await;
+    assert_eq!(greet(world.server().address, None).await.1["code"], "unsupported");
+
+    let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new());
+    let node = builder.lowest_format_level().open().await.unwrap();
+    node.linearizable_state().await.unwrap();
+    let server = Server::start(node, Options::default()).await;
+    server.perform(json!({"method": "append", "args": ["foo"]})).await.json(200);
+    assert_eq!(greet(server.address, None).await.1["code"], "unsupported");
+}

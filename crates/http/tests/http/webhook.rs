@@ -1,0 +1,95 @@
+//! Webhooks, against a receiver on this machine.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Path};
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::post;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use conflux::{EffectCall, EffectError};
+use conflux_http::Options;
+use conflux_http::webhook::{Webhook, WebhookSecret};
+use ring::hmac;
+use serde_json::{Value, json};
+
+use crate::world::Server;
+
+const KEY: [u8; 32] = [7; 32];
+
+fn secret() -> WebhookSecret {
+    WebhookSecret::parse(&format!("whsec_{}\n", BASE64_STANDARD.encode(KEY))).unwrap()
+}
+
+fn call(arguments: &Value) -> EffectCall {
+    EffectCall::new("id-1", "mail", Some("r1".parse().unwrap()), arguments)
+}
+
+/// Checks the signature, and describes the request.
+async fn describe(ConnectInfo(peer): ConnectInfo<SocketAddr>, headers: HeaderMap, body: String) -> String {
+    let header = |name: &str| headers[name].to_str().unwrap().to_owned();
+    let signed = format!("{}.{}.{body}", header("webhook-id"), header("webhook-timestamp"));
+    let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &KEY), signed.as_bytes());
+    assert_eq!(header("webhook-signature"), format!("v1,{}", BASE64_STANDARD.encode(signature)));
+    json!({"port": peer.port(), "key": header("webhook-id"), "user": header("authorization"), "body": body}).to_string()
+}
+
+/// Answers with the status in the path, and with the effect's arguments as the body.
+async fn obey(Path(status): Path<u16>, body: String) -> (StatusCode, [(&'static str, &'static str); 2], String) {
+    let text = serde_json::from_str::<Value>(&body).unwrap()["data"].as_str().unwrap().to_owned();
+    (StatusCode::from_u16(status).unwrap(), [("retry-after", "7"), ("location", "/status/200")], text)
+}
+
+async fn receiver() -> Server {
+    let routes = Router::new().route("/describe", post(describe)).route("/status/{status}", post(obey));
+    Server::of(routes, Options::default()).await
+}
+
+#[tokio::test]
+async fn requests_are_signed_and_share_a_connection() {
+    let server = receiver().await;
+    let webhook = Webhook::new(&format!("http://anna:a%40b@{}/describe", server.address), secret()).unwrap();
+    let first = webhook.send(call(&json!([1]))).await.unwrap();
+    assert_eq!(first["body"], r#"{"type":"mail","id":"id-1","room":"r1","data":[1]}"#);
+    assert_eq!(first["key"], call(&Value::Null).key());
+    assert_eq!(first["user"], format!("Basic {}", BASE64_STANDARD.encode("anna:a@b")));
+    assert_eq!(webhook.send(call(&json!([1]))).await, Ok(first), "the port is the same");
+}
+
+#[tokio::test]
+async fn the_response_decides_between_result_retry_and_end() {
+    let server = receiver().await;
+    let send = async |status: u16, body: &str| {
+        let url = format!("http://anna:hunter2@{}/status/{status}?key=hunter2", server.address);
+        Webhook::new(&url, secret()).unwrap().send(call(&json!(body))).await
+    };
+    assert_eq!(send(201, r#"{"a": 1}"#).await, Ok(json!({"a": 1})));
+    let (deep, long) = ("[".repeat(33) + &"]".repeat(33), json!("x".repeat(70_000)).to_string());
+    for body in ["", "OK", r#"{"$serde_json::private::RawValue": "[1]"}"#, deep.as_str(), long.as_str()] {
+        assert_eq!(send(200, body).await, Ok(Value::Null), "{body:.50}");
+    }
+    let answered = |status: u16| format!("the receiver answered {status}");
+    assert_eq!(send(422, "hunter2").await, Err(EffectError::permanent(answered(422))));
+    assert_eq!(send(500, "hunter2").await, Err(EffectError::retry(answered(500))));
+    assert_eq!(send(429, "").await, Err(EffectError::retry_after(answered(429), Duration::from_secs(7))));
+    assert!(send(307, "").await.unwrap_err().to_string().contains("redirects are not followed"));
+}
+
+#[tokio::test]
+async fn errors_show_no_credentials_query_or_secret() {
+    // The receiver does not speak TLS.
+    let server = receiver().await;
+    let webhook = Webhook::new(&format!("https://anna:hunter2@{}/hunter2?hunter2", server.address), secret()).unwrap();
+    let mut texts = vec![webhook.send(call(&Value::Null)).await.unwrap_err().to_string(), format!("{webhook:?}")];
+    for url in ["hunter2", "ftp://a/hunter2", "http://anna:hunter2/x@a", "http://a:99999/?hunter2", "http://a/ hunter2"]
+    {
+        texts.push(Webhook::new(url, secret()).unwrap_err().to_string());
+    }
+    for text in ["hunter2", "whsec_hunter2!", "whsec_hunter2A"] {
+        texts.push(WebhookSecret::parse(text).unwrap_err().to_string());
+    }
+    assert!(texts.iter().all(|text| !text.contains("hunter2")), "{texts:#?}");
+    let generated = WebhookSecret::generate().expose();
+    assert_eq!(WebhookSecret::parse(&generated).unwrap().expose(), generated);
+}
