@@ -80,6 +80,7 @@ impl<C: Container> Node<C> {
             is_seeded: false,
             starts_at_lowest_level: false,
             effects: Vec::new(),
+            other_effects: None,
             effects_running_max: 64,
             released_generation: None,
             rooms_max: 100_000,
@@ -194,6 +195,16 @@ impl<C: Container> NodeBuilder<C> {
         F: Future<Output = Result<Value, EffectError>> + Send + 'static,
     {
         self.options.effects.push((kind.into(), Arc::new(move |call| Box::pin(run(call)))));
+        self
+    }
+
+    /// Like [`effect`](Self::effect), for every kind without a function. For simulations, which do not know the kinds.
+    #[doc(hidden)]
+    pub fn other_effects<F>(mut self, run: impl Fn(EffectCall) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Value, EffectError>> + Send + 'static,
+    {
+        self.options.other_effects = Some(Arc::new(move |call| Box::pin(run(call))));
         self
     }
 

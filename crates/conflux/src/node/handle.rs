@@ -39,6 +39,8 @@ pub(crate) struct Options {
     pub(crate) starts_at_lowest_level: bool,
     /// The functions that run effects, by kind.
     pub(crate) effects: Vec<(String, Runner)>,
+    /// The function for all other kinds, in a simulation.
+    pub(crate) other_effects: Option<Runner>,
     pub(crate) effects_running_max: usize,
     /// The generation of a restored or recovered cluster that may run effects.
     pub(crate) released_generation: Option<u64>,

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::base::notice::Notice;
 use crate::base::process;
 use crate::node::effects::queue::Queue;
-use crate::node::effects::runner::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, Runner};
+use crate::node::effects::runner::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
 use crate::node::handle::Handle;
 
 pub(crate) use queue::{Finished, Ticket};
@@ -111,6 +111,13 @@ impl EffectRunner {
 
     /// Runs an effect until it has an outcome, or until it is cancelled.
     pub(crate) fn add(&self, call: EffectCall, until: Option<Instant>) -> Ticket {
+        let options = &self.node.options;
+        if let Some(runner) = &options.other_effects
+            && *call.kind != *ROOM_EFFECT
+            && options.effects.iter().all(|(kind, _)| **kind != *call.kind)
+        {
+            self.register(&call.kind, runner.clone());
+        }
         self.change(|queue| queue.add(call, until, Instant::now()))
     }
 
