@@ -25,7 +25,7 @@ A seed that breaks a promise is reported at once, and the next one runs.
 Usage: cargo xtask soak [--minutes N] [--from SEED]
 
 Options:
-  --minutes N   for how long seeds are run (default: 10)
+  --minutes N   for how long seeds are run, half of it with users, rooms and effects (default: 10)
   --from SEED   the first seed (default: derived from the time of day, and printed)
 
 Examples:
@@ -33,7 +33,8 @@ Examples:
   cargo xtask soak --minutes 5 --from 1000
 
 A test of the library shows one seed that failed: `SIM_SEED=N` prints all of it, `SIM_SEEDS=N..N+1` shrinks it:
-  SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'";
+  SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'
+For a seed with users, the test is tests::users::of_the_environment.";
 
 impl Options {
     pub(crate) fn parse(words: &[&str]) -> Result<Options, String> {
@@ -85,7 +86,7 @@ const CHAOS: [&str; 7] = [
 
 /// Runs all steps, even if one fails, and returns whether all passed.
 pub(crate) fn soak(root: &Path, options: &Options) -> bool {
-    let mut steps = Steps::new(root, 9, true);
+    let mut steps = Steps::new(root, 10, true);
     steps.step("set-up", |root| checks::install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.step("feature sets", |root| {
         FEATURES.iter().try_for_each(|features| run(root, &format!("cargo clippy {features} -- -D warnings"), &[]))
@@ -98,8 +99,10 @@ pub(crate) fn soak(root: &Path, options: &Options) -> bool {
     steps.cargo("all tests of the simulation and the model", long, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))]);
     // Do not use nextest, which would kill a long-running test.
     let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::seeds::of_the_environment --nocapture";
-    let (seeds, minutes) = (format!("{from}..{}", u64::MAX), options.minutes.to_string());
+    let (seeds, minutes) = (format!("{from}..{}", u64::MAX), (options.minutes / 2.0).to_string());
     steps.cargo("new seeds", line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)]);
+    let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::users::of_the_environment --nocapture";
+    steps.cargo("new seeds with users", line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)]);
     steps.cargo("build", checks::BUILD, &[]);
     let deploys = "cargo test --workspace --test it reboots_deploys_commands_and_restores";
     steps.cargo("deploys in any order", deploys, &[("DEPLOY_SEEDS", "60")]);

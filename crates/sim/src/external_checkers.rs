@@ -79,7 +79,6 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
         Arc::new(Ledger { wakes: true, upgrades: true }),
         world.decided.clone(),
         world.founded_by().of_checker(),
-        world.subject.users.clone(),
     );
     let mut store = Store::new(Arc::new(container));
     let decoded = |bytes| Batch::<Observed<Ledger>>::decode(bytes).expect("it was read before");

@@ -58,6 +58,11 @@
 //! If the container has [views](Container::users), most calls of its public methods come from the users `u1`, `u2` and
 //! `u3`, and from those that [`Simulation::user`] adds. If it also has a [`disguise`](conflux::Users::disguise), each
 //! seed starts with the leak check: no view and no outcome of a call may let a user tell a state from its disguise.
+//! These users also open pages, which move between nodes, sleep and renew their claims.
+//!
+//! # Effects
+//! The delivery of each [effect](Container::effects) may be delayed, repeated or fail, before or after its receiver got
+//! it. [`Simulation::effect`] models a receiver, to test a rule such as "no customer is charged twice".
 //!
 //! # When it fails
 //! A failure reports the seed, the broken promise, the shortest schedule that still breaks it, the last events, and a

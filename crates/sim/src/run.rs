@@ -5,7 +5,8 @@ use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use conflux::{Container, Role};
+use conflux::channel::Fate;
+use conflux::{Container, Node, Role};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,11 +14,13 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::actors::callers;
 use crate::actors::nemesis;
 use crate::actors::operator;
+use crate::actors::pages;
+use crate::actors::receivers;
 use crate::actors::subscribers;
 use crate::base::display;
 use crate::base::names::{name, number};
 use crate::base::random::chance;
-use crate::base::violation::{Promise, Wrong};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
     BACK_WITHIN, Stand, WITHIN, all_answered, denied_and_done, has_its_part, heard_all, is_on_time, is_one, kept_pace,
     no_panic, out_of_order, stuck,
@@ -27,13 +30,17 @@ use crate::cluster::history::Failures;
 use crate::cluster::network::distance;
 use crate::plan::schedule::{Schedule, TAGS_AT_THE_END};
 use crate::record::observations::Claim;
-use crate::subject::Subject;
+use crate::subject::observed::Observed;
+use crate::subject::{Subject, all_rooms};
 use crate::trace::Trace;
 use crate::trace::counters::Tally;
 use crate::trace::lane::Lane;
 
 /// The time that the slowest subscriber needs to receive an action once the faults have ended.
 const HEARD_WITHIN: Duration = Duration::from_secs(6);
+
+/// The time for pages, effects and presence to settle after the faults. An effect's retry may be a minute away.
+const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -139,7 +146,7 @@ pub(crate) fn run_and_look<C: Container, R>(
         let begun = Instant::now();
         let trace = Arc::new(Trace::new(looked.view, looked.print));
         trace.listen();
-        let world = World::new(schedule.clone(), subject.clone(), trace)?;
+        let world = World::new(schedule.clone(), subject.clone(), trace, receivers::deliver::<C>)?;
         PANICS.with_borrow_mut(|panics| {
             if let Some(panics) = panics {
                 panics.alarm = Some(world.alarm.clone());
@@ -210,6 +217,9 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
         {
             world.trace.message((number(from), number(to)), frame, &what, fate);
         }
+        if world.has_views && matches!(fate, Fate::Delivered | Fate::Arrived) {
+            world.known().slots[number(to)].heard_at = Instant::now();
+        }
         // Check on sending: the sender may have a different incarnation by the time the message arrives.
         if fate.is_sending()
             && let Some(vote) = conflux::observe::cast_vote(frame)
@@ -229,6 +239,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
         tokio::spawn(subscribers::listen(world.clone(), node, false, chance(&mut random, 30)));
     }
     tokio::spawn(subscribers::listen(world.clone(), 0, true, chance(&mut random, 50)));
+    pages::open_all(world);
     let callers = tokio::spawn(callers::call_all(world.clone()));
     tokio::spawn(nemesis::break_all(world.clone()));
     tokio::spawn(operator::raise_level(world.clone()));
@@ -296,7 +307,7 @@ async fn recover<C: Container>(
         }
         sleep(Duration::from_millis(50)).await;
     }
-    // Let outcome queries finish and slow subscribers catch up. Only `wake` can still extend the history.
+    // Let outcome queries finish and slow subscribers catch up. Only pages and the leader can still extend the history.
     let mut answered = world.known().history.index();
     sleep(HEARD_WITHIN).await;
     let woken = world.known().history.index();
@@ -312,10 +323,63 @@ async fn recover<C: Container>(
         }
         heard_all(&known.listeners, answered..=known.history.index())?;
     }
+    settle(world).await?;
+    receivers::check_all(world)?;
     if chance(&mut world.random(7001), 30) {
         hand_over_quietly(world).await?;
     }
     one_state(world).await
+}
+
+/// Waits until the pages have caught up, and the leader has done what the state asks for.
+async fn settle<C: Container>(world: &World<C>) -> Checked {
+    let (healed, by) = (world.known().history.index(), Instant::now() + SETTLED_WITHIN);
+    while let Err(Wrong { promise, what }) = is_settled(world, healed) {
+        if Instant::now() > by {
+            let how = how_they_are(world);
+            return Err(Wrong::new(promise, format!("{what}, {SETTLED_WITHIN:?} after the faults: {how}")));
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
+/// Checks that no work is left from the actions up to the index `healed`. Timers may cause new work forever.
+fn is_settled<C: Container>(world: &World<C>, healed: u64) -> Checked {
+    let has_rooms = {
+        let known = world.known();
+        let pages = &known.unsettled_pages;
+        hold!(Liveness, pages.is_empty(), "some pages lack answers or current views: {pages:?}")?;
+        known.history.agendas.are_done(healed)?;
+        hold!(Liveness, known.deliveries.in_flight == 0, "the effects never pause")?;
+        known.history.store().container().rooms().is_some()
+    };
+    match world.leader().filter(|_| has_rooms).and_then(|at| world.node(at)) {
+        Some((leader, _)) => timers_are_on_time(world, &leader, Duration::ZERO),
+        None => Ok(()),
+    }
+}
+
+/// Checks that no room's timer is overdue, unless the leader reports a problem. Lateness counts from the elapsed time
+/// `since` at the earliest.
+fn timers_are_on_time<C: Container>(world: &World<C>, leader: &Node<Observed<C>>, since: Duration) -> Checked {
+    if leader.status().notice.is_some() {
+        return Ok(());
+    }
+    let store = world.known().history.store().clone();
+    let (container, state) = (&*store.container().inner, &store.state().state);
+    let rooms = all_rooms(container, state);
+    let agendas = conflux::agendas(container, state, (&rooms, false), store.stamps().elapsed);
+    for (room, agenda) in rooms.iter().zip(agendas) {
+        if let Ok(Some(wake)) = agenda.wake
+            && wake.time_ms().is_none()
+        {
+            let late = leader.elapsed().saturating_sub(wake.at.max(since));
+            is_on_time(late)
+                .map_err(|wrong| Wrong::new(wrong.promise, wrong.what + &display::in_room(room.as_ref())))?;
+        }
+    }
+    Ok(())
 }
 
 /// Lets the cluster idle, transfers leadership, and checks that the cluster's clock keeps pace and its timers fire on
@@ -326,17 +390,10 @@ async fn hand_over_quietly<C: Container>(world: &Arc<World<C>>) -> Result<(), Wr
     let Some((at, (node, _))) = world.leader().and_then(|at| Some((at, world.node(at)?))) else { return Ok(()) };
     let (before, term) = (logged(), node.status().term);
     sleep(IDLE).await;
-    let status = node.status();
-    if status.term != term {
+    if node.status().term != term {
         return Ok(());
     }
-    let store = world.known().history.store().clone();
-    if let Ok(Some(wake)) = conflux::next_wake(&**store.container(), store.state(), before)
-        && wake.time_ms().is_none()
-        && status.notice.is_none()
-    {
-        is_on_time(node.elapsed().saturating_sub(wake.at.max(before)))?;
-    }
+    timers_are_on_time(world, &node, before)?;
     if node.transfer_leadership(None).await.is_ok() {
         serve(world, at, 5_000, Instant::now() + WITHIN).await?;
         world.count("quiet hand-over");
@@ -383,7 +440,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
         let mut shown = Stand { index: state.index().0, trail: state.trail, digest: node.digest_at(state.index()) };
         let mut committed = world.known().stand();
         if (before.index..committed.index).contains(&shown.index) {
-            // `wake` extended the history during the read. Only the trails of earlier states are kept.
+            // The leader's own calls extended the history during the read. Only the trails of earlier states are kept.
             let trail = world.known().history.trails[shown.index as usize];
             (committed, shown.digest) = (Stand { index: shown.index, trail, digest: None }, None);
         }
@@ -422,19 +479,14 @@ async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by:
     }
 }
 
-async fn serves<C: Container>(
-    world: &Arc<World<C>>,
-    at: usize,
-    nth: u64,
-    node: &conflux::Node<crate::subject::observed::Observed<C>>,
-) -> bool {
+async fn serves<C: Container>(world: &Arc<World<C>>, at: usize, nth: u64, node: &Node<Observed<C>>) -> bool {
     // The call must not depend on the preceding schedule, or each shrinking step would end with a different call.
     let number = 10_000 * at as u64 + nth;
     let tag = TAGS_AT_THE_END + 2 * number;
     let Some(method) = callers::method(world, tag, 0, &mut world.random(9_000_000 + number)) else { return true };
     let opening = world.known().slots[at].opening;
     let number = world.began(&method, at, opening, None);
-    let answer = node.perform(method).timeout(Duration::from_secs(2)).await;
+    let answer = world.perform(node, method).timeout(Duration::from_secs(2)).await;
     let claim = Claim::of::<C>(&answer);
     let decided = matches!(claim, Claim::Decided { .. });
     world.told(number, tag, claim);

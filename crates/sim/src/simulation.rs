@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conflux::{Caller, Container, Failure, Random};
+use conflux::{Caller, Container, EffectCall, EffectError, Failure, Random};
+use serde_json::Value;
 
 use crate::base::display::counted;
 use crate::base::names::NODES_MAX;
@@ -19,7 +20,8 @@ use crate::plan::schedule::{Kept, Schedule, TAGS_AT_THE_END, Wanted};
 use crate::run::{Looked, Run, run};
 use crate::shrink::shrink;
 use crate::subject::Subject;
-use crate::trace::counters::Tally;
+use crate::subject::receiver::ReceiverFactory;
+use crate::trace::counters::{ERROR_AFTER_RECEIPT, RECEIVED, REPEATED, Tally};
 
 /// The environment variable that selects one seed or part of its schedule: `17`, or `17;nodes=3;faults=0-3,7;asks=12`.
 pub const AGAIN: &str = "CONFLUX_SIM";
@@ -36,6 +38,8 @@ pub struct Simulation<C: Container> {
     /// Whether to keep the full trace of a failing run for a viewer.
     view: bool,
     progress: Option<ProgressCallback>,
+    /// Changes each schedule after it is drawn.
+    adjust: fn(&mut Schedule),
 }
 
 /// A progress callback.
@@ -150,6 +154,7 @@ impl<C: Container> Simulation<C> {
             threads,
             view: false,
             progress: None,
+            adjust: |_| {},
         }
     }
 
@@ -194,6 +199,35 @@ impl<C: Container> Simulation<C> {
     pub fn user(mut self, user: Caller) -> Self {
         self.subject.users.add(user);
         self
+    }
+
+    /// Models the receiver of one kind of [effect](Container::effects), such as a payment provider. Without a model, a
+    /// receiver returns `null`.
+    ///
+    /// Each run starts with a default `S`. `receive` gets every delivery, including repeats, and the simulation may lose
+    /// its answer. At the end of the run, `check` gets the `S` and the final state. Its error fails the run. The
+    /// simulation also fails if no seed delivers an effect of this kind.
+    pub fn effect<S: Default + Send + 'static>(
+        mut self,
+        kind: &str,
+        receive: impl Fn(&mut S, &EffectCall) -> Result<Value, EffectError> + Send + Sync + 'static,
+        check: impl Fn(&S, &C::State) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.subject.receivers.insert(kind.into(), Arc::new(ReceiverFactory::new(receive, check)));
+        self
+    }
+
+    /// Changes each schedule after it is drawn.
+    #[cfg(test)]
+    pub(crate) fn adjusted(mut self, adjust: fn(&mut Schedule)) -> Self {
+        self.adjust = adjust;
+        self
+    }
+
+    fn schedule(&self, seed: u64) -> Schedule {
+        let mut schedule = Schedule::draw(seed, &self.wanted);
+        (self.adjust)(&mut schedule);
+        schedule
     }
 
     /// Sets a predicate for the call failures that count as violations and end the run. By default, calls are allowed
@@ -282,7 +316,7 @@ impl<C: Container> Simulation<C> {
                 // The counter must not wrap around.
                 let after = |seed: u64| (seed < self.seeds.end).then(|| seed + 1);
                 let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after) else { return };
-                let came = self.check_and_run(&Schedule::draw(seed, &self.wanted), Looked::default());
+                let came = self.check_and_run(&self.schedule(seed), Looked::default());
                 let wrong = match came {
                     Ok(Run { wrong: None, .. }) if self.subject.is_stopped() => return,
                     Ok(run @ Run { wrong: None, .. }) => {
@@ -312,7 +346,7 @@ impl<C: Container> Simulation<C> {
         match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
             // The leak check has shrunk its own history, and the schedule plays no part in it.
             Some((seed, Ok(wrong))) if wrong.promise == Promise::NoLeaks => {
-                let (schedule, run) = (Schedule::draw(seed, &self.wanted), run_of_leak(wrong.clone()));
+                let (schedule, run) = (self.schedule(seed), run_of_leak(wrong.clone()));
                 let found = wrong.clone();
                 Err(Failed::Broken(Box::new(Broken { seed, wrong, found, kept: Kept::default(), schedule, run })))
             }
@@ -326,6 +360,12 @@ impl<C: Container> Simulation<C> {
                 if passed.is_idle() {
                     return Err(Failed::NothingDone(passed));
                 }
+                let unused = self.subject.receivers.iter().find(|(_, factory)| !factory.was_used());
+                if let Some((kind, _)) = unused.filter(|_| !self.subject.is_stopped()) {
+                    return Err(Failed::Unusable(format!(
+                        "no seed delivered an effect of the kind {kind:?}: check the name, or make calls that open one"
+                    )));
+                }
                 let enough = passed.missing.is_empty() || !self.chosen;
                 if enough { Ok(passed) } else { Err(Failed::NeverHappened(passed)) }
             }
@@ -337,7 +377,7 @@ impl<C: Container> Simulation<C> {
     /// # Errors
     /// Fails if the simulation cannot run, or if `kept` is not a part of the seed's schedule.
     pub fn run_one(&self, seed: u64, kept: &Kept, looked: Looked) -> Result<Run, String> {
-        let whole = Schedule::draw(seed, &self.wanted);
+        let whole = self.schedule(seed);
         whole.has(kept).map_err(|why| format!("seed {seed} has no such part: {why}"))?;
         self.check_and_run(&whole.keep(kept), looked)
     }
@@ -369,7 +409,7 @@ impl<C: Container> Simulation<C> {
                 Ok(passed)
             }
             Some(wrong) => {
-                let schedule = Schedule::draw(seed, &self.wanted).keep(&kept);
+                let schedule = self.schedule(seed).keep(&kept);
                 let found = wrong.clone();
                 Err(Failed::Broken(Box::new(Broken { seed, wrong, found, kept, schedule, run })))
             }
@@ -377,7 +417,7 @@ impl<C: Container> Simulation<C> {
     }
 
     fn shrunk(&self, seed: u64, wrong: Wrong) -> Broken {
-        let whole = Schedule::draw(seed, &self.wanted);
+        let whole = self.schedule(seed);
         let breaks = |part: &Schedule| {
             let came = || run(part, &self.subject, Looked::default());
             !self.subject.is_stopped() && came().is_ok_and(|came| came.wrong.is_some_and(|came| came.is_like(&wrong)))
@@ -472,6 +512,13 @@ impl Passed {
         if *actions == 0 {
             let calls = if tally.get("perform") > 0 { "no call made an action" } else { "there was no call" };
             text += &format!("\nWARNING: {calls}, so nothing is known of what the container does");
+        }
+        if tally.get(RECEIVED) > 0 {
+            let [received, repeats, errors] = [RECEIVED, REPEATED, ERROR_AFTER_RECEIPT].map(|what| tally.get(what));
+            text += &format!(
+                "\n{received} deliveries of effects, of which {repeats} were repeats; {errors} got a final error \
+                 although they were received"
+            );
         }
         if !missing.is_empty() {
             let names: Vec<_> = missing.iter().take(MISSING_MAX).map(|kind| kind.name()).collect();

@@ -17,7 +17,8 @@ use crate::check::{Given, forgotten, late, linearizable, provisional, read_late,
 use crate::cluster::World;
 use crate::plan::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
 use crate::record::observations::Claim;
-use crate::subject::observed::{Observed, Tagged, Trail};
+use crate::subject::observed::Observed;
+use crate::subject::tagged::{Tagged, Trail};
 use crate::trace::lane::Lane;
 
 /// For one call in this many, the caller obtains the request id as soon as the call starts, and queries the outcome
@@ -117,7 +118,7 @@ impl<C: Container> Call<C> {
     fn begin(mut self) {
         let world = self.world.clone();
         let Some((node, opening)) = world.node(self.node) else { return };
-        let mut wish = node.perform(self.method.clone()).timeout(self.patience);
+        let mut wish = world.perform(&node, self.method.clone()).timeout(self.patience);
         if let Some(id) = &self.chosen {
             wish = wish.request_id(id.as_str());
             if self.first_try.is_some() || self.method.tag.is_multiple_of(SAYING_FIRST_TRY) {

@@ -3,4 +3,6 @@
 pub(crate) mod callers;
 pub(crate) mod nemesis;
 pub(crate) mod operator;
+pub(crate) mod pages;
+pub(crate) mod receivers;
 pub(crate) mod subscribers;

@@ -1,8 +1,8 @@
 //! Formats calls, actions and states for messages, as truncated JSON.
 
-use conflux::Payload;
 use conflux::difference::paths_that_differ;
-use serde_json::Value;
+use conflux::{Payload, RoomName};
+use serde_json::{Value, json};
 
 /// The maximum number of characters shown of a call or an action.
 const CALL_CHARS: usize = 80;
@@ -12,10 +12,13 @@ const STATE_CHARS: usize = 400;
 
 /// Formats a call as it would be typed: the method, then its arguments.
 pub(crate) fn call(method: &impl Payload) -> String {
-    let said = match method.to_json() {
-        Err(error) => format!("a call that cannot be written: {error}"),
-        Ok(Value::String(name)) => name,
-        Ok(value) => match value.as_object() {
+    let (room, json) = match method.to_json() {
+        Ok(json) => split_room(json),
+        Err(error) => return cut(&format!("a call that cannot be written: {error}"), CALL_CHARS),
+    };
+    let said = match json {
+        Value::String(name) => name,
+        value => match value.as_object() {
             Some(parts) if parts.len() == 2 && parts.contains_key("arguments") => {
                 let name = parts.get("name").and_then(Value::as_str).unwrap_or_default();
                 let arguments = parts["arguments"].as_array().into_iter().flatten();
@@ -27,7 +30,25 @@ pub(crate) fn call(method: &impl Payload) -> String {
             _ => value.to_string(),
         },
     };
-    cut(&said, CALL_CHARS)
+    cut(&said, CALL_CHARS) + &in_room(room.as_ref())
+}
+
+/// Splits the JSON of a call into its room, if it names one, and the rest.
+pub(crate) fn split_room(mut json: Value) -> (Option<RoomName>, Value) {
+    let room = json["room"].as_str().and_then(|name| RoomName::new(name).ok());
+    let is_in_room =
+        |keys: usize, key: &str| json.as_object().is_some_and(|it| it.len() == keys && it.contains_key(key));
+    match room {
+        Some(_) if is_in_room(2, "action") => (room, json["action"].take()),
+        Some(_) if is_in_room(2, "removed") => (room, "the removal".into()),
+        Some(_) if is_in_room(3, "arguments") => (room, json!({"name": json["name"], "arguments": json["arguments"]})),
+        _ => (None, json),
+    }
+}
+
+/// Returns the words that name a room at the end of a phrase, or nothing for `None`.
+pub(crate) fn in_room(room: Option<&RoomName>) -> String {
+    room.map_or_else(String::new, |room| format!(" in room {room:?}"))
 }
 
 pub(crate) fn action(action: &impl Payload) -> String {

@@ -34,6 +34,15 @@ pub enum Promise {
     Upgrades,
     Timers,
     NoLeaks,
+    Callers,
+    PageOrder,
+    Views,
+    ViewsBeforeAnswers,
+    CutOff,
+    Effects,
+    Receiver,
+    Presence,
+    Rooms,
 }
 
 impl fmt::Display for Promise {
@@ -66,6 +75,15 @@ impl fmt::Display for Promise {
             Promise::Upgrades => "the rules of upgrades",
             Promise::Timers => "the rule that timers are late by at most the time without a leader",
             Promise::NoLeaks => "the rule that users learn no secrets",
+            Promise::Callers => "the rule that a method runs for its caller, and never an internal one for a user",
+            Promise::PageOrder => "the rule that a page's calls take effect once and in order",
+            Promise::Views => "the rule that a page's views show one committed state, and never an older one",
+            Promise::ViewsBeforeAnswers => "the rule that a page's views include its answered calls",
+            Promise::CutOff => "the rule that a node without a leader ends its pages",
+            Promise::Effects => "the rules of effects",
+            Promise::Receiver => "the check of an effect's receiver",
+            Promise::Presence => "the rules of presence",
+            Promise::Rooms => "the rules of rooms",
         })
     }
 }

@@ -4,7 +4,8 @@
 use conflux::{BatchId, CallNumber, Container, Decision, Index, Payload, SessionId, Verdict};
 
 use crate::base::violation::{Checked, hold};
-use crate::subject::observed::{Observed, Tagged, Trail};
+use crate::subject::observed::Observed;
+use crate::subject::tagged::{Tagged, Trail};
 
 /// One call of a batch, with the result that the leader recorded for it in the log.
 pub(crate) struct Judged<'a, C: Container> {

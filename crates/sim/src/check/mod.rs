@@ -4,8 +4,10 @@
 //! `docs/internals/correctness.md` lists those guarantees as numbered "promises".
 
 mod automatic_retry;
+mod callers;
 mod disk_integrity;
 mod editions;
+mod effects;
 mod election_safety;
 mod exact_validation;
 mod exactly_once;
@@ -17,10 +19,13 @@ mod log_matching;
 mod one_history;
 mod one_vote;
 mod order_of_indexes;
+mod pages;
+mod presence;
 mod provisional;
 mod quorum_durability;
 mod reads;
 mod real_time;
+mod rooms;
 mod safe_membership;
 mod state_machine_safety;
 pub(crate) mod step;
@@ -28,8 +33,10 @@ mod subscriptions;
 mod timers;
 
 pub(crate) use automatic_retry::{Given, all_answered, late, read_late, waited_out};
+pub(crate) use callers::{is_public, ran_for};
 pub(crate) use disk_integrity::reopened;
 pub(crate) use editions::Editions;
+pub(crate) use effects::EffectChecks;
 pub(crate) use exact_validation::{Judged, comes_to_the_same, judged_on};
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
 pub(crate) use honest_answers::{Fates, answered, forgotten, stays_over, undecided};
@@ -37,9 +44,12 @@ pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_ask
 pub(crate) use liveness::{BACK_WITHIN, WITHIN, has_its_part, stopped, stuck};
 pub(crate) use one_history::{Stand, is_one, of_another_version, one_by_one};
 pub(crate) use order_of_indexes::kept;
+pub(crate) use pages::{PageOrder, ended_in_time, page_answered};
+pub(crate) use presence::PresenceChecks;
 pub(crate) use provisional::provisional;
 pub(crate) use reads::{linearizable, shown, went_on};
 pub(crate) use real_time::in_real_time;
+pub(crate) use rooms::{RoomDigests, may_be_removed, was_removed};
 pub(crate) use safe_membership::{SafeMembership, not_let_in};
 pub(crate) use subscriptions::{heard, heard_all};
 pub(crate) use timers::{is_on_time, kept_pace};

@@ -4,7 +4,7 @@
 use conflux::Digest;
 
 use crate::base::violation::{Checked, hold};
-use crate::subject::observed::Trail;
+use crate::subject::tagged::Trail;
 
 /// Identifies a state for comparison: its history index, a hash of the actions that produced it, and its digest if
 /// known.

@@ -2,7 +2,7 @@
 //! earlier leaders included.
 
 use crate::base::violation::{Checked, hold};
-use crate::subject::observed::Trail;
+use crate::subject::tagged::Trail;
 
 /// Checks that a node's provisional state (committed plus uncommitted actions) matches the one computed from its log.
 /// Each is given as its index and fingerprint.

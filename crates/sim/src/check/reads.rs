@@ -3,7 +3,7 @@
 //! same on all nodes.
 
 use crate::base::violation::{Checked, Promise, Wrong, hold};
-use crate::subject::observed::Trail;
+use crate::subject::tagged::Trail;
 
 /// Checks that the state a node shows is the committed state at that index. `trails` holds the fingerprints of all
 /// committed states, by index.

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use crate::base::violation::{Checked, hold};
 use crate::record::observations::{Heard, Listener};
-use crate::subject::observed::Trail;
+use crate::subject::tagged::Trail;
 
 /// Checks one event that a subscriber received against the committed history. `actions` holds the call ids of all
 /// committed actions, and `trails` the fingerprints of all states, including the initial one.

@@ -16,7 +16,8 @@ use crate::base::violation::Promise;
 use crate::check::step::Step;
 use crate::record::disk_logs::{Line, Log, Logs, Noted, Shelf, Taken, Voters};
 use crate::record::observations::{Claim, Fate, Heard, Listener, Try};
-use crate::subject::observed::{Observed, Tagged, Trail};
+use crate::subject::observed::Observed;
+use crate::subject::tagged::{Tagged, Trail};
 
 /// Asserts that `checked` is a violation of `promise`.
 #[track_caller]

@@ -1,31 +1,38 @@
 //! The reference history: the committed log, replayed outside the cluster. Each method is run again on the state before
 //! its batch (promise 2), and the container's invariant is checked on every state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use conflux::container::holds;
 use conflux::disk::EntryId;
 use conflux::level::SettledFiles;
 use conflux::{
-    Applied, Batch, Call, CallNumber, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
-    Record, SessionId, SessionKey, Store, Verdict,
+    Applied, Batch, Call, CallNumber, Caller, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome,
+    Payload, Random, Record, RoomName, SessionId, SessionKey, Store, Verdict,
 };
 
 use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::check::{
-    Editions, ExactlyOnce, Fates, Judged, comes_to_the_same, judged_on, one_by_one, stays_over, unreadable,
-    what_was_asked,
+    Editions, ExactlyOnce, Fates, Judged, PageOrder, RoomDigests, comes_to_the_same, is_public, judged_on, one_by_one,
+    ran_for, stays_over, unreadable, what_was_asked,
 };
+use crate::cluster::agendas::Agendas;
 use crate::record::disk_logs::{Line, Voters};
 use crate::record::observations::Fate;
-use crate::subject::Subject;
-use crate::subject::observed::{Marked, Observed, Tagged, Trail, is_woken};
+use crate::subject::calls::{Purpose, is_woken};
+use crate::subject::observed::Observed;
 use crate::subject::program::Program;
+use crate::subject::tagged::{Marked, Tagged, Trail};
+use crate::subject::users::Rules;
+use crate::subject::{Subject, all_rooms};
 
 /// The placeholder for an upgrade in `History::actions`. No call has this id.
 const UPGRADE: u64 = u64::MAX;
+
+/// The number of committed states that are kept to check views on. A script's states count against its memory limit.
+const STATES_KEPT: usize = 64;
 
 pub(crate) struct History<C: Container> {
     /// The container that ran the last batch.
@@ -60,6 +67,16 @@ pub(crate) struct History<C: Container> {
     subject: Subject<C>,
     /// A description of each call, for messages.
     words: BTreeMap<u64, String>,
+    /// The container's rules for users.
+    pub(crate) rules: Rules<C>,
+    /// The user behind each call that has one.
+    callers: BTreeMap<u64, Caller>,
+    pub(crate) page_order: PageOrder,
+    pub(crate) agendas: Agendas,
+    /// The room of each committed action, in order. `None` stands for the whole state.
+    changed: Vec<Option<RoomName>>,
+    /// The states after the latest batches, with their indexes. Empty unless the container has views.
+    states: VecDeque<(u64, Arc<Marked<C::State>>)>,
 }
 
 /// A summary of the calls that failed because their method or reducer had a bug or exceeded a limit.
@@ -84,6 +101,12 @@ impl<C: Container> History<C> {
     pub(crate) fn new(container: Arc<Observed<C>>, subject: Subject<C>) -> Self {
         let store = Store::new(container.clone());
         History {
+            rules: C::users(&container.inner),
+            callers: BTreeMap::new(),
+            page_order: PageOrder::default(),
+            agendas: Agendas::default(),
+            changed: Vec::new(),
+            states: VecDeque::new(),
             container,
             store,
             trails: vec![Trail::default()],
@@ -106,13 +129,36 @@ impl<C: Container> History<C> {
         }
     }
 
+    /// Returns whether the container admits users.
+    pub(crate) fn has_views(&self) -> bool {
+        self.rules.views().next().is_some()
+    }
+
+    /// Returns the user who makes a scheduled call, or `None` for an operator. It follows from the call's id, so all
+    /// attempts agree on it.
+    pub(crate) fn caller_of(&self, method: &Tagged<C::Method>) -> Option<Caller> {
+        self.subject.users.draw(&self.rules, &method.value, &mut Random::new(method.tag))
+    }
+
+    /// Returns the committed state at `index`, if it is recent and ends a batch.
+    pub(crate) fn state_at(&self, index: u64) -> Option<&C::State> {
+        self.states.iter().rev().find(|(at, _)| *at == index).map(|(_, marked)| &marked.state)
+    }
+
+    /// Returns whether an action after the index `from`, and up to `to`, changed `room`.
+    pub(crate) fn has_changed(&self, room: &Option<RoomName>, from: u64, to: u64) -> bool {
+        let between = self.changed.get(from as usize..to as usize).unwrap_or_default();
+        between.iter().any(|changed| changed.is_none() || changed == room)
+    }
+
     /// Records a call as its caller sent it. Returns `true` if it was sent before.
-    pub(crate) fn asks(&mut self, tag: u64, method: &C::Method) -> bool {
+    pub(crate) fn asks(&mut self, tag: u64, method: &C::Method, caller: Option<Caller>) -> bool {
         // A method that cannot be encoded fails its call.
         if let Ok(digest) = method.digest() {
             self.asked.insert(tag, digest);
         }
-        let user = self.container.caller_of(tag, method).map_or_else(String::new, |user| format!("as {} ", user.id()));
+        let user = caller.as_ref().map_or_else(String::new, |user| format!("as {} ", user.id()));
+        self.callers.extend(caller.map(|caller| (tag, caller)));
         self.words.insert(tag, user + &display::call(method)).is_some()
     }
 
@@ -138,12 +184,30 @@ impl<C: Container> History<C> {
         &self.store
     }
 
-    /// Checks the invariant on the initial state.
-    pub(crate) fn begin(&self) -> Checked {
+    /// Checks the invariant on the initial state, and records its agenda.
+    pub(crate) fn begin(&mut self) -> Checked {
         let state = &self.store.state().state;
         holds(&*self.container.inner, state).map_err(|broken| {
             Wrong::new(Promise::Invariant, format!("at 0: {broken}\n  the initial state: {}", display::state(state)))
-        })
+        })?;
+        self.keep_state();
+        self.list_all()
+    }
+
+    fn keep_state(&mut self) {
+        if self.has_views() && self.states.back().is_none_or(|(at, _)| *at < self.index()) {
+            self.states.push_back((self.index(), self.store.state().clone()));
+            if self.states.len() > STATES_KEPT {
+                self.states.pop_front();
+            }
+        }
+    }
+
+    /// Records the agendas of all rooms of the latest state.
+    fn list_all(&mut self) -> Checked {
+        let (inner, state) = (&*self.store.container().inner, &self.store.state().state);
+        let at = (self.index(), self.store.stamps().elapsed);
+        all_rooms(inner, state).iter().try_for_each(|room| self.agendas.list(inner, state, room, at))
     }
 
     /// Applies and checks a newly committed entry. Given a call's id, `order` returns which run of a node the call was
@@ -178,6 +242,9 @@ impl<C: Container> History<C> {
         self.applied += 1;
         self.note_sessions(&batch, &mut sessions);
         for (session, number, outcome) in &outcomes {
+            if let Some(method) = self.method_of(&sessions, *session, *number).filter(|method| is_woken(method.tag)) {
+                self.words.insert(method.tag, format!("the leader's {}", display::call(&method.value)));
+            }
             if let Outcome::Failed { failure, .. } = outcome
                 && let Some(tag) = self.tag_of(&sessions, *session, *number)
             {
@@ -190,12 +257,20 @@ impl<C: Container> History<C> {
         self.container = container;
         self.judge_again(&batch, &before, &sessions)?;
         self.walk(&before, &changes, &order)?;
+        self.keep_state();
         for (session, number, outcome) in &outcomes {
             if let Some(tag) = self.tag_of(&sessions, *session, *number)
                 && let Some(fate) = fate_of(outcome)
             {
                 stays_over(tag, self.over.contains(&tag))?;
                 self.fates.entry(tag).or_default().insert(fate);
+            }
+            if let Some(method) = self.method_of(&sessions, *session, *number)
+                && let Some(Purpose::Presence { arrived, .. }) = self.container.decided.purpose(method.tag)
+            {
+                let rooms = C::rooms(&self.container.inner);
+                let room = rooms.and_then(|rooms| rooms.room_of_method(&method.value)).cloned();
+                self.agendas.presence.offered(&room, &arrived);
             }
         }
         Ok(())
@@ -204,6 +279,9 @@ impl<C: Container> History<C> {
     fn upgraded(&mut self, by: EntryId) -> Checked {
         self.trails.push(self.store.state().trail);
         self.actions.push(UPGRADE);
+        self.changed.push(None);
+        self.keep_state();
+        self.list_all()?;
         self.upgraded_by = Some(by);
         let (index, edition) = (self.index(), self.store.container().program.runs());
         self.news.push(format!("{index} is an upgrade to edition {edition}"));
@@ -240,20 +318,29 @@ impl<C: Container> History<C> {
     }
 
     fn tag_of(&self, sessions: &[(SessionKey, SessionId)], session: SessionKey, number: CallNumber) -> Option<u64> {
+        Some(self.method_of(sessions, session, number)?.tag)
+    }
+
+    fn method_of(
+        &self,
+        sessions: &[(SessionKey, SessionId)],
+        session: SessionKey,
+        number: CallNumber,
+    ) -> Option<Tagged<C::Method>> {
         let (_, id) = sessions.iter().find(|(known, _)| *known == session)?;
-        Some(self.container.decided.get(id, number)?.tag)
+        Some(self.container.decided.get(id, number)?.0)
     }
 
     /// Checks that running a batch's methods again on the state before it gives the recorded results (promise 2).
     fn judge_again(
-        &self,
+        &mut self,
         batch: &Batch<Observed<C>>,
         before: &Arc<Marked<C::State>>,
         sessions: &[(SessionKey, SessionId)],
     ) -> Checked {
         let id = batch.header.id;
         let mut judged = Vec::new();
-        let mut calls = Vec::new();
+        let (mut calls, mut requesters) = (Vec::new(), Vec::new());
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             if matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
@@ -261,13 +348,23 @@ impl<C: Container> History<C> {
             }
             let known = sessions.iter().find(|(known, _)| known == session).map(|(_, id)| id.clone());
             let method = known.as_ref().and_then(|session| self.container.decided.get(session, *number));
-            let (Some(session), Some(method)) = (known, method) else {
+            // The leader refuses a user's call of an internal method without running it.
+            if method.is_none() && matches!(verdict, Verdict::Failed(_)) && self.has_views() {
+                continue;
+            }
+            let (Some(session), Some((method, requester))) = (known, method) else {
                 let what = format!("batch {id} has call {} of {session:?}, which no leader decided", number.0);
                 return Err(Wrong::new(Promise::ExactValidation, what));
             };
             if !is_woken(method.tag) {
                 what_was_asked(method.tag, self.asked.get(&method.tag).copied(), method.value.digest().ok())?;
             }
+            ran_for(self.words(method.tag), self.callers.get(&method.tag), requester.caller())?;
+            if requester.caller().is_some() {
+                is_public(self.words(method.tag), self.rules.allows(&method.value).is_ok())?;
+            }
+            self.page_order.decided(method.tag)?;
+            requesters.push(requester);
             let origin = Origin { session: session.clone(), number: *number };
             calls.push(Call { method, origin });
             judged.push(Judged { session, number: *number, verdict });
@@ -277,7 +374,7 @@ impl<C: Container> History<C> {
         }
         let mut state = Marked::clone(before);
         let Decided { decisions, .. } =
-            batch.with_context(|context| self.container.decide_batch(&mut state, context, calls));
+            batch.with_context(|context| self.container.decide_for(&mut state, context, calls, &requesters));
         comes_to_the_same::<C>(id, &judged, &decisions)
     }
 
@@ -289,6 +386,8 @@ impl<C: Container> History<C> {
         order: &impl Fn(u64) -> Option<(u64, usize)>,
     ) -> Checked {
         let mut state = Marked::clone(before);
+        let inner = self.container.inner.clone();
+        let mut digests = RoomDigests::of(&*inner, &state.state);
         for change in changes.iter() {
             let Tagged { tag, seen, .. } = &*change.action;
             let there = state.trail;
@@ -301,9 +400,18 @@ impl<C: Container> History<C> {
             }
             self.trails.push(state.trail);
             self.actions.push(*tag);
-            self.once.took_effect(*tag, index.0, order(*tag))?;
-            self.woken += u64::from(is_woken(*tag));
+            let room = C::rooms(&inner).and_then(|rooms| rooms.room_of_action(&change.action.value)).cloned();
+            let purpose = self.container.decided.purpose(*tag);
+            // A state may ask for the same call again, for example in a room that was removed and created again.
+            if purpose.is_none() {
+                self.once.took_effect(*tag, index.0, order(*tag))?;
+            }
+            self.woken += u64::from(is_woken(*tag) && matches!(purpose, None | Some(Purpose::Timer(_))));
             self.news.push(format!("{index} is call {tag}: {action}"));
+            digests.changed_only(&*inner, &state.state, &room, index.0)?;
+            self.agendas.allows(&room, purpose.as_ref())?;
+            self.agendas.list(&*inner, &state.state, &room, (index.0, change.stamps().elapsed))?;
+            self.changed.push(room);
             if let Err(broken) = holds(&*self.container.inner, &state.state) {
                 // Recompute the previous state, which is cheaper than copying every state.
                 let mut earlier = Marked::clone(before);

@@ -1,5 +1,6 @@
 //! The simulated cluster and everything observed about it.
 
+pub(crate) mod agendas;
 pub(crate) mod disk;
 pub(crate) mod disk_watch;
 pub(crate) mod history;
@@ -16,9 +17,13 @@ use conflux::disk::{Losses, SimulatedFiles};
 #[cfg(test)]
 use conflux::observe::MemberId;
 use conflux::process::Process;
-use conflux::{Container, FileDisk, MemoryChannel, MemoryDisk, Node, Random, RequestId, Role};
+use conflux::{
+    Container, EffectCall, EffectError, FileDisk, MemoryChannel, MemoryDisk, Node, Perform, Random, RequestId, Role,
+};
+use serde_json::Value;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
 use crate::base::display;
 use crate::base::names::{name, number};
@@ -34,13 +39,19 @@ use crate::plan::schedule::{Schedule, TAGS_AT_THE_END};
 #[cfg(test)]
 use crate::record::disk_logs::Line;
 use crate::record::disk_logs::{DiskNumber, Logs, Noted, Shelf};
-use crate::record::observations::{Claim, Heard, Listener, Try};
+use crate::record::observations::{Claim, Deliveries, Heard, Listener, Try};
 use crate::subject::Subject;
-use crate::subject::observed::{Calls, Observed, Tagged};
+use crate::subject::calls::Calls;
+use crate::subject::observed::Observed;
 use crate::subject::program::Program;
+use crate::subject::receiver::Receiver;
+use crate::subject::tagged::Tagged;
 use crate::trace::Trace;
 use crate::trace::counters::Tally;
 use crate::trace::lane::Lane;
+
+/// Starts one attempt to deliver an effect from the node with the given number.
+pub(crate) type Deliver<C> = fn(Arc<World<C>>, usize, EffectCall) -> JoinHandle<Result<Value, EffectError>>;
 
 pub(crate) struct World<C: Container> {
     pub(crate) schedule: Schedule,
@@ -50,6 +61,9 @@ pub(crate) struct World<C: Container> {
     pub(crate) decided: Arc<Calls<C>>,
     /// Notified to end the run early: on a violation, a panic or a request to stop.
     pub(crate) alarm: Arc<Notify>,
+    /// Whether the container admits users.
+    pub(crate) has_views: bool,
+    deliver: Deliver<C>,
     known: Mutex<Known<C>>,
 }
 
@@ -87,6 +101,11 @@ pub(crate) struct Known<C: Container> {
     pub(crate) guest: bool,
     /// The program that the operator deployed last.
     pub(crate) deployed: Program,
+    /// The pages that have not caught up since the faults ended.
+    pub(crate) unsettled_pages: BTreeSet<u64>,
+    pub(crate) deliveries: Deliveries,
+    /// The user's models of the receivers of effects, by kind.
+    pub(crate) receivers: BTreeMap<String, Box<dyn Receiver<C::State>>>,
     pub(super) openings: u64,
     leaders: BTreeMap<usize, u64>,
     /// The session number last seen in request ids, for each run of a node between two restarts. A change means that a
@@ -99,9 +118,10 @@ impl<C: Container> World<C> {
         self.subject.founded_by(self.schedule.seed)
     }
 
-    /// Returns whether the cluster is founded with the oldest disk and wire formats, as by an earlier release.
+    /// Returns whether the cluster is founded with the oldest disk and wire formats, as by an earlier release. Those
+    /// formats admit no users.
     pub(crate) fn starts_low(&self) -> bool {
-        self.founded_by() == Program::Released || self.schedule.seed % 3 == 2
+        self.founded_by() == Program::Released || (self.schedule.seed % 3 == 2 && !self.has_views)
     }
 
     /// Returns whether the cluster's code is upgraded during this run.
@@ -109,12 +129,16 @@ impl<C: Container> World<C> {
         self.founded_by() != Program::Fixed
     }
 
-    pub(crate) fn new(schedule: Schedule, subject: Subject<C>, trace: Arc<Trace>) -> Result<Arc<Self>, String> {
+    pub(crate) fn new(
+        schedule: Schedule,
+        subject: Subject<C>,
+        trace: Arc<Trace>,
+        deliver: Deliver<C>,
+    ) -> Result<Arc<Self>, String> {
         let channel = MemoryChannel::seeded(schedule.seed);
         let decided = Arc::<Calls<C>>::default();
         let program = subject.founded_by(schedule.seed);
-        let container =
-            Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker(), subject.users.clone()));
+        let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
         let known = Known {
             slots: Vec::new(),
             logs: Logs::default(),
@@ -138,12 +162,25 @@ impl<C: Container> World<C> {
             huge: None,
             guest: false,
             deployed: program,
+            unsettled_pages: BTreeSet::new(),
+            deliveries: Deliveries::default(),
+            receivers: subject.receivers.iter().map(|(kind, factory)| (kind.clone(), factory.make())).collect(),
             openings: 0,
             leaders: BTreeMap::new(),
             sessions: BTreeMap::new(),
         };
-        let world =
-            World { subject, channel, trace, decided, alarm: Arc::default(), known: Mutex::new(known), schedule };
+        let has_views = known.history.has_views();
+        let world = World {
+            subject,
+            channel,
+            trace,
+            decided,
+            alarm: Arc::default(),
+            has_views,
+            deliver,
+            known: Mutex::new(known),
+            schedule,
+        };
         // One extra slot for a node that joins and leaves: see [`FaultKind::Join`](crate::FaultKind::Join).
         for node in 0..=world.schedule.settings.nodes {
             let disk = world.new_disk();
@@ -163,6 +200,7 @@ impl<C: Container> World<C> {
                 program,
                 unseated: false,
                 index: 0,
+                heard_at: Instant::now(),
             });
         }
         let world = Arc::new(world);
@@ -267,12 +305,22 @@ impl<C: Container> World<C> {
         }
     }
 
+    /// Prepares a scheduled call on `node`, on behalf of its user if it has one.
+    pub(crate) fn perform(&self, node: &Node<Observed<C>>, method: Tagged<C::Method>) -> Perform<Observed<C>> {
+        let caller = self.known().history.caller_of(&method);
+        match caller {
+            Some(caller) => node.perform(method).caller(caller),
+            None => node.perform(method),
+        }
+    }
+
     /// Records an attempt of a call that is about to start, and returns the attempt's number.
     pub(crate) fn began(&self, method: &Tagged<C::Method>, node: usize, opening: u64, chosen: Option<String>) -> usize {
         let tag = method.tag;
         let mut known = self.known();
         known.tally.count("perform");
-        let again = known.history.asks(tag, &method.value);
+        let caller = known.history.caller_of(method);
+        let again = known.history.asks(tag, &method.value, caller);
         let words = known.history.words(tag).to_owned();
         let number = known.tries.len();
         known.waiting += 1;

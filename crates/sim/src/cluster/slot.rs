@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use conflux::disk::{Keep, SimulatedFiles};
 use conflux::process::Process;
 use conflux::{Container, FileDisk, MemoryDisk, Node};
+use tokio::time::Instant;
 
 use crate::record::disk_logs::DiskNumber;
 use crate::subject::observed::Observed;
@@ -37,6 +38,8 @@ pub(crate) struct Slot<C: Container> {
     pub(crate) unseated: bool,
     /// The history index of the state that the node last showed.
     pub(crate) index: u64,
+    /// When the node last got a message or resumed from a pause. Only kept up to date if the container has views.
+    pub(crate) heard_at: Instant,
 }
 
 /// An expected reason for a node to stop or fail to open.

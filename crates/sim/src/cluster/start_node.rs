@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux::disk::{Disk, DiskError, Keep};
 use conflux::process::Process;
-use conflux::{Container, Node, NodeBuilder, OpenError, Retention};
+use conflux::{Container, EffectError, Node, NodeBuilder, OpenError, Retention};
 use tokio::time::{Instant, sleep};
 
 use crate::base::names::name;
@@ -139,7 +139,7 @@ impl<C: Container> World<C> {
         let inner = self.subject.make().expect("the container could be made once");
         // A node of a different version takes no part in upgrades.
         let program = if version_ahead == 0 { self.known().slots[node].program } else { Program::Fixed };
-        let plain = Observed::plain(inner, self.decided.clone(), program, self.subject.users.clone());
+        let plain = Observed::plain(inner, self.decided.clone(), program);
         // Both settings must give the same results.
         let copies_at_once = opening % 2 == 1;
         let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, ..plain };
@@ -150,10 +150,19 @@ impl<C: Container> World<C> {
         let watch = Arc::new(DiskWatch { world: Arc::downgrade(self), node, disk: disk.number, opening });
         let begun = Instant::now();
         let begun_ms = self.trace.now() / 1000;
+        let world = Arc::downgrade(self);
         let mut builder = Node::builder(container, name(node))
             .channel(self.channel.clone())
             .disk(WatchedDisk { inner, watch })
             .seed(self.random(2_000_000 + opening).next_u64())
+            .other_effects(move |call| {
+                // The delivery is not a task of the node, so it may arrive after the node has died.
+                let delivery = world.upgrade().map(|world| (world.deliver)(world.clone(), node, call));
+                async move {
+                    let delivery = delivery.ok_or_else(|| EffectError::retry("the run is over"))?;
+                    delivery.await.map_err(EffectError::retry)?
+                }
+            })
             .wall_clock(move || {
                 let ahead = clock_ms.load(Ordering::Relaxed);
                 (1_800_000_000_000 + begun_ms + begun.elapsed().as_millis() as u64).saturating_add_signed(ahead)

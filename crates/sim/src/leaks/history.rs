@@ -1,15 +1,17 @@
-//! Runs a sequence of calls and timers directly on one container, without a cluster, to produce the states that are
+//! Runs a sequence of users' and leader's calls directly on one container, without a cluster, to produce the states that are
 //! tested for leaks.
 
 use std::time::Duration;
 
 use conflux::{
-    BatchContext, Call, CallNumber, Caller, Container, Decision, Failure, Incarnation, Index, Origin, Payload,
-    SessionId, Stamps, next_wake,
+    Agenda, BatchContext, Call, CallNumber, Caller, Container, Decision, Effect, EffectOutcome, Failure, Incarnation,
+    Index, Origin, Payload, ROOM_EFFECT, Requester, RoomName, SessionId, Stamps, agendas,
 };
 use serde_json::Value;
 
+use crate::base::display::split_room;
 use crate::base::names::name;
+use crate::subject::all_rooms;
 
 /// The wall-clock time at which every history starts: 2026-01-01.
 const START_MS: u64 = 1_767_225_600_000;
@@ -21,8 +23,19 @@ const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 pub(super) enum Step<M> {
     /// Waits for `pause`, then makes a call. An operator has no `caller`.
     Call { caller: Option<Caller>, method: M, pause: Duration, seed: u64 },
-    /// Waits until the state's timer is due, then calls the timer's method. Does nothing if there is no timer.
+    /// Waits until the earliest timer is due, then calls the timer's method. Does nothing if there is no timer.
     Timer { seed: u64 },
+    /// Does one of the leader's other jobs in a room, if its state asks for it.
+    Job { room: Option<RoomName>, job: Job, seed: u64 },
+}
+
+#[derive(Clone)]
+pub(super) enum Job {
+    /// Records the outcome of an open effect.
+    Outcome,
+    /// Reports that this user has arrived, or has left if the state records them.
+    Presence(String),
+    Removal,
 }
 
 /// The state and the clocks after some steps.
@@ -31,6 +44,8 @@ pub(super) struct History<'a, C: Container> {
     pub(super) state: C::State,
     /// The steps so far, as commands for the `conflux dev` prompt, so that a report can show how to reproduce a leak.
     pub(super) lines: Vec<String>,
+    /// The room that `lines` selected last.
+    room: Option<RoomName>,
     index: Index,
     number: CallNumber,
     elapsed: Duration,
@@ -43,17 +58,81 @@ impl<'a, C: Container> History<'a, C> {
             container,
             state,
             lines: Vec::new(),
+            room: None,
             index: Index(0),
             number: CallNumber::FIRST,
             elapsed: Duration::ZERO,
         }
     }
 
-    /// Returns the time until the state's timer is due, and its method. A failing `wake` sets no timer, as on a leader.
+    fn agendas(&self, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<C::Method>> {
+        agendas(self.container, &self.state, (rooms, is_whole), self.elapsed)
+    }
+
+    /// Returns the time until the earliest timer is due, and its method. A failing `wake` sets no timer, as on a leader.
     pub(super) fn timer(&self) -> Option<(Duration, C::Method)> {
-        let wake = next_wake(self.container, &self.state, self.elapsed).ok()??;
-        let remaining = wake.remaining(self.stamps().time_ms, self.elapsed);
-        (remaining <= WAIT_MAX).then_some((remaining, wake.method))
+        let agendas = self.agendas(&all_rooms(self.container, &self.state), false);
+        let wakes = agendas.into_iter().filter_map(|agenda| agenda.wake.ok().flatten());
+        let timers = wakes.map(|wake| (wake.remaining(self.stamps().time_ms, self.elapsed), wake.method));
+        timers.min_by_key(|(remaining, _)| *remaining).filter(|(remaining, _)| *remaining <= WAIT_MAX)
+    }
+
+    /// Returns the jobs that a leader could do next, each with its room.
+    pub(super) fn jobs(&self, users: &[Caller]) -> Vec<(Option<RoomName>, Job)> {
+        let rooms = all_rooms(self.container, &self.state);
+        let mut jobs = Vec::new();
+        for (room, agenda) in rooms.iter().zip(self.agendas(&rooms, true)) {
+            if is_removable(room, &agenda) {
+                jobs.push((room.clone(), Job::Removal));
+            }
+            jobs.extend(agenda.effects.iter().flatten().take(users.len()).map(|_| (room.clone(), Job::Outcome)));
+            let Ok(Some(presence)) = agenda.presence else { continue };
+            for id in users.iter().map(Caller::id) {
+                // Arrivals are more likely, because a game may start only once all users are present.
+                let weight = if presence.users.iter().any(|user| user == id) { 1 } else { 3 };
+                jobs.extend(std::iter::repeat_n((room.clone(), Job::Presence(id.into())), weight));
+            }
+        }
+        jobs
+    }
+
+    /// Returns the call that does a job, or `None` if the state does not ask for it.
+    fn call_of(&mut self, room: &Option<RoomName>, job: &Job, seed: u64) -> Option<C::Method> {
+        let agenda = self.agendas(std::slice::from_ref(room), true).pop()?;
+        match job {
+            Job::Removal if is_removable(room, &agenda) => Some(self.container.rooms()?.removal(room.as_ref()?)),
+            Job::Removal => None,
+            Job::Presence(user) => {
+                let presence = agenda.presence.ok()??;
+                let (arrived, left) = std::iter::once(user.clone()).partition(|user| !presence.users.contains(user));
+                Some((presence.method)(arrived, left))
+            }
+            Job::Outcome => {
+                let effects = agenda.effects.ok()?;
+                let effect = &effects[(seed >> 8).checked_rem(effects.len() as u64)? as usize];
+                let succeeds = match &*effect.kind {
+                    ROOM_EFFECT => self.run_room_effect(effect, !seed).is_some(),
+                    _ => !seed.is_multiple_of(4),
+                };
+                let error = EffectOutcome::Error("the effect failed".into());
+                Some((effect.method)(if succeeds { EffectOutcome::Result(Value::Null) } else { error }))
+            }
+        }
+    }
+
+    /// Performs the call that the effect `room` describes. Returns `None` unless the call is valid and accepted.
+    fn run_room_effect(&mut self, effect: &Effect<C::Method>, seed: u64) -> Option<()> {
+        let call: Value = serde_json::from_str(&effect.arguments).ok()?;
+        let arguments = call["args"].as_array().cloned().unwrap_or_default();
+        let method = self.container.method(call["method"].as_str()?, arguments).ok()?;
+        let method = self.container.rooms()?.in_room(&RoomName::new(call["room"].as_str()?).ok()?, method);
+        self.lines.push("# the effect `room` performs:".into());
+        matches!(self.call(None, method, seed), Ok(true)).then_some(())
+    }
+
+    /// Returns the line that selects `room` at the prompt, unless the history has selected it last.
+    pub(super) fn line_to_select(&self, room: Option<&RoomName>) -> Option<String> {
+        room.filter(|_| room != self.room.as_ref()).map(|room| format!(":room {room}"))
     }
 
     /// Performs a step. Returns the failure of its call, if it failed.
@@ -69,17 +148,34 @@ impl<'a, C: Container> History<'a, C> {
                 self.lines.push(format!("# at {:.3} s, the timer performs:", self.elapsed.as_secs_f64()));
                 (None, method, *seed)
             }
+            Step::Job { room, job, seed } => {
+                let method = self.call_of(room, job, *seed)?;
+                if !matches!(job, Job::Removal) {
+                    self.lines.push("# the leader performs:".into());
+                }
+                (None, method, *seed)
+            }
         };
+        self.call(caller, method, seed).err()
+    }
+
+    /// Makes a call on the history's state, and returns whether it was accepted.
+    fn call(&mut self, caller: Option<&Caller>, method: C::Method, seed: u64) -> Result<bool, Failure> {
+        let room = room_of(self.container, &method);
+        let select = self.line_to_select(room.as_ref());
+        self.lines.extend(select);
+        self.room = room;
         self.lines.push(call_line(self.container, caller, &method));
         let mut next = self.state.clone();
         let decision = self.decide(&mut next, caller, method, seed);
         self.number = self.number.next();
         match decision {
             Decision::Action(_) => (self.state, self.index) = (next, self.index.next()),
-            Decision::Nothing | Decision::Rejected(_) => {}
-            Decision::Failed(failure) => return Some(failure),
+            Decision::Nothing => {}
+            Decision::Rejected(_) => return Ok(false),
+            Decision::Failed(failure) => return Err(failure),
         }
-        None
+        Ok(true)
     }
 
     /// Runs a call on `state` instead of the history's own state, with the index and clocks that the history's next
@@ -95,7 +191,7 @@ impl<'a, C: Container> History<'a, C> {
         let session = SessionId { node: name(0).into(), incarnation: Incarnation(1), number: 1 };
         let calls = vec![Call { method, origin: Origin { session, number: self.number } }];
         let mut decided = match caller {
-            Some(caller) => C::decide_for(self.container, state, &batch, calls, &[Some(caller.clone())]),
+            Some(caller) => C::decide_for(self.container, state, &batch, calls, &[Requester::User(caller.clone())]),
             None => C::decide_batch(self.container, state, &batch, calls),
         };
         decided.decisions.pop().expect("a container decides at least one call of a batch")
@@ -106,8 +202,19 @@ impl<'a, C: Container> History<'a, C> {
     }
 }
 
-/// Formats a call as input for `conflux dev`.
+fn is_removable<M>(room: &Option<RoomName>, agenda: &Agenda<M>) -> bool {
+    room.is_some() && matches!(agenda.is_ended, Ok(true)) && agenda.effects.as_ref().is_ok_and(Vec::is_empty)
+}
+
+pub(super) fn room_of<C: Container>(container: &C, method: &C::Method) -> Option<RoomName> {
+    container.rooms()?.room_of_method(method).cloned()
+}
+
+/// Formats a call as input for `conflux dev`, without its room.
 pub(super) fn call_line<C: Container>(container: &C, caller: Option<&Caller>, method: &C::Method) -> String {
+    if container.rooms().is_some() && method.to_json().is_ok_and(|json| json["removed"] == true) {
+        return "# the leader removes the room, which has ended".into();
+    }
     let (name, arguments) = name_and_arguments(container, method);
     let user = caller.map(|caller| format!("as {}", caller.id()));
     let words: Vec<String> = user.into_iter().chain(name).chain(arguments.iter().map(Value::to_string)).collect();
@@ -118,6 +225,7 @@ pub(super) fn call_line<C: Container>(container: &C, caller: Option<&Caller>, me
 /// determined, returns `None` and the whole call as a single argument.
 pub(super) fn name_and_arguments<C: Container>(container: &C, method: &C::Method) -> (Option<String>, Vec<Value>) {
     let json = method.to_json().unwrap_or_else(|error| format!("a call that is not JSON: {error}").into());
+    let json = if container.rooms().is_some() { split_room(json).1 } else { json };
     // The form of a script's calls.
     if let (Some(name), Some(arguments)) = (json["name"].as_str(), json["arguments"].as_array()) {
         return (Some(name.to_owned()), arguments.clone());

@@ -12,7 +12,7 @@ use std::time::Duration;
 use conflux::panics::caught;
 use conflux::{Caller, Container, Failure, Payload, Random};
 
-use crate::base::random::chance;
+use crate::base::random::{chance, pick};
 use crate::base::violation::{Promise, Wrong};
 use crate::leaks::history::{History, Step};
 use crate::leaks::probe::{Answer, Probe};
@@ -20,7 +20,7 @@ use crate::leaks::report::{Leak, failed_disguise};
 use crate::run::without_panic_output;
 use crate::shrink::least;
 use crate::subject::Subject;
-use crate::subject::observed::mix;
+use crate::subject::tagged::mix;
 use crate::subject::users::{Rules, SimulatedUsers};
 use crate::trace::leak_coverage::LeakCoverage;
 
@@ -32,6 +32,9 @@ const PAUSE_MS_MAX: u64 = 2_000;
 
 /// The percentage of steps that skip ahead to a timer that is not due yet.
 const SKIP_PERCENT: u64 = 10;
+
+/// The percentage of steps that do one of the leader's other jobs, such as a presence call, if there is one.
+const JOB_PERCENT: u64 = 40;
 
 /// The maximum number of timers between two calls, because a timer may be due forever.
 const TIMERS_MAX: usize = 3;
@@ -138,9 +141,13 @@ impl<C: Container> Check<'_, C> {
             let (pause, seed) = (Duration::from_millis(random.below(PAUSE_MS_MAX)), random.next_u64());
             let is_timer_next = timers < TIMERS_MAX
                 && history.timer().is_some_and(|(remaining, _)| remaining <= pause || chance(random, SKIP_PERCENT));
+            let jobs = history.jobs(self.users());
             let step = if is_timer_next {
                 timers += 1;
                 Step::Timer { seed }
+            } else if !jobs.is_empty() && chance(random, JOB_PERCENT) {
+                let (room, job) = pick(random, &jobs);
+                Step::Job { room, job, seed }
             } else {
                 (calls_left, timers) = (calls_left - 1, 0);
                 let Some(method) = self.draw_call(random)? else { continue };
@@ -184,7 +191,7 @@ impl<C: Container> Check<'_, C> {
         for _ in 0..NEW_CALLS {
             calls.extend(self.draw_call(random)?);
         }
-        let probes = probe::draw(self.container, &self.rules, self.users(), &calls, random);
+        let probes = probe::draw(history, &self.rules, self.users(), &calls, random);
         for user in self.users() {
             let mut answered = Vec::new();
             let (mut views, mut outcomes) = (0, 0);

@@ -2,23 +2,30 @@
 
 use std::fmt;
 
-use conflux::{Caller, Container, Decision, Failure, Payload, Random, ViewError};
+use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName, ViewError};
 use serde_json::{Value, json};
 
 use crate::base::display::cut;
 use crate::base::random::pick;
-use crate::leaks::history::{History, call_line, name_and_arguments};
+use crate::leaks::history::{History, call_line, name_and_arguments, room_of};
+use crate::subject::all_rooms;
 use crate::subject::users::Rules;
 
 /// The maximum number of method calls that are tried on each state to look for leaks.
 const CALLS: usize = 6;
+
+/// The maximum number of existing rooms that are viewed on each state.
+const ROOMS: usize = 4;
+
+/// A room that no generated call is expected to create.
+const MISSING_ROOM: &str = "missing";
 
 /// The maximum number of characters shown of an answer.
 const ANSWER_CHARS: usize = 200;
 
 #[derive(Clone)]
 pub(super) enum Probe<M> {
-    View { name: String, arguments: Vec<Value> },
+    View { room: Option<RoomName>, name: String, arguments: Vec<Value> },
     Call { method: M, seed: u64 },
 }
 
@@ -37,12 +44,18 @@ pub(super) enum Answer {
 /// Picks random views and calls with which to test one state for leaks. The calls are taken from `calls`, which also
 /// supplies arguments for the views.
 pub(super) fn draw<C: Container>(
-    container: &C,
+    history: &History<'_, C>,
     rules: &Rules<C>,
     users: &[Caller],
     calls: &[C::Method],
     random: &mut Random,
 ) -> Vec<Probe<C::Method>> {
+    let container = history.container;
+    let mut rooms = all_rooms(container, &history.state);
+    while rooms.len() > ROOMS {
+        rooms.remove(random.below(rooms.len() as u64) as usize);
+    }
+    rooms.extend(container.rooms().map(|_| RoomName::new(MISSING_ROOM).ok()));
     let ids: Vec<Value> = users.iter().map(|user| Value::from(user.id())).collect();
     let lists = calls.iter().map(|method| name_and_arguments(container, method).1);
     let lists: Vec<Vec<Value>> = lists.filter(|arguments| !arguments.is_empty()).collect();
@@ -56,12 +69,16 @@ pub(super) fn draw<C: Container>(
         }
     }
     let mut probes = Vec::new();
-    for name in rules.views() {
+    for (room, name) in rooms.iter().flat_map(|room| rules.views().map(move |name| (room, name))) {
         // The simplest arguments come first, because the first leak is the one reported.
         let mut tried = vec![Vec::new(), vec![pick(random, &ids)], vec![pick(random, &values)]];
         tried.extend((!lists.is_empty()).then(|| pick(random, &lists)));
         tried.push(vec![pick(random, &values), pick(random, &values)]);
-        probes.extend(tried.into_iter().map(|arguments| Probe::View { name: name.to_owned(), arguments }));
+        probes.extend(tried.into_iter().map(|arguments| Probe::View {
+            room: room.clone(),
+            name: name.to_owned(),
+            arguments,
+        }));
     }
     let checked: Vec<_> =
         calls.iter().filter(|method| rules.allows(method).is_ok() && !rules.reveals(method)).collect();
@@ -82,12 +99,14 @@ impl<M: Payload + Clone> Probe<M> {
         user: &Caller,
     ) -> Answer {
         match self {
-            Probe::View { name, arguments } => match rules.run(name, state, user, arguments).value {
-                Ok(json) => Answer::Value(json),
-                Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
-                Err(ViewError::Failed(failure)) => Answer::Failed(failure),
-                Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),
-            },
+            Probe::View { room, name, arguments } => {
+                match rules.run_in(room.as_ref(), name, state, user, arguments).value {
+                    Ok(json) => Answer::Value(json),
+                    Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
+                    Err(ViewError::Failed(failure)) => Answer::Failed(failure),
+                    Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),
+                }
+            }
             Probe::Call { method, seed } => match history.decide(&mut state.clone(), Some(user), method.clone(), *seed)
             {
                 Decision::Action(_) | Decision::Nothing => Answer::Accepted,
@@ -97,10 +116,17 @@ impl<M: Payload + Clone> Probe<M> {
         }
     }
 
-    /// Formats the probe as input for `conflux dev`.
+    pub(super) fn room<C: Container<Method = M>>(&self, container: &C) -> Option<RoomName> {
+        match self {
+            Probe::View { room, .. } => room.clone(),
+            Probe::Call { method, .. } => room_of(container, method),
+        }
+    }
+
+    /// Formats the probe as input for `conflux dev`, without its room.
     pub(super) fn line<C: Container<Method = M>>(&self, container: &C, user: &Caller) -> String {
         match self {
-            Probe::View { name, arguments } => {
+            Probe::View { name, arguments, .. } => {
                 let start = format!(":view {} {name}", user.id());
                 arguments.iter().fold(start, |line, argument| format!("{line} {argument}"))
             }

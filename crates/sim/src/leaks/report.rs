@@ -30,7 +30,9 @@ impl<C: Container> Leak<'_, C> {
             Probe::Call { .. } => ("the outcome of a call".to_owned(), "Change the method, or list it as `revealing`"),
         };
         let mut text = format!("{subject} depends on something that {id} must not know");
-        text += &input(self.history, Some(self.probe.line(self.history.container, self.user)), users);
+        let container = self.history.container;
+        let select = self.history.line_to_select(self.probe.room(container).as_ref());
+        text += &input(self.history, select.into_iter().chain([self.probe.line(container, self.user)]), users);
         text += &format!("\n\nThe last line gives:\n  on the real state:      {real}");
         text += &format!("\n  on the disguised state: {disguised}");
         if let [Answer::Value(a), Answer::Value(b)] | [Answer::Rejected(a), Answer::Rejected(b)] = self.answers {
@@ -62,7 +64,7 @@ pub(super) fn failed_disguise<C: Container>(
     format!("{text}\n\nThe state: {}", display::state(&history.state))
 }
 
-fn input<C: Container>(history: &History<'_, C>, last: Option<String>, users: &[Caller]) -> String {
+fn input<C: Container>(history: &History<'_, C>, last: impl IntoIterator<Item = String>, users: &[Caller]) -> String {
     let claims = users.iter().filter(|user| !user.claims().is_empty());
     let claims = claims.map(|user| format!("# {} has the claims {}", user.id(), user.claims_json()));
     let lines: Vec<String> = claims.chain(history.lines.iter().cloned()).chain(last).collect();

@@ -1,10 +1,12 @@
-//! Records of what callers and subscribers observed.
+//! Records of what callers, subscribers and the receivers of effects observed.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use conflux::{Container, Done, PerformError, Performed, RequestId};
 
-use crate::subject::observed::{Observed, Tagged, Trail};
+use crate::subject::observed::Observed;
+use crate::subject::tagged::{Tagged, Trail};
 
 /// One attempt to make a call. A retried call has several.
 pub(crate) struct Try {
@@ -107,6 +109,16 @@ impl fmt::Display for Claim {
             _ => self.index().map_or(Ok(()), |index| write!(f, " at {index}")),
         }
     }
+}
+
+/// The attempts to deliver effects.
+#[derive(Default)]
+pub(crate) struct Deliveries {
+    pub(crate) attempts: u64,
+    /// The number of attempts that may still reach their receiver.
+    pub(crate) in_flight: u64,
+    /// The keys of the effects that have reached their receiver.
+    pub(crate) received: BTreeSet<String>,
 }
 
 /// One subscriber, across the nodes it listened to.

@@ -1,18 +1,23 @@
 //! The subject of a simulation: a container and the calls made to it.
 
+pub(crate) mod calls;
 pub(crate) mod observed;
 pub(crate) mod program;
+pub(crate) mod receiver;
+pub(crate) mod tagged;
 pub(crate) mod users;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conflux::container::sampled;
 use conflux::panics::caught;
-use conflux::{Container, Failure, Random};
+use conflux::{Container, Failure, Random, RoomName};
 
 use crate::base::violation::{Promise, Wrong};
 use crate::subject::program::Program;
+use crate::subject::receiver::ReceiverFactory;
 use crate::subject::users::SimulatedUsers;
 
 type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
@@ -26,6 +31,8 @@ pub(crate) struct Subject<C: Container> {
     pub(crate) draw: Option<Draw<C>>,
     /// The users who make calls, if the container admits users.
     pub(crate) users: SimulatedUsers,
+    /// The user's models of the receivers of effects, by kind.
+    pub(crate) receivers: BTreeMap<String, Arc<ReceiverFactory<C::State>>>,
     /// Selects the call failures that end a run.
     pub(crate) fatal: Option<Fatal>,
     /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
@@ -40,6 +47,7 @@ impl<C: Container> Clone for Subject<C> {
             make: self.make.clone(),
             draw: self.draw.clone(),
             users: self.users.clone(),
+            receivers: self.receivers.clone(),
             fatal: self.fatal.clone(),
             has_upgrades: self.has_upgrades,
             stopped: self.stopped.clone(),
@@ -54,6 +62,7 @@ impl<C: Container> Subject<C> {
             make: Arc::new(make),
             draw: None,
             users: SimulatedUsers::default(),
+            receivers: BTreeMap::new(),
             fatal: None,
             has_upgrades: false,
             stopped: Arc::default(),
@@ -77,14 +86,27 @@ impl<C: Container> Subject<C> {
         (self.make)()
     }
 
-    /// Generates a call. Returns `None` if there is nothing to call this time.
+    /// Generates a call, in a random room if it needs one and names none. Returns `None` if there is nothing to call this
+    /// time.
     pub(crate) fn call(&self, container: &C, random: &mut Random) -> Result<Option<C::Method>, Wrong> {
         let broken = |error: String| Wrong::new(Promise::Samples, error);
-        match &self.draw {
+        let call = match &self.draw {
             Some(draw) => {
                 caught("drawing a call", || draw(random)).map(Some).map_err(|failure| broken(failure.to_string()))
             }
             None => sampled(container, random).map_err(broken),
-        }
+        }?;
+        Ok(call.map(|call| match container.rooms() {
+            Some(rooms) if rooms.room_of_method(&call).is_none() => rooms.in_room(&RoomName::sample(random), call),
+            _ => call,
+        }))
     }
+}
+
+/// Returns the rooms of a state in the order of their names, or only `None` if the container has no rooms.
+pub(crate) fn all_rooms<C: Container>(container: &C, state: &C::State) -> Vec<Option<RoomName>> {
+    let Some(rooms) = container.rooms() else { return vec![None] };
+    let mut names: Vec<_> = rooms.names(state).into_iter().map(Some).collect();
+    names.sort_unstable();
+    names
 }

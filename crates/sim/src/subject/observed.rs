@@ -1,176 +1,26 @@
 //! Wraps the user's container for simulation. The wrapper behaves the same, but adds an id ("tag") to every call and
 //! action, and a fingerprint ("trail") to every state, so that the checkers can identify them.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{Read, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use conflux::room_access::RoomAccess;
 use conflux::{
-    BatchContext, Call, CallError, CallNumber, Caller, Container, Context, Decided, Decision, Digest, Failure, Payload,
-    PayloadError, Random, Reduction, SessionId, Shape, Wake,
+    Agenda, BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Effect, Failure, Payload,
+    PayloadError, Presence, Reduction, Reject, Requester, RoomName, Users, ViewError, Wake,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::subject::calls::{Calls, Purpose};
 use crate::subject::program::{BROKEN, Program};
-use crate::subject::users::SimulatedUsers;
+use crate::subject::tagged::{Marked, Tagged, Trail, fnv, marked, mix};
 
-/// A fingerprint of the history that led to a state: the number of actions and their hash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Trail {
-    pub length: u64,
-    /// A hash of all actions in order, including the context passed to their reducers.
-    pub hash: u64,
-}
+/// The hidden method by which a page makes a [prepared](Calls::prepare) call. Its argument is the call's tag.
+pub(crate) const PREPARED_CALL: &str = "$call";
 
-impl fmt::Display for Trail {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{:08x}", self.length, self.hash >> 32)
-    }
-}
-
-impl Trail {
-    const BYTES: usize = 16;
-
-    fn after(self, told: u64, bytes: &[u8]) -> Trail {
-        Trail { length: self.length + 1, hash: mix(mix(self.hash ^ told) ^ fnv(bytes)) }
-    }
-
-    fn write(self, bytes: &mut Vec<u8>) {
-        bytes.extend_from_slice(&self.length.to_le_bytes());
-        bytes.extend_from_slice(&self.hash.to_le_bytes());
-    }
-
-    fn read(bytes: &[u8; Self::BYTES]) -> Trail {
-        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        Trail { length: number(0), hash: number(8) }
-    }
-}
-
-pub(crate) fn mix(value: u64) -> u64 {
-    Random::new(value).next_u64()
-}
-
-/// Returns the 64-bit FNV-1a hash of `bytes`.
-pub(crate) fn fnv(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
-}
-
-/// The user's state, with a count and hash of the actions that produced it.
-#[derive(Clone, Debug)]
-pub(crate) struct Marked<S> {
-    pub state: S,
-    pub trail: Trail,
-}
-
-/// A call, action or rejection, with an id (`tag`) that identifies the call within a run.
-#[derive(Clone)]
-pub(crate) struct Tagged<T> {
-    pub tag: u64,
-    /// The fingerprint of the state that the method saw, once it has run.
-    pub seen: Trail,
-    pub value: T,
-    /// The number of filler bytes in the encoding.
-    pub padding: u32,
-}
-
-impl<T: fmt::Debug> fmt::Debug for Tagged<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{} {:?}", self.tag, self.value)
-    }
-}
-
-impl<T: fmt::Display> fmt::Display for Tagged<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.value.fmt(f)
-    }
-}
-
-/// The bit that is set in the ids of timer calls, which leaders make for `Container::wake`. No caller's call has an id
-/// this large.
-const WOKEN: u64 = 1 << 63;
-
-/// Returns whether `tag` is the id of a timer call, which a leader made for `Container::wake`. There is one id per due
-/// time.
-pub(crate) fn is_woken(tag: u64) -> bool {
-    tag & WOKEN != 0
-}
-
-const HEAD: usize = 8 + Trail::BYTES + 4;
-
-fn cut() -> PayloadError {
-    PayloadError::new("it is shorter than what the simulation puts before a value")
-}
-
-impl<T: Payload> Payload for Tagged<T> {
-    fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        bytes.extend_from_slice(&self.tag.to_le_bytes());
-        self.seen.write(bytes);
-        bytes.extend_from_slice(&self.padding.to_le_bytes());
-        bytes.resize(bytes.len() + self.padding as usize, 0);
-        self.value.encode(bytes)
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
-        let head: &[u8; HEAD] = bytes.first_chunk().ok_or_else(cut)?;
-        let tag = u64::from_le_bytes(head[..8].try_into().expect("eight bytes"));
-        let seen = Trail::read(head[8..8 + Trail::BYTES].try_into().expect("so many bytes"));
-        let padding = u32::from_le_bytes(head[HEAD - 4..].try_into().expect("four bytes"));
-        let value = bytes[HEAD..].get(padding as usize..).ok_or_else(cut)?;
-        Ok(Tagged { tag, seen, value: T::decode(value)?, padding })
-    }
-
-    fn to_json(&self) -> Result<Value, PayloadError> {
-        self.value.to_json()
-    }
-
-    fn digest(&self) -> Result<Digest, PayloadError> {
-        let mut bytes = Vec::new();
-        bytes.extend_from_slice(&self.tag.to_le_bytes());
-        self.seen.write(&mut bytes);
-        bytes.extend_from_slice(&self.value.digest()?.0.to_le_bytes());
-        Ok(Digest::of_bytes(&bytes))
-    }
-
-    fn shape() -> Shape {
-        T::shape()
-    }
-
-    fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
-        Ok(Tagged { tag: 0, seen: Trail::default(), value: T::from_call(name, arguments)?, padding: 0 })
-    }
-}
-
-impl<S: Payload> Payload for Marked<S> {
-    fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        self.trail.write(bytes);
-        self.state.encode(bytes)
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
-        let (trail, state) = bytes.split_first_chunk().ok_or_else(cut)?;
-        Ok(Marked { trail: Trail::read(trail), state: S::decode(state)? })
-    }
-
-    fn to_json(&self) -> Result<Value, PayloadError> {
-        self.state.to_json()
-    }
-
-    fn digest(&self) -> Result<Digest, PayloadError> {
-        Ok(marked(self.trail, self.state.digest()?))
-    }
-
-    fn from_call(_: &str, _: Vec<Value>) -> Result<Self, CallError> {
-        unreachable!("a state is not called")
-    }
-}
-
-fn marked(trail: Trail, digest: Digest) -> Digest {
-    let mut bytes = Vec::new();
-    trail.write(&mut bytes);
-    bytes.extend_from_slice(&digest.0.to_le_bytes());
-    Digest::of_bytes(&bytes)
-}
+/// The hidden view that reports the trail and the caller's claims. It does so in a rejection, because a granted view
+/// would make its user present.
+pub(crate) const POSITION_VIEW: &str = "$position";
 
 /// The user's container as simulated nodes run it, with ids added to its calls and fingerprints to its states.
 pub(crate) struct Observed<C: Container> {
@@ -185,59 +35,41 @@ pub(crate) struct Observed<C: Container> {
     /// The calls that leaders have decided.
     pub(crate) decided: Arc<Calls<C>>,
     pub(crate) program: Program,
-    pub(crate) users: SimulatedUsers,
-}
-
-/// The calls that any leader has decided, kept so that their methods can be run again.
-pub(crate) struct Calls<C: Container>(Mutex<ByNumber<C>>);
-
-type ByNumber<C> = BTreeMap<(SessionId, CallNumber), Tagged<<C as Container>::Method>>;
-
-impl<C: Container> Default for Calls<C> {
-    fn default() -> Self {
-        Calls(Mutex::default())
-    }
-}
-
-impl<C: Container> Calls<C> {
-    pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<Tagged<C::Method>> {
-        self.lock().get(&(session.clone(), number)).cloned()
-    }
-
-    /// Returns the sessions and call numbers under which each call was decided.
-    #[cfg(test)]
-    pub(crate) fn by_tag(&self) -> BTreeMap<u64, Vec<(SessionId, CallNumber)>> {
-        let mut by_tag: BTreeMap<u64, Vec<_>> = BTreeMap::new();
-        for (name, method) in &*self.lock() {
-            by_tag.entry(method.tag).or_default().push(name.clone());
-        }
-        by_tag
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ByNumber<C>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<C: Container> Observed<C> {
     /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
-    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program, users: SimulatedUsers) -> Observed<C> {
-        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program, users }
-    }
-
-    /// Returns the user who makes a call, or `None` for an operator or a timer. The user follows from the call's id, so
-    /// leaders and checkers agree on it although it is not sent.
-    pub(crate) fn caller_of(&self, tag: u64, method: &C::Method) -> Option<Caller> {
-        if is_woken(tag) { None } else { self.users.draw(&C::users(&self.inner), method, &mut Random::new(tag)) }
+    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
+        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program }
     }
 
     fn running(&self, program: Program) -> Observed<C> {
-        Observed {
-            inner: self.inner.clone(),
-            decided: self.decided.clone(),
-            program,
-            users: self.users.clone(),
-            ..*self
+        Observed { inner: self.inner.clone(), decided: self.decided.clone(), program, ..*self }
+    }
+
+    fn inner_rooms(&self) -> &dyn RoomAccess<C::State, C::Method, C::Action> {
+        C::rooms(&self.inner).expect("the wrapper has rooms only if the container does")
+    }
+
+    /// Tags the calls that an agenda asks the leader for.
+    fn tag_agenda(&self, room: &Option<RoomName>, agenda: Agenda<C::Method>) -> Agenda<Tagged<C::Method>> {
+        let effect = |Effect { id, kind, arguments, until, method }: Effect<C::Method>| {
+            let (calls, room, purpose) = (self.decided.clone(), room.clone(), Purpose::Outcome(id.clone()));
+            let method = Box::new(move |outcome| calls.own(room.as_ref(), purpose.clone(), method(outcome)));
+            Effect { id, kind, arguments, until, method }
+        };
+        let presence = |Presence { users, method }: Presence<C::Method>| {
+            let (calls, room) = (self.decided.clone(), room.clone());
+            Presence::new(users, move |arrived: Vec<String>, left: Vec<String>| {
+                let purpose = Purpose::Presence { arrived: arrived.clone(), left: left.clone() };
+                calls.own(room.as_ref(), purpose, method(arrived, left))
+            })
+        };
+        Agenda {
+            wake: agenda.wake.map(|wake| wake.map(|wake| self.decided.timer(room.as_ref(), wake))),
+            effects: agenda.effects.map(|effects| effects.into_iter().map(effect).collect()),
+            presence: agenda.presence.map(|it| it.map(presence)),
+            is_ended: agenda.is_ended,
         }
     }
 
@@ -259,6 +91,41 @@ impl<C: Container> Observed<C> {
         // An encoding error would already have failed the call.
         let _ = reduction.action.encode(&mut bytes);
         trail.after(told.iter().fold(0, |hash, told| mix(hash ^ told)), &bytes)
+    }
+}
+
+impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Action>> for Observed<C> {
+    fn room_of_method<'a>(&self, method: &'a Tagged<C::Method>) -> Option<&'a RoomName> {
+        self.inner_rooms().room_of_method(&method.value)
+    }
+
+    fn room_of_action<'a>(&self, action: &'a Tagged<C::Action>) -> Option<&'a RoomName> {
+        self.inner_rooms().room_of_action(&action.value)
+    }
+
+    fn in_room(&self, room: &RoomName, method: Tagged<C::Method>) -> Tagged<C::Method> {
+        let Tagged { tag, seen, value, padding } = method;
+        Tagged { tag, seen, value: self.inner_rooms().in_room(room, value), padding }
+    }
+
+    fn removal(&self, room: &RoomName) -> Tagged<C::Method> {
+        self.decided.own(Some(room), Purpose::Removal, self.inner_rooms().removal(room))
+    }
+
+    fn count(&self, state: &Marked<C::State>) -> usize {
+        self.inner_rooms().count(&state.state)
+    }
+
+    fn contains(&self, state: &Marked<C::State>, room: &RoomName) -> bool {
+        self.inner_rooms().contains(&state.state, room)
+    }
+
+    fn names(&self, state: &Marked<C::State>) -> Vec<RoomName> {
+        self.inner_rooms().names(&state.state)
+    }
+
+    fn write_room(&self, state: &Marked<C::State>, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.inner_rooms().write_room(&state.state, room, text)
     }
 }
 
@@ -336,10 +203,46 @@ impl<C: Container> Container for Observed<C> {
     }
 
     fn wake(&self, state: &Self::State) -> Option<Wake<Self::Method>> {
-        let Wake { at, method: value } = self.inner.wake(&state.state)?;
-        // Keep the tag even: odd tags mark calls that reuse another call's id.
-        let tag = WOKEN | (at.as_nanos() as u64) << 1;
-        Some(Wake { at, method: Tagged { tag, seen: Trail::default(), value, padding: 0 } })
+        Some(self.decided.timer(None, self.inner.wake(&state.state)?))
+    }
+
+    fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
+        C::rooms(&self.inner)?;
+        Some(self)
+    }
+
+    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
+        let agendas = C::agendas(&self.inner, &state.state, rooms, is_whole);
+        rooms.iter().zip(agendas).map(|(room, agenda)| self.tag_agenda(room, agenda)).collect()
+    }
+
+    fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {
+        C::is_effect_open(&self.inner, &state.state, &method.value, id)
+    }
+
+    fn users(&self) -> Users<Self::State, Self::Method> {
+        let users = C::users(&self.inner).wrapped(
+            |outer: &Self::State, _| Ok(&outer.state),
+            |outer, disguise| Ok(Marked { state: disguise(&outer.state)?, trail: outer.trail }),
+            |method: &Self::Method| Some(method.value.clone()),
+        );
+        if users.views().next().is_none() {
+            return users;
+        }
+        users.json_view(POSITION_VIEW, |outer, viewer, _| {
+            let Trail { length, hash } = outer.trail;
+            let data = json!({"length": length, "hash": hash, "claims": viewer.caller().claims()});
+            Err(ViewError::Rejected(Reject { message: String::new(), data: Some(data) }))
+        })
+    }
+
+    fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Self::Method, CallError> {
+        let tag = arguments.first().and_then(Value::as_u64).filter(|_| name == PREPARED_CALL);
+        match tag.and_then(|tag| self.decided.prepared(tag)) {
+            Some(method) => Ok(method),
+            // Apart from pages, only the effect `room` builds a call from its name.
+            None => Ok(self.decided.own(None, Purpose::RoomEffect, C::method(&self.inner, name, arguments)?)),
+        }
     }
 
     fn methods(&self) -> Vec<String> {
@@ -370,18 +273,22 @@ impl<C: Container> Container for Observed<C> {
         batch: &BatchContext,
         calls: Vec<Call<Self::Method>>,
     ) -> Decided<Self> {
-        {
-            let mut decided = self.decided.lock();
-            for call in &calls {
-                decided.insert((call.origin.session.clone(), call.origin.number), call.method.clone());
-            }
-        }
+        self.decide_for(state, batch, calls, &[])
+    }
+
+    fn decide_for(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        calls: Vec<Call<Self::Method>>,
+        requesters: &[Requester],
+    ) -> Decided<Self> {
+        self.decided.record(&calls, requesters);
         let marks: Vec<_> =
             calls.iter().map(|call| (call.method.tag, call.method.padding, call.origin.clone())).collect();
-        let callers: Vec<_> = calls.iter().map(|call| self.caller_of(call.method.tag, &call.method.value)).collect();
         let calls = calls.into_iter().map(|Call { method, origin }| Call { method: method.value, origin }).collect();
-        let Decided { decisions, damaged } = if callers.iter().any(Option::is_some) {
-            self.inner.decide_for(&mut state.state, batch, calls, &callers)
+        let Decided { decisions, damaged } = if requesters.iter().any(|it| *it != Requester::Operator) {
+            self.inner.decide_for(&mut state.state, batch, calls, requesters)
         } else {
             self.inner.decide_batch(&mut state.state, batch, calls)
         };

@@ -1,7 +1,8 @@
 //! Shows that the simulation can fail: each planted bug is detected with a known seed.
 //!
 //! `BUGS=all cargo nextest run -p conflux-sim --no-capture how_many_seeds` counts the seeds needed to find each bug.
-//! `BUGS=StaleRead,NoChainCheck` selects bugs, and `BUGS_FROM=20` sets the first seed.
+//! `BUGS=StaleRead,NoChainCheck` selects bugs, and `BUGS_FROM=20` sets the first seed. `users.rs` has the bugs that need
+//! users, rooms or effects.
 
 #![expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
 
@@ -78,7 +79,7 @@ fn nothing_is_found_where_nothing_is_planted() {
 fn how_many_seeds() {
     let Ok(wanted) = std::env::var("BUGS") else { return };
     let from = std::env::var("BUGS_FROM").map_or(0, |from| from.parse().expect("BUGS_FROM is a number"));
-    for bug in Bug::ALL {
+    for (bug, ..) in FOUND {
         let name = format!("{bug:?}");
         if wanted != "all" && !wanted.split(',').any(|wanted| wanted == name) {
             continue;

@@ -3,7 +3,10 @@
 //! These are unit tests because a simulated container is slow to compile, and `tests/` would compile it again.
 
 mod bugs;
+mod charges;
 mod leaks;
 pub(crate) mod ledger;
 mod metronome;
 mod seeds;
+mod tables;
+mod users;

@@ -10,6 +10,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use conflux::Container;
 use serde_json::Value;
 
 use super::ledger::{Ledger, Method, seeds_of_the_environment};
@@ -181,7 +182,7 @@ fn of_the_environment() {
     let begun = std::time::Instant::now();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
         let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");
-        go_on(seeds, begun + Duration::from_secs_f64(minutes * 60.0));
+        go_on(&ledger(0..0), seeds, begun + Duration::from_secs_f64(minutes * 60.0), PERFORMS_MIN);
         return;
     }
     let told = |progress: &Progress| eprintln!("{progress}");
@@ -192,7 +193,12 @@ fn of_the_environment() {
 
 /// Runs seeds until the range or the time is exhausted. Prints each violation and continues.
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "how long it takes here")]
-fn go_on(seeds: Range<u64>, until: std::time::Instant) {
+pub(super) fn go_on<C: Container>(
+    simulation: &Simulation<C>,
+    seeds: Range<u64>,
+    until: std::time::Instant,
+    performs_min: u64,
+) {
     let begun = std::time::Instant::now();
     let (next, held, broken) = (AtomicU64::new(seeds.start), AtomicU64::new(0), AtomicU64::new(0));
     let fewest = AtomicU64::new(u64::MAX);
@@ -202,7 +208,7 @@ fn go_on(seeds: Range<u64>, until: std::time::Instant) {
             if seed >= seeds.end {
                 return;
             }
-            let run = ledger(0..0).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run");
+            let run = simulation.run_one(seed, &Kept::default(), Looked::default()).expect("it can be run");
             let many = held.fetch_add(1, Ordering::Relaxed) + 1;
             fewest.fetch_min(run.tally.get("perform"), Ordering::Relaxed);
             if let Some(wrong) = run.wrong {
@@ -219,6 +225,6 @@ fn go_on(seeds: Range<u64>, until: std::time::Instant) {
     let (many, broken) = (held.into_inner(), broken.into_inner());
     let fewest = fewest.into_inner();
     println!("{many} seeds in {:?}, {fewest} performs in each at least; {broken} break a promise", begun.elapsed());
-    assert!(fewest >= PERFORMS_MIN || many == 0, "too few");
+    assert!(fewest >= performs_min || many == 0, "too few");
     assert_eq!(broken, 0, "`SIM_SEED=N` shows one, and `SIM_SEEDS=N..N+1` shrinks it");
 }

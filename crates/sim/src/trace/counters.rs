@@ -6,6 +6,11 @@ use std::fmt;
 use crate::plan::fault::FaultKind;
 use crate::trace::leak_coverage::LeakCoverage;
 
+/// The events of effects that the summary reports.
+pub(crate) const RECEIVED: &str = "effect: received";
+pub(crate) const REPEATED: &str = "effect: received again";
+pub(crate) const ERROR_AFTER_RECEIPT: &str = "effect: final error after receipt";
+
 /// Event counts by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally(Box<Counts>);

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use conflux::channel::Fate;
 use tokio::time::Instant;
 
-use crate::subject::observed::fnv;
+use crate::subject::tagged::fnv;
 use crate::trace::lane::Lane;
 use crate::trace::perfetto::{Arrow, View};
 

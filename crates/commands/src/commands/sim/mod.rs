@@ -67,6 +67,10 @@ pub(crate) struct SimOptions {
     /// and the added ones are u4, u5 and so on
     #[arg(long, value_name = "JSON", value_parser = claims)]
     claims: Vec<Claims>,
+    /// The result with which the receiver of one kind of effect answers, such as 'charge={"paid":true}'; may be repeated
+    /// [default: null]
+    #[arg(long, value_name = "KIND=JSON", value_parser = effect_result)]
+    effect_result: Vec<(String, Value)>,
     /// Write a trace of the seed, or of the seed that failed, for a viewer such as ui.perfetto.dev; an existing file is
     /// replaced only when a trace is written
     #[arg(long, value_name = "FILE")]
@@ -85,6 +89,7 @@ Several nodes of the library run with your container in simulated time; only the
 simulated. Every response to callers, readers and subscribers is checked. A failure is shrunk to a minimal case.
 The same seed always gives the same run. A call that takes too long, measured in steps and not in time, ends the run.
 If the container has `disguise`, each seed also checks that no view and no rejection reveals a secret to a user.
+Users open pages on the views. Effects are never sent: their deliveries are simulated, with delays, repeats and failures.
 
 Faults: partition, leader-alone, one-way, bridge, loss, duplication, delay, slow-link, reset, corruption, huge-call, kill,
 power-loss, kill-at-await, kill-at-disk, power-loss-of-all, rolling-restart, close, pause, disk-error, disk-full, slow-disk,
@@ -129,6 +134,12 @@ fn nodes(text: &str) -> Result<usize, String> {
 fn claims(text: &str) -> Result<Claims, String> {
     serde_json::from_str(text)
         .map_err(|error| format!(r#"the claims must be a JSON object, such as '{{"role":"admin"}}': {error}"#))
+}
+
+fn effect_result(text: &str) -> Result<(String, Value), String> {
+    let (kind, json) = text.split_once('=').ok_or(r#"expected KIND=JSON, such as 'charge={"paid":true}'"#)?;
+    let result = serde_json::from_str(json).map_err(|error| format!("the result {json:?} is not JSON: {error}"))?;
+    Ok((kind.to_owned(), result))
 }
 
 fn part(text: &str) -> Result<Kept, String> {
@@ -185,6 +196,13 @@ pub(crate) fn run<F: Factory>(
     for (nth, claims) in options.claims.iter().enumerate() {
         let user = Caller::new(&format!("u{}", FIRST_ADDED_USER + nth)).and_then(|user| user.with_claims(claims));
         simulation = simulation.user(user.map_err(|error| Refusal::new(format!("--claims: {error}")))?);
+    }
+    let mut kinds = BTreeSet::new();
+    for (kind, result) in options.effect_result.iter().cloned() {
+        if !kinds.insert(kind.clone()) {
+            return Err(Refusal::new(format!("--effect-result names {kind:?} twice: give one result for each kind")));
+        }
+        simulation = simulation.effect::<()>(&kind, move |_, _| Ok(result.clone()), |_, _| Ok(()));
     }
     if let Some(nodes) = options.nodes {
         simulation = simulation.nodes(nodes);
@@ -356,6 +374,9 @@ fn with_options(options: &SimOptions) -> String {
     }
     for claims in &options.claims {
         let _ = write!(command, " --claims {}", quoted(&Value::Object(claims.clone()).to_string()));
+    }
+    for (kind, result) in &options.effect_result {
+        let _ = write!(command, " --effect-result {}", quoted(&format!("{kind}={result}")));
     }
     command
 }

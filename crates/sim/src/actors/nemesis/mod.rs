@@ -27,6 +27,9 @@ pub(crate) use self::membership::reseat;
 use self::membership::{change_members, fresh, interrupt, join, put_in, replace, seat, wipe};
 use self::node_lock::{announce, dies, excuse, guest, kill, seize, take_guest};
 
+/// Extends some isolations of the leader, so that it must end its pages. No fault of a schedule lasts that long.
+const LONG_ISOLATION: Duration = Duration::from_secs(8);
+
 /// The task that starts each fault at its scheduled time.
 pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
     let begun = Instant::now();
@@ -41,7 +44,10 @@ pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
 }
 
 /// Runs one fault from start to end, and counts it if it had an effect.
-async fn befall<C: Container>(world: Arc<World<C>>, fault: Fault) {
+async fn befall<C: Container>(world: Arc<World<C>>, mut fault: Fault) {
+    if world.has_views && fault.kind == FaultKind::LeaderAlone && fault.seed.is_multiple_of(2) {
+        fault.lasts += LONG_ISOLATION;
+    }
     let happened = match fault.kind {
         FaultKind::Partition | FaultKind::LeaderAlone | FaultKind::Bridge | FaultKind::OneWay | FaultKind::SlowLink => {
             part(&world, &fault).await
@@ -187,6 +193,18 @@ async fn kill_for<C: Container>(world: &Arc<World<C>>, fault: &Fault, keep: Keep
     true
 }
 
+/// Kills a node outside the schedule, and restarts it after `lasts`. Returns `false` if another fault has reserved it.
+pub(crate) fn kill_now<C: Container>(world: &Arc<World<C>>, node: usize, lasts: Duration) -> bool {
+    let Some(life) = seize(world, node) else { return false };
+    kill(world, node, &life, Keep::Everything);
+    let world = world.clone();
+    tokio::spawn(async move {
+        sleep(lasts).await;
+        world.open(node).await;
+    });
+    true
+}
+
 /// Sometimes makes a killed node crash again during startup, because recovery must be safe to repeat.
 fn may_die_as_it_opens<C: Container>(world: &World<C>, fault: &Fault, keep: Keep) {
     let random = &mut Random::new(fault.seed);
@@ -275,6 +293,7 @@ async fn pause<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     sleep(Duration::from_millis(20)).await;
     let mut known = world.known();
     known.slots[fault.node].stands_still = false;
+    known.slots[fault.node].heard_at = Instant::now();
     known.slots[fault.node].busy = false;
     true
 }

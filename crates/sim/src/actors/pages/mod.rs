@@ -1,0 +1,386 @@
+//! Simulated browser tabs ("pages"). Each models the client of `docs/reference/users-socket.md`, and drives the
+//! library's [`Page`] in place of a socket.
+//!
+//! A steady page stays on its node and keeps its views. A roaming page moves between nodes with calls in flight, sleeps
+//! and closes views, and it leaves once the faults have ended.
+
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use conflux::ids::PageCall;
+use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::process::Process;
+use conflux::{Caller, ClusterTime, Container, Node, Random, RoomName};
+use serde_json::Value;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use self::views::Views;
+use crate::actors::callers;
+use crate::base::names::name;
+use crate::base::random::{chance, pick};
+use crate::base::violation::{Checked, Wrong, hold};
+use crate::check::{ended_in_time, page_answered};
+use crate::cluster::World;
+use crate::subject::calls::{direct_tag, page_tag};
+use crate::subject::observed::{Observed, PREPARED_CALL};
+use crate::subject::tagged::Tagged;
+use crate::trace::lane::Lane;
+
+/// The base id of the pages' random number streams.
+const DRAWN_AS: u64 = 8000;
+
+const STEADY_PAGES_MAX: usize = 3;
+const ROAMING_PAGES: usize = 2;
+const VIEWS_MAX: usize = 2;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The pages of each run of a node, by its opening. A strong reference would keep a dead node's disk in use.
+type Ports = Arc<Mutex<BTreeMap<u64, Weak<Pages>>>>;
+
+struct Unlimited;
+
+impl Account for Unlimited {}
+
+/// Starts the pages of a run, if the container admits users.
+pub(crate) fn open_all<C: Container>(world: &Arc<World<C>>) {
+    if !world.has_views {
+        return;
+    }
+    let (steady, users) = (world.schedule.settings.nodes.min(STEADY_PAGES_MAX), world.subject.users.all());
+    let ports = Ports::default();
+    for nth in 0..(steady + ROAMING_PAGES).max(users.len()) {
+        let number = nth as u64;
+        world.known().unsettled_pages.insert(number);
+        let tab = Tab {
+            world: world.clone(),
+            ports: ports.clone(),
+            number,
+            home: (nth < steady).then_some(nth),
+            user: users[nth % users.len()].clone(),
+            random: world.random(DRAWN_AS + number),
+            views: Views::default(),
+            calls: BTreeMap::new(),
+            next_call: 1,
+            direct_calls: 0,
+            healed: None,
+        };
+        tokio::spawn(tab.browse());
+    }
+}
+
+struct Tab<C: Container> {
+    world: Arc<World<C>>,
+    ports: Ports,
+    number: u64,
+    /// The node of a steady page.
+    home: Option<usize>,
+    user: Caller,
+    random: Random,
+    views: Views,
+    /// The calls without a final answer, by number.
+    calls: BTreeMap<u64, OpenCall>,
+    next_call: u64,
+    direct_calls: u64,
+    /// The history's index when the page noticed the end of the faults.
+    healed: Option<u64>,
+}
+
+struct OpenCall {
+    room: Option<RoomName>,
+    since: ClusterTime,
+    was_sent: bool,
+    /// When to send the call, or `None` while it awaits an answer.
+    due: Option<Instant>,
+}
+
+struct Connection<C: Container> {
+    at: usize,
+    node: Node<Observed<C>>,
+    process: Process,
+    page: Page,
+    _pages: Arc<Pages>,
+}
+
+/// The reason that a page drops its connection.
+enum End {
+    Reconnect,
+    Leave,
+}
+
+impl<C: Container> Tab<C> {
+    async fn browse(mut self) {
+        loop {
+            let Some(mut connection) = self.connect().await else {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            };
+            let end = loop {
+                if let ControlFlow::Break(end) = self.step(&mut connection).await {
+                    break end;
+                }
+            };
+            self.say(&connection, format_args!("disconnects"));
+            self.grant(BTreeSet::new());
+            if matches!(end, End::Leave) {
+                self.world.known().unsettled_pages.remove(&self.number);
+                return;
+            }
+            // Simulated time must pass even if a node ends each page at once.
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    async fn connect(&mut self) -> Option<Connection<C>> {
+        let nodes = self.world.schedule.settings.nodes as u64;
+        let at = self.home.unwrap_or_else(|| self.random.below(nodes) as usize);
+        let (node, opening) = self.world.node(at)?;
+        let process = self.world.process(at);
+        let pages = {
+            let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+            let known = ports.get(&opening).and_then(Weak::upgrade);
+            let pages = known.unwrap_or_else(|| Arc::new(Pages::new(Arc::new(node.clone()))));
+            ports.insert(opening, Arc::downgrade(&pages));
+            pages
+        };
+        let sent = self.calls.iter().rev().find(|(_, call)| call.was_sent).map_or(0, |(number, _)| *number);
+        let (key, source) = (u128::from(self.number) + 1, self.number + 1);
+        let hello = Hello { key, caller: Some(self.user.clone()), sent, source, account: Arc::new(Unlimited) };
+        // Opening starts the task that computes updates, which must pause and die with its node.
+        let port = pages.clone();
+        let page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
+        let mut connection = Connection { at, node, process, page, _pages: pages };
+        self.say(&connection, format_args!("connects as {}", self.user.id()));
+        self.views.reopen(&mut connection.page);
+        self.calls.values_mut().for_each(|call| call.due = Some(Instant::now()));
+        Some(connection)
+    }
+
+    fn say(&self, connection: &Connection<C>, what: std::fmt::Arguments<'_>) {
+        self.world.say(Lane::Node(connection.at), format_args!("page {} {what}", self.number));
+    }
+
+    fn grant(&self, rooms: BTreeSet<Option<RoomName>>) {
+        self.world.known().history.agendas.presence.grant(self.number, self.user.id(), rooms);
+    }
+
+    /// Sends calls and reads updates for a while, then does one thing that a user does.
+    async fn step(&mut self, connection: &mut Connection<C>) -> ControlFlow<End> {
+        let until = Instant::now() + Duration::from_millis(1 + self.random.below(800));
+        while Instant::now() < until {
+            self.send_due(connection);
+            let again = self.calls.values().filter_map(|call| call.due).fold(until, Ord::min);
+            let update = tokio::select! {
+                biased;
+                update = connection.page.next() => update,
+                () = sleep_until(again) => continue,
+            };
+            match update {
+                Ok(text) => self.read(connection, &text)?,
+                Err(why) => {
+                    self.say(connection, format_args!("is ended: {why}"));
+                    self.world.count("page: ended by its node");
+                    return ControlFlow::Break(End::Reconnect);
+                }
+            }
+        }
+        self.check_cut_off(connection);
+        if self.world.is_going() { self.act(connection).await } else { self.settle() }
+    }
+
+    fn check_cut_off(&self, connection: &Connection<C>) {
+        let (silent, is_paused) = {
+            let known = self.world.known();
+            let slot = &known.slots[connection.at];
+            (slot.heard_at.elapsed(), slot.stands_still)
+        };
+        // A sole voter needs no messages.
+        if !is_paused && !connection.process.is_dead() && connection.node.status().voters.len() > 1 {
+            self.world.check(ended_in_time(name(connection.at), silent));
+        }
+    }
+
+    /// Reports the page as settled once it has all answers and current views.
+    fn settle(&mut self) -> ControlFlow<End> {
+        let mut known = self.world.known();
+        let healed = *self.healed.get_or_insert(known.history.index());
+        if self.calls.is_empty() && self.views.are_current(&self.user, healed, &known.history) {
+            if self.home.is_none() {
+                return ControlFlow::Break(End::Leave);
+            }
+            known.unsettled_pages.remove(&self.number);
+        }
+        ControlFlow::Continue(())
+    }
+
+    async fn act(&mut self, connection: &mut Connection<C>) -> ControlFlow<End> {
+        let (roams, ids) = (self.home.is_none(), self.views.ids());
+        match self.random.below(100) {
+            0..50 if ids.len() < VIEWS_MAX => self.open_view(connection),
+            0..15 => {
+                let id = if roams { Some(pick(&mut self.random, &ids)) } else { self.views.refused() };
+                if let Some(id) = id {
+                    self.views.close(&mut connection.page, id);
+                    self.grant(self.views.granted_rooms());
+                    self.world.count("page: view closed");
+                }
+            }
+            50..55 => self.renew(connection),
+            55..75 => self.call(connection),
+            75..95 if roams => {
+                for _ in 0..self.random.below(4) {
+                    self.call(connection);
+                }
+                self.send_due(connection);
+                self.world.count(if self.calls.is_empty() { "page: moved" } else { "page: moved with open calls" });
+                return ControlFlow::Break(End::Reconnect);
+            }
+            95.. if roams => self.doze(connection).await,
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Stops reading for a while.
+    async fn doze(&mut self, connection: &Connection<C>) {
+        self.say(connection, format_args!("sleeps"));
+        self.world.count("page: slept");
+        // The page does not learn whether its views are still granted.
+        self.grant(BTreeSet::new());
+        for _ in 0..self.random.below(40) {
+            if !connection.process.is_dead() {
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+        self.grant(self.views.granted_rooms());
+    }
+
+    fn renew(&mut self, connection: &mut Connection<C>) {
+        let mut claims = self.user.claims().clone();
+        claims.insert("jti".into(), self.random.below(1_000_000).to_string().into());
+        let Ok(user) = self.user.clone().with_claims(&claims) else { return };
+        assert!(connection.page.renew(user.clone()), "it is the same user");
+        self.user = user;
+        self.world.count("page: claims renewed");
+    }
+
+    /// Generates a call, and returns it with its room.
+    fn draw(&mut self, tag: u64) -> Option<(Tagged<C::Method>, Option<RoomName>)> {
+        let method = callers::method(&self.world, tag, 0, &mut self.random)?;
+        let container = self.world.known().history.store().container().clone();
+        let room = container.rooms().and_then(|rooms| rooms.room_of_method(&method)).cloned();
+        Some((method, room))
+    }
+
+    fn open_view(&mut self, connection: &mut Connection<C>) {
+        // View the rooms that calls go to.
+        let Some((_, room)) = self.draw(0) else { return };
+        let names: Vec<String> = self.world.known().history.rules.views().map(str::to_owned).collect();
+        let arguments = match self.random.below(10) {
+            0 => vec![Value::from(self.user.id())],
+            1 => vec![Value::from(self.random.below(4))],
+            _ => Vec::new(),
+        };
+        self.views.open(&mut connection.page, room, pick(&mut self.random, &names), arguments);
+    }
+
+    fn call(&mut self, connection: &Connection<C>) {
+        let number = self.next_call;
+        if self.calls.keys().next().is_some_and(|oldest| number >= oldest + PageCall::WINDOW) {
+            return;
+        }
+        let Some((mut method, room)) = self.draw(page_tag(self.number, number)) else { return };
+        let is_internal = self.world.known().history.rules.allows(&method.value).is_err();
+        // A page's own node refuses an internal method. A direct call reaches the leader, which must refuse it too.
+        let is_direct = is_internal && chance(&mut self.random, 50);
+        if is_direct {
+            self.direct_calls += 1;
+            method.tag = direct_tag(self.number, self.direct_calls);
+        }
+        let tag = method.tag;
+        let words = {
+            let mut known = self.world.known();
+            known.tally.count(if is_internal { "page: internal method" } else { "perform" });
+            known.history.asks(tag, &method.value, Some(self.user.clone()));
+            known.history.words(tag).to_owned()
+        };
+        if is_direct {
+            self.say(connection, format_args!("makes call {tag} directly: {words}"));
+            drop(connection.node.perform(method).caller(self.user.clone()).start());
+            return;
+        }
+        self.say(connection, format_args!("makes call {tag}, its number {number}: {words}"));
+        self.world.known().history.page_order.open.insert(tag);
+        self.world.decided.prepare(method);
+        // A call that is held back stands for a copy that is slow at another node, so that later calls overtake it.
+        let due = Instant::now() + if chance(&mut self.random, 10) { RETRY_PAUSE } else { Duration::ZERO };
+        self.calls.insert(number, OpenCall { room, since: connection.node.time(), was_sent: false, due: Some(due) });
+        self.next_call += 1;
+    }
+
+    fn send_due(&mut self, connection: &mut Connection<C>) {
+        let Some(oldest) = self.calls.keys().next().copied() else { return };
+        for (&number, call) in &mut self.calls {
+            if call.due.take_if(|due| *due <= Instant::now()).is_some() {
+                let (since, room, again) = (call.since, call.room.clone(), std::mem::replace(&mut call.was_sent, true));
+                let args = vec![Value::from(page_tag(self.number, number))];
+                connection.page.call(Call { number, oldest, since, again, room, method: PREPARED_CALL.into(), args });
+            }
+        }
+    }
+
+    fn read(&mut self, connection: &Connection<C>, text: &str) -> ControlFlow<End> {
+        let Ok(update) = serde_json::from_str::<Value>(text) else {
+            // JavaScript reads more than serde_json does, such as half of a surrogate pair.
+            self.world.count("page: update not readable in Rust");
+            return ControlFlow::Break(End::Leave);
+        };
+        if let Some(answers) = update.get("answers") {
+            self.say(connection, format_args!("gets {answers}"));
+        }
+        let checked = self.apply(&update);
+        let (page, at) = (self.number, name(connection.at));
+        self.world
+            .check(checked.map_err(|wrong| Wrong::new(wrong.promise, format!("page {page} at {at}: {}", wrong.what))));
+        self.grant(self.views.granted_rooms());
+        ControlFlow::Continue(())
+    }
+
+    fn apply(&mut self, update: &Value) -> Checked {
+        let [items, answers] = ["views", "answers"].map(|name| update[name].as_array().map_or(&[][..], Vec::as_slice));
+        let is_telling = |part: &Value| part.get("index").or(part.get("action")).is_some();
+        let tells = is_telling(update) || items.iter().chain(answers).any(is_telling);
+        hold!(Views, !tells, "an update has an index or an action: {update}")?;
+        let mut known = self.world.known();
+        known.tally.count("page: update");
+        let history = &mut known.history;
+        self.views.update(items, &self.user, history)?;
+        let mut included = Vec::from_iter(update["last"].as_u64());
+        for answer in answers {
+            let (Some(number), Some(outcome)) = (answer["number"].as_u64(), answer["outcome"].as_str()) else {
+                continue;
+            };
+            if outcome == "retry" {
+                // Calls are repeated together, and so in order.
+                let due = self.calls.values().find_map(|call| call.due).unwrap_or(Instant::now() + RETRY_PAUSE);
+                self.calls.entry(number).and_modify(|call| call.due = Some(due));
+                continue;
+            }
+            let tag = page_tag(self.number, number);
+            page_answered(tag, outcome, &history.fates)?;
+            history.page_order.open.remove(&tag);
+            self.calls.remove(&number);
+            included.extend((outcome != "unknown").then_some(number));
+        }
+        for number in included {
+            if let Some((_, index)) = history.fates.get(&page_tag(self.number, number)).and_then(BTreeSet::first) {
+                self.views.include(number, *index, history)?;
+            }
+        }
+        Ok(())
+    }
+}

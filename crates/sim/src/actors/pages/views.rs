@@ -1,0 +1,173 @@
+//! A page's copies of its views, checked against the committed history after each update.
+//!
+//! Updates have no index. So each view is opened together with the hidden view that reports the state's trail, in the
+//! same room: the node runs both on the same states. The view has an even id, and its companion the next one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conflux::pages::Page;
+use conflux::{Caller, Container, RoomName, ViewError};
+use serde_json::{Map, Value, json};
+
+use crate::base::display::{cut, in_room};
+use crate::base::patch;
+use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::check::shown;
+use crate::cluster::history::History;
+use crate::subject::observed::POSITION_VIEW;
+use crate::subject::tagged::Trail;
+
+/// The maximum number of characters shown of a view.
+const VIEW_CHARS: usize = 200;
+
+struct View {
+    room: Option<RoomName>,
+    name: String,
+    arguments: Vec<Value>,
+    /// The value or the error, once the present connection has sent one.
+    held: Option<Result<Value, Value>>,
+    /// The index of the state on which the view ran last.
+    index: u64,
+}
+
+impl View {
+    fn open(&self, id: u32, page: &mut Page) {
+        let is_new = page.open_view(id, self.room.clone(), self.name.clone(), self.arguments.clone())
+            && page.open_view(id + 1, self.room.clone(), POSITION_VIEW.into(), Vec::new());
+        assert!(is_new, "a page never reuses the id of a view");
+    }
+
+    fn update(&mut self, item: &Value) -> Option<()> {
+        match (item.get("value"), item.get("error")) {
+            (Some(value), _) => self.held = Some(Ok(value.clone())),
+            (_, Some(error)) => self.held = Some(Err(error.clone())),
+            _ => patch::apply(self.held.as_mut()?.as_mut().ok()?, item.get("patch")?)?,
+        }
+        Some(())
+    }
+
+    fn describe(&self) -> String {
+        format!("the view {:?}{}", self.name, in_room(self.room.as_ref()))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Views {
+    open: BTreeMap<u32, View>,
+    next_id: u32,
+    /// The highest index that the page has seen, on any node.
+    seen: u64,
+    /// The claims with which the views ran last.
+    claims: Map<String, Value>,
+}
+
+impl Views {
+    pub(super) fn ids(&self) -> Vec<u32> {
+        self.open.keys().copied().collect()
+    }
+
+    /// Returns the id of a view that was rejected or failed.
+    pub(super) fn refused(&self) -> Option<u32> {
+        self.open.iter().find(|(_, view)| matches!(view.held, Some(Err(_)))).map(|(id, _)| *id)
+    }
+
+    pub(super) fn granted_rooms(&self) -> BTreeSet<Option<RoomName>> {
+        self.open.values().filter(|view| matches!(view.held, Some(Ok(_)))).map(|view| view.room.clone()).collect()
+    }
+
+    pub(super) fn open(&mut self, page: &mut Page, room: Option<RoomName>, name: String, arguments: Vec<Value>) {
+        let view = View { room, name, arguments, held: None, index: 0 };
+        view.open(self.next_id, page);
+        self.open.insert(self.next_id, view);
+        self.next_id += 2;
+    }
+
+    pub(super) fn close(&mut self, page: &mut Page, id: u32) {
+        self.open.remove(&id);
+        page.close_view(id);
+        page.close_view(id + 1);
+    }
+
+    /// Opens all views on a new connection.
+    pub(super) fn reopen(&mut self, page: &mut Page) {
+        for (id, view) in &mut self.open {
+            view.held = None;
+            view.open(*id, page);
+        }
+    }
+
+    /// Applies the items of one update, and checks that all views then show one committed state, and no older one.
+    pub(super) fn update<C: Container>(&mut self, items: &[Value], user: &Caller, history: &History<C>) -> Checked {
+        let mut indexes = BTreeSet::new();
+        for item in items {
+            let id = item["id"].as_u64().unwrap_or_default() as u32;
+            if id.is_multiple_of(2) {
+                if let Some(view) = self.open.get_mut(&id) {
+                    hold!(Views, view.update(item).is_some(), "{} cannot be updated by {item}", view.describe())?;
+                }
+                continue;
+            }
+            let data = &item["error"]["data"];
+            // The companion fails with the other views if they exceed a page's limits.
+            let (Some(length), Some(hash)) = (data["length"].as_u64(), data["hash"].as_u64()) else { continue };
+            shown("a page", length, Trail { length, hash }, &history.trails)?;
+            indexes.insert(length);
+            self.claims = data["claims"].as_object().cloned().unwrap_or_default();
+            self.open.entry(id - 1).and_modify(|view| view.index = length);
+        }
+        hold!(Views, indexes.len() <= 1, "one update has views of the states {indexes:?}")?;
+        let Some(index) = indexes.pop_first() else { return Ok(()) };
+        let before = std::mem::replace(&mut self.seen, index);
+        hold!(Views, before <= index, "the views showed the state at {before}, and then that at {index}")?;
+        let (Some(state), Ok(user)) = (history.state_at(index), user.clone().with_claims(&self.claims)) else {
+            return Ok(());
+        };
+        for view in self.open.values() {
+            let Some(held) = &view.held else { continue };
+            let run = history.rules.run_in(view.room.as_ref(), &view.name, state, &user, &view.arguments);
+            let expected = as_sent(run.value);
+            if *held != expected {
+                let [held, expected] =
+                    [held, &expected].map(|(Ok(json) | Err(json))| cut(&json.to_string(), VIEW_CHARS));
+                let what = format!("{} is {held}, but on the state at {index} it is {expected}", view.describe());
+                return Err(Wrong::new(Promise::Views, what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the views include all actions up to `index`, at which the page's call `number` was decided.
+    pub(super) fn include<C: Container>(&self, number: u64, index: u64, history: &History<C>) -> Checked {
+        self.open.values().filter(|view| view.held.is_some()).try_for_each(|view| {
+            hold!(
+                ViewsBeforeAnswers,
+                !history.has_changed(&view.room, view.index, index),
+                "call {number} is reported as decided at {index}, but {} is still at {}",
+                view.describe(),
+                view.index
+            )
+        })
+    }
+
+    /// Returns whether all views have run with the user's present claims, and include all actions up to `index`.
+    pub(super) fn are_current<C: Container>(&self, user: &Caller, index: u64, history: &History<C>) -> bool {
+        self.open.values().all(|view| {
+            view.held.is_some() && self.claims == *user.claims() && !history.has_changed(&view.room, view.index, index)
+        })
+    }
+}
+
+/// Returns the value or error that a page must hold for a view's result.
+fn as_sent(result: Result<String, ViewError>) -> Result<Value, Value> {
+    match result {
+        Ok(json) => Ok(serde_json::from_str(&json).unwrap_or_default()),
+        Err(ViewError::Rejected(rejection)) => {
+            let mut error = json!({"code": "rejected", "message": rejection.message});
+            if let Some(data) = rejection.data {
+                error["data"] = data;
+            }
+            Err(error)
+        }
+        Err(_) => Err(json!({"code": "failed"})),
+    }
+}

@@ -1,0 +1,16 @@
+//! A method runs on behalf of the user who made the call, and only if users may call it.
+
+use conflux::Caller;
+
+use crate::base::violation::{Checked, hold};
+
+/// Checks that the leader ran the call `words` for the user who made it. `None` is an operator.
+pub(crate) fn ran_for(words: &str, made_by: Option<&Caller>, ran_for: Option<&Caller>) -> Checked {
+    let (made_by, ran_for) = (made_by.map(Caller::id), ran_for.map(Caller::id));
+    hold!(Callers, made_by == ran_for, "the call `{words}` was made by {made_by:?}, but ran for {ran_for:?}")
+}
+
+/// Checks that users may make the call `words`, which ran for a user.
+pub(crate) fn is_public(words: &str, is_allowed: bool) -> Checked {
+    hold!(Callers, is_allowed, "the leader ran `{words}`, although the method is internal")
+}

@@ -1,0 +1,132 @@
+//! The ids ("tags") of calls, and the tables in which a run's containers and checkers look calls up.
+//!
+//! Scheduled calls have small tags. Pages and leaders have their own ranges, with even tags only, because an odd tag
+//! marks a call that reuses another call's request id.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux::{Call, CallNumber, Container, Requester, RoomName, SessionId, Wake};
+
+use crate::subject::tagged::{Tagged, fnv, mix};
+
+/// The bit that is set in the tags of the calls that leaders make by themselves.
+const WOKEN: u64 = 1 << 63;
+
+/// The bits that are set in the tags that have a [`Purpose`].
+const WITH_PURPOSE: u64 = 3 << 62;
+
+const OF_PAGE: u64 = 1 << 48;
+const BESIDE_PAGE: u64 = 2 << 48;
+
+/// Returns whether a leader made the call by itself.
+pub(crate) fn is_woken(tag: u64) -> bool {
+    tag & WOKEN != 0
+}
+
+/// Returns the tag of a page's numbered call.
+pub(crate) fn page_tag(page: u64, number: u64) -> u64 {
+    OF_PAGE | page << 32 | number << 1
+}
+
+/// Returns the tag of a call that a page's user makes directly on a node.
+pub(crate) fn direct_tag(page: u64, number: u64) -> u64 {
+    BESIDE_PAGE | page << 32 | number << 1
+}
+
+/// The inverse of [`page_tag`].
+pub(crate) fn page_and_number(tag: u64) -> Option<(u64, u64)> {
+    (tag >> 48 == OF_PAGE >> 48).then_some((tag >> 32 & 0xffff, (tag & 0xffff_ffff) >> 1))
+}
+
+/// The reason for a leader's own call. The timers of a container without rooms have none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A room's timer, with its due time.
+    Timer(Duration),
+    /// The outcome of the effect with this id.
+    Outcome(Arc<str>),
+    Presence {
+        arrived: Vec<String>,
+        left: Vec<String>,
+    },
+    Removal,
+    /// The call that the effect `room` makes.
+    RoomEffect,
+}
+
+/// The calls of a run.
+pub(crate) struct Calls<C: Container>(Mutex<Tables<C::Method>>);
+
+struct Tables<M> {
+    /// The calls that any leader has decided, kept so that their methods can be run again.
+    decided: BTreeMap<(SessionId, CallNumber), (Tagged<M>, Requester)>,
+    prepared: BTreeMap<u64, Tagged<M>>,
+    purposes: BTreeMap<u64, Purpose>,
+}
+
+impl<C: Container> Default for Calls<C> {
+    fn default() -> Self {
+        Calls(Mutex::new(Tables { decided: BTreeMap::new(), prepared: BTreeMap::new(), purposes: BTreeMap::new() }))
+    }
+}
+
+impl<C: Container> Calls<C> {
+    /// Records calls that are about to be decided. Calls beyond `requesters` are an operator's.
+    pub(crate) fn record(&self, calls: &[Call<Tagged<C::Method>>], requesters: &[Requester]) {
+        let mut tables = self.lock();
+        for (nth, Call { method, origin }) in calls.iter().enumerate() {
+            let requester = requesters.get(nth).cloned().unwrap_or_default();
+            tables.decided.insert((origin.session.clone(), origin.number), (method.clone(), requester));
+        }
+    }
+
+    pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<(Tagged<C::Method>, Requester)> {
+        self.lock().decided.get(&(session.clone(), number)).cloned()
+    }
+
+    /// Stores a call for a page, which can only send a name and JSON.
+    pub(crate) fn prepare(&self, method: Tagged<C::Method>) {
+        self.lock().prepared.insert(method.tag, method);
+    }
+
+    pub(crate) fn prepared(&self, tag: u64) -> Option<Tagged<C::Method>> {
+        self.lock().prepared.get(&tag).cloned()
+    }
+
+    /// Tags a leader's own call. The same room and purpose give the same tag.
+    pub(crate) fn own(&self, room: Option<&RoomName>, purpose: Purpose, method: C::Method) -> Tagged<C::Method> {
+        let tag = WITH_PURPOSE | mix(fnv(format!("{room:?}{purpose:?}").as_bytes())) << 1;
+        self.lock().purposes.insert(tag, purpose);
+        Tagged::new(tag, method)
+    }
+
+    /// Tags a timer's call. There is one tag for each room and due time.
+    pub(crate) fn timer(&self, room: Option<&RoomName>, wake: Wake<C::Method>) -> Wake<Tagged<C::Method>> {
+        let Wake { at, method } = wake;
+        let method = match room {
+            Some(_) => self.own(room, Purpose::Timer(at), method),
+            None => Tagged::new(WOKEN | (at.as_nanos() as u64) << 1, method),
+        };
+        Wake { at, method }
+    }
+
+    pub(crate) fn purpose(&self, tag: u64) -> Option<Purpose> {
+        self.lock().purposes.get(&tag).cloned()
+    }
+
+    /// Returns the sessions and call numbers under which each call was decided.
+    #[cfg(test)]
+    pub(crate) fn by_tag(&self) -> BTreeMap<u64, Vec<(SessionId, CallNumber)>> {
+        let mut by_tag: BTreeMap<u64, Vec<_>> = BTreeMap::new();
+        for (name, (method, _)) in &self.lock().decided {
+            by_tag.entry(method.tag).or_default().push(name.clone());
+        }
+        by_tag
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Tables<C::Method>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

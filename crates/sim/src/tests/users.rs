@@ -1,0 +1,116 @@
+//! Runs the test container with rooms, views, effects and presence, with and without planted bugs.
+//!
+//! `of_the_environment` reads the same variables as its namesake in `seeds.rs`.
+
+#![expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
+
+use std::time::Duration;
+
+use conflux::Rooms;
+use conflux::bugs::{Bug, plant};
+
+use super::ledger::seeds_of_the_environment;
+use super::seeds::go_on;
+use super::tables::{Method, Table};
+use crate::{Failed, FaultKind, Kept, Looked, Promise, Schedule, Simulation};
+
+/// Makes a run cheap. Pages make calls of their own, and much of a run only waits for the grace period of presence.
+fn quieten(schedule: &mut Schedule) {
+    schedule.asks.retain(|ask| ask.number.is_multiple_of(12));
+    schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
+    let settings = &mut schedule.settings;
+    (settings.election_ms, settings.heartbeat_ms, settings.ballast) = ((600, 1000), 100, 0);
+}
+
+fn tables(leaks: bool) -> Simulation<Rooms<Table>> {
+    let simulation = crate::check(Rooms::new(Table { leaks })).calls(Method::draw);
+    simulation.length(Duration::from_secs(16)).adjusted(quieten).fatal_failures(|_| true)
+}
+
+/// Each bug, the fault that exposes it, the seed at which the search starts, and the promises that may be broken.
+const FOUND: [(Bug, FaultKind, u64, &[Promise]); 11] = [
+    (Bug::LeaderAdmitsInternal, FaultKind::Delay, 0, &[Promise::Callers]),
+    (Bug::PageCallsOutOfOrder, FaultKind::LeaderAlone, 0, &[Promise::PageOrder]),
+    (Bug::PageWithoutCatchUp, FaultKind::Partition, 0, &[Promise::Views]),
+    (Bug::CutOffNodeServes, FaultKind::LeaderAlone, 0, &[Promise::CutOff]),
+    (Bug::AnswerBeforeView, FaultKind::Delay, 0, &[Promise::ViewsBeforeAnswers]),
+    (Bug::EffectBeforeCommit, FaultKind::Delay, 0, &[Promise::Effects]),
+    (Bug::ClosedEffectRecorded, FaultKind::Delay, 0, &[Promise::Effects]),
+    (Bug::IdleRoomsForgotten, FaultKind::Transfer, 0, &[Promise::Timers, Promise::Effects, Promise::Rooms]),
+    (Bug::RoomEndsWithEffects, FaultKind::Delay, 0, &[Promise::Rooms]),
+    (Bug::PresenceGapIgnored, FaultKind::Loss, 0, &[Promise::Presence]),
+    (Bug::PresenceWithoutGrace, FaultKind::Transfer, 0, &[Promise::Presence]),
+];
+
+/// The number of seeds that are tried for each bug.
+const SEEDS_MAX: u64 = 60;
+
+fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
+    let run = std::thread::spawn(move || {
+        plant(bug);
+        tables(false).nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
+    });
+    Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
+}
+
+/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+#[test]
+fn each_planted_bug_is_found_by_its_checker() {
+    for (bug, fault, from, promises) in FOUND {
+        let finds = |seed: &u64| broken(Some(bug), fault, *seed).is_some_and(|promise| promises.contains(&promise));
+        let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
+        println!("{bug:?} is found by seed {seed}");
+    }
+}
+
+#[test]
+fn nothing_is_found_where_nothing_is_planted() {
+    for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed, _)| (fault, seed))) {
+        assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
+    }
+}
+
+#[test]
+fn in_which_everything_happens() {
+    let passed = tables(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    let wanted = [
+        "effect: final error after receipt",
+        "effect: leader killed after receipt",
+        "effect: received again",
+        "page: claims renewed",
+        "page: ended by its node",
+        "page: internal method",
+        "page: moved with open calls",
+        "page: slept",
+        "page: view closed",
+        "woken",
+    ];
+    for what in wanted {
+        assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
+    }
+}
+
+#[test]
+fn a_leak_after_presence_calls_names_its_room() {
+    let Err(Failed::Broken(broken)) = tables(true).seeds(0..3).threads(1).try_run() else { panic!("it leaks") };
+    let report = broken.to_string();
+    assert!(report.contains("\n  :room r") && report.contains("\n  presence [\"u"), "{report}");
+}
+
+#[test]
+#[expect(clippy::disallowed_types, reason = "how long it takes here")]
+fn of_the_environment() {
+    if let Ok(seed) = std::env::var("SIM_SEED") {
+        let kept = std::env::var("SIM_KEPT").unwrap_or_default().parse().expect("SIM_KEPT is a part of a schedule");
+        let looked = Looked { messages: std::env::var("SIM_MESSAGES").is_ok(), view: false, print: true };
+        let run = tables(false).run_one(seed.parse().expect("SIM_SEED is a number"), &kept, looked);
+        assert_eq!(run.expect("it can be run").wrong, None);
+        return;
+    }
+    let Some(seeds) = seeds_of_the_environment() else { return };
+    if let Ok(minutes) = std::env::var("SIM_MINUTES") {
+        let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");
+        return go_on(&tables(false), seeds, std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0), 1);
+    }
+    println!("{}", tables(false).seeds(seeds).try_run().unwrap_or_else(|failed| panic!("{failed}")));
+}
