@@ -10,8 +10,6 @@ const { failed, isRecord, thrownText } = require('./container')
 /** The latest time that `wake` or `until` can name, in milliseconds, as in scripts. */
 const ELAPSED_MAX = 1.8e13
 
-const OF_EFFECT = ['run', 'args', 'method', 'until']
-
 /** @param {unknown} value */
 const shown = (value) => inspect(value, { depth: 1, breakLength: Infinity, maxStringLength: 80, maxArrayLength: 8 })
 
@@ -43,9 +41,7 @@ function effectsById(effects) {
 function checkedEffect(id, effect, { internalNames }) {
   /** @type {(what: string) => Unfit} */
   const unfit = (what) => new Unfit(`the effect ${shown(id)}, ${what}`)
-  if (!isRecord(effect)) throw unfit(`which is ${shown(effect)}; it must be { ${OF_EFFECT.join(', ')} }`)
-  const other = Object.keys(effect).find((name) => !OF_EFFECT.includes(name))
-  if (other !== undefined) throw unfit(`which has the unknown property ${shown(other)}; the properties are ${OF_EFFECT.join(', ')}`)
+  if (!isRecord(effect)) throw unfit(`which is ${shown(effect)}; it must be { run, args, method, until }`)
   const { run, args = null, method, until = null } = effect
   if (!isText(run)) throw unfit(`whose "run" is ${shown(run)}; it must name a kind of effect`)
   if (!internalNames.includes(method)) throw unfit(`whose "method" is ${shown(method)}; it must be in "internal", which has ${internalNames.join(', ') || 'none'}`)
