@@ -464,7 +464,9 @@ impl<C: Container> Fork<C> {
                         if is_end_user && let Err(failure) = self.admit_user(&users, &method, refusal) {
                             let verdict = Verdict::Failed(Arc::new(failure));
                             admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
-                            continue;
+                            // Replicas count this record when they number the random streams, but the container does
+                            // not see it. So no call may follow in this batch; the origins resend the rest.
+                            break;
                         }
                         if !user_calls.is_empty() {
                             admitted.requesters.push(user.map(|user| user.requester.clone()).unwrap_or_default());

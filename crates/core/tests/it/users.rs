@@ -12,6 +12,9 @@ use crate::common::{apply, fork, opened, restored, session};
 /// Records each call with its caller. The call 0 is internal.
 struct Calls;
 
+/// For this call, the reducer records a random value instead of the caller.
+const DRAW: u64 = u64::MAX;
+
 impl Container for Calls {
     type State = Vec<(String, u64)>;
     type Method = u64;
@@ -26,13 +29,37 @@ impl Container for Calls {
         Ok(Some((context.caller().map_or("operator", Caller::id).into(), call)))
     }
 
-    fn reduce(&self, state: &mut Self::State, action: &Self::Action, _: &Context<'_>) {
-        state.push(action.clone());
+    fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>) {
+        state.push(if action.1 == DRAW { (context.uuid(), DRAW) } else { action.clone() });
     }
 
     fn users(&self) -> Users<Self::State, u64> {
         Users::new(|call| *call > 0).view("nothing", |_, _, ()| Ok(()))
     }
+}
+
+#[test]
+fn a_refused_call_does_not_shift_the_random_streams_of_replicas() {
+    let mut store = opened(Calls);
+    let (key, mut leader) = (store.sessions().key(&session("a", 1)).unwrap(), fork(&store));
+    let calls = (CallNumber::FIRST.0..).map(CallNumber).zip([DRAW, 0, DRAW]);
+    let user_calls = calls.clone().map(|(number, _)| ((key, number), user_call("anna", None))).collect();
+    for counter in 1..=2 {
+        let request = |(number, method)| Request::Call {
+            session: key,
+            number,
+            floor: CallNumber::FIRST,
+            chosen: None,
+            audit: None,
+            method,
+        };
+        leader.attach(Some(Addendum::new(RandomKey([1; 32]), Vec::new())));
+        let requests = calls.clone().map(request).collect();
+        let batch =
+            leader.batch_of_users(counter, Stamps::default(), 0, requests, (&FirstTries::new(), &user_calls), true);
+        apply(&mut store, &batch.unwrap().unwrap());
+    }
+    assert_eq!((store.state().len(), store.state()), (2, leader.store().state()));
 }
 
 #[test]
