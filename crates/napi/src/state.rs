@@ -5,6 +5,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use conflux::json_patch::PATCH_BYTES_MAX;
+use conflux::room_access::{mark_saved, without_mark};
 use conflux::{CallError, Digest, Payload, PayloadError, RoomName};
 use conflux_script::Action;
 use imbl::OrdSet;
@@ -12,9 +13,6 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::job_queue::Queue;
-
-/// Precedes the JSON of a saved state with rooms, so that neither kind of container loads the other's state.
-const ROOMS_MARK: u8 = 0xC1;
 
 /// A handle that keeps a state alive in JavaScript. States are immutable, so clones share the same one.
 #[derive(Clone)]
@@ -57,13 +55,7 @@ impl JsState {
         bytes: &'a [u8],
         has_rooms: bool,
     ) -> Result<(JsState, &'a str), PayloadError> {
-        let json = match (bytes.strip_prefix(&[ROOMS_MARK]), has_rooms) {
-            (Some(json), true) => json,
-            (None, false) => bytes,
-            (Some(_), false) => return Err(PayloadError::new("the state has rooms, but the container does not")),
-            (None, true) => return Err(PayloadError::new("the state has no rooms, but the container does")),
-        };
-        let json = std::str::from_utf8(json).map_err(PayloadError::new)?;
+        let json = std::str::from_utf8(without_mark(bytes, has_rooms)?).map_err(PayloadError::new)?;
         let names = || -> Result<OrdSet<RoomName>, PayloadError> {
             let rooms: BTreeMap<String, IgnoredAny> = serde_json::from_str(json).map_err(PayloadError::new)?;
             rooms.keys().map(|name| RoomName::new(name).map_err(PayloadError::new)).collect()
@@ -109,9 +101,7 @@ impl Payload for JsState {
 
     fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
         let text = self.text(false, None)?;
-        if self.rooms.is_some() {
-            output.write_all(&[ROOMS_MARK]).map_err(PayloadError::new)?;
-        }
+        mark_saved(output, self.rooms.is_some())?;
         output.write_all(text.as_bytes()).map_err(PayloadError::new)?;
         Ok(Digest::of_bytes(text.as_bytes()))
     }

@@ -1,12 +1,13 @@
 //! The `Container` implementation for scripts.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
 use conflux_core::room_access::{ROOMS_CHANGED, RoomAccess};
+use conflux_core::room_access::{mark_saved, without_mark};
 use conflux_core::{
     Agenda, BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Origin, Payload,
     PayloadError, Random, Reduction, Reject, Requester, RoomName, Users, Wake,
@@ -19,6 +20,7 @@ use crate::base::finding::Report;
 use crate::base::options::Options;
 use crate::check::Check;
 use crate::runtime::exports::placed;
+use crate::runtime::exports::went_over_a_limit;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::rooms::{key, named};
 use crate::runtime::shared_heap::{Broken, Engine, Pace};
@@ -389,7 +391,16 @@ impl Container for ScriptContainer {
             }
             Some(self.engine.agenda(script.existing(state.tree(), room)?, room, is_whole))
         };
-        rooms.iter().map(|room| agenda(room).unwrap_or_default()).collect()
+        let mut agendas = Vec::with_capacity(rooms.len());
+        for room in rooms {
+            let agenda = agenda(room).unwrap_or_default();
+            let was_stopped = agenda.failure().is_some_and(went_over_a_limit);
+            agendas.push(agenda);
+            if was_stopped {
+                break;
+            }
+        }
+        agendas
     }
 
     /// # Panics
@@ -447,10 +458,16 @@ impl Container for ScriptContainer {
         })
     }
 
+    fn save(&self, state: &ScriptState, output: &mut dyn Write) -> Result<Digest, PayloadError> {
+        mark_saved(output, self.engine.script.has_rooms)?;
+        state.write(output)
+    }
+
     fn restore(&self, input: &mut dyn Read) -> Result<ScriptState, PayloadError> {
         let mut bytes = Vec::new();
         input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
-        let text = std::str::from_utf8(&bytes).map_err(PayloadError::new)?;
+        let text =
+            std::str::from_utf8(without_mark(&bytes, self.engine.script.has_rooms)?).map_err(PayloadError::new)?;
         let state = tree::read(text).map_err(PayloadError::new)?;
         if self.engine.script.has_rooms {
             if !state.is_object() {

@@ -96,8 +96,10 @@ impl<C: Container> Guarded<C> {
         std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner).broken)
     }
 
-    fn ask(&self, state: &C::State, by: impl FnOnce() -> By) {
-        let said = holds(&self.container, state).err();
+    /// Checks the invariant, if possible only in the room that has `changed`.
+    fn ask(&self, state: &C::State, changed: Option<&conflux_core::RoomName>, by: impl FnOnce() -> By) {
+        let in_room = self.container.rooms().zip(changed).and_then(|(rooms, room)| rooms.invariant_in(state, room));
+        let said = in_room.unwrap_or_else(|| holds(&self.container, state)).err();
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(said) = said.clone().filter(|_| seen.said != said) {
             seen.broken.push(Broken { by: by(), said });
@@ -111,13 +113,13 @@ impl<C: Container> Container for Guarded<C> {
 
     fn initial(&self) -> C::State {
         let state = self.container.initial();
-        self.ask(&state, || By::Nothing);
+        self.ask(&state, None, || By::Nothing);
         state
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<C::State, PayloadError> {
         let state = self.container.restore(input)?;
-        self.ask(&state, || By::Saving);
+        self.ask(&state, None, || By::Saving);
         Ok(state)
     }
 
@@ -129,7 +131,8 @@ impl<C: Container> Container for Guarded<C> {
     ) -> Result<(), Failure> {
         for reduction in actions {
             self.container.reduce_batch(state, batch, std::slice::from_ref(reduction))?;
-            self.ask(state, || By::Action {
+            let room = self.container.rooms().and_then(|rooms| rooms.room_of_action(reduction.action));
+            self.ask(state, room, || By::Action {
                 index: reduction.index,
                 action: reduction
                     .action

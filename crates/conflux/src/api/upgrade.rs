@@ -122,7 +122,7 @@ pub struct UpgradeTrial {
     pub wake_failure: Option<String>,
     /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
-    /// Other problems: `version` and `migrate` are inconsistent, or the state would lack new fields.
+    /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, or views would be removed.
     pub warnings: Vec<String>,
 }
 
@@ -255,7 +255,11 @@ impl<C: Container> Node<C> {
         let without = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
         };
-        let warnings = [fit::version_mismatch(&store, &new, &taken_up), fit::missing_fields(&store, &new, &taken_up)];
+        let warnings = [
+            fit::version_mismatch(&store, &new, &taken_up),
+            fit::missing_fields(&store, &new, &taken_up),
+            fit::removed_views(&**running, &new),
+        ];
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
             code: new.code(),

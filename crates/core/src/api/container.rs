@@ -347,7 +347,8 @@ pub trait Container: Send + Sync + 'static {
     }
 
     /// Returns the agenda of each of `rooms`, which must exist. A container without rooms gets only `None`. Unless
-    /// `is_whole` is set, only the timers are needed.
+    /// `is_whole` is set, only the timers are needed. An implementation may stop after a room that took long, and return
+    /// fewer agendas, but at least one.
     #[doc(hidden)]
     fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
         let agenda = |_| {

@@ -1,7 +1,9 @@
 //! The interface through which a node works with the rooms of a container.
 
+use std::io::Write;
+
 use crate::base::payload_error::PayloadError;
-use crate::base::room::RoomName;
+use crate::base::room::{ROOM_MARK, RoomName};
 
 /// The error message for a call or view without a room, in a container with rooms.
 pub const NEEDS_ROOM: &str = "the container has rooms, so name one";
@@ -11,7 +13,28 @@ pub const HAS_NO_ROOMS: &str = "the container has no rooms, so leave the room ou
 
 /// The error message for an upgrade between a container with rooms and one without.
 pub const ROOMS_CHANGED: &str =
-    "an upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls";
+    "new code cannot add or remove rooms: start a new cluster with the new code, and import the data by calls";
+
+/// Starts a saved state. A state with rooms gets a mark, so that no container mistakes top-level keys for rooms, or the
+/// other way round.
+///
+/// # Errors
+/// Fails if writing fails.
+pub fn mark_saved(output: &mut dyn Write, has_rooms: bool) -> Result<(), PayloadError> {
+    output.write_all(if has_rooms { &[ROOM_MARK] } else { &[] }).map_err(PayloadError::new)
+}
+
+/// Returns a saved state without what [`mark_saved`] wrote.
+///
+/// # Errors
+/// Fails unless the state and the container both have rooms, or both have none.
+pub fn without_mark(saved: &[u8], has_rooms: bool) -> Result<&[u8], PayloadError> {
+    match (saved.strip_prefix(&[ROOM_MARK]), has_rooms) {
+        (Some(rest), true) => Ok(rest),
+        (None, false) => Ok(saved),
+        _ => Err(PayloadError::new(ROOMS_CHANGED)),
+    }
+}
 
 /// Access to the rooms of a container with state `S`, methods `M` and actions `A`.
 ///
@@ -38,6 +61,12 @@ pub trait RoomAccess<S, M, A>: Send + Sync {
 
     /// Returns the names of all rooms, in any order.
     fn names(&self, state: &S) -> Vec<RoomName>;
+
+    /// Checks the invariant of one room. Returns `None` if it can only be checked for all rooms together.
+    fn invariant_in(&self, state: &S, room: &RoomName) -> Option<Result<(), String>> {
+        let _ = (state, room);
+        None
+    }
 
     /// Appends the JSON of a room's state, which is the initial state if the room does not exist.
     ///

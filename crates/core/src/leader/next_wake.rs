@@ -60,8 +60,11 @@ pub fn agendas<C: Container>(
 /// Returns the first failure.
 pub fn check_agendas<C: Container>(container: &C, state: &C::State, elapsed: Duration) -> Result<(), Failure> {
     let rooms = container.rooms().map_or_else(|| vec![None], |it| it.names(state).into_iter().map(Some).collect());
-    for rooms in rooms.chunks(256) {
-        for (room, agenda) in rooms.iter().zip(agendas(container, state, (rooms, true), elapsed)) {
+    let mut rest = &rooms[..];
+    while !rest.is_empty() {
+        let agendas = agendas(container, state, (&rest[..rest.len().min(256)], true), elapsed);
+        let asked = rest.split_off(..agendas.len().max(1)).unwrap_or_default();
+        for (room, agenda) in asked.iter().zip(agendas) {
             let Some(Failure { message, at }) = agenda.failure().cloned() else { continue };
             let prefix = room.as_ref().map(|room| format!("room {room:?}: ")).unwrap_or_default();
             return Err(Failure { message: prefix + &message, at });

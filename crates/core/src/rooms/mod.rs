@@ -87,6 +87,11 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
         state.iter().map(|(name, _)| name.clone()).collect()
     }
 
+    fn invariant_in(&self, state: &RoomStates<C::State>, room: &RoomName) -> Option<Result<(), String>> {
+        let result = state.get(room).map_or(Ok(()), |state| holds(&self.inner, state));
+        Some(result.map_err(|why| format!("room {room:?}: {why}")))
+    }
+
     fn write_room(
         &self,
         state: &RoomStates<C::State>,
@@ -164,9 +169,7 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn invariant(&self, state: &Self::State) -> Result<(), String> {
-        state
-            .iter()
-            .try_for_each(|(name, state)| holds(&self.inner, state).map_err(|why| format!("room {name:?}: {why}")))
+        state.iter().filter_map(|(room, _)| self.invariant_in(state, room)).collect()
     }
 
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {

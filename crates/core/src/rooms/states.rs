@@ -8,11 +8,12 @@ use imbl::OrdMap;
 use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::api::room_access::{mark_saved, without_mark};
 use crate::base::codec::{Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
-use crate::base::room::{ROOM_MARK, RoomName};
+use crate::base::room::RoomName;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
@@ -105,7 +106,7 @@ impl<S> RoomStates<S> {
         output: &mut dyn Write,
         write: impl Fn(&S, &mut Vec<u8>) -> Result<Digest, PayloadError>,
     ) -> Result<Digest, PayloadError> {
-        output.write_all(&[ROOM_MARK]).map_err(PayloadError::new)?;
+        mark_saved(output, true)?;
         let (mut hasher, mut head, mut bytes) = (Xxh3::new(), Vec::new(), Vec::new());
         for (name, state) in self.iter() {
             head.clear();
@@ -126,8 +127,7 @@ impl<S> RoomStates<S> {
     ) -> Result<Self, PayloadError> {
         let mut bytes = Vec::new();
         input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
-        let plain = || PayloadError::new("the state has no rooms, but the container does");
-        let mut reader = Reader::new(bytes.strip_prefix(&[ROOM_MARK]).ok_or_else(plain)?);
+        let mut reader = Reader::new(without_mark(&bytes, true)?);
         let mut states = RoomStates::new(None);
         while reader.left() > 0 {
             let name = reader.text("a room's name", u8::MAX.into()).map_err(PayloadError::new)?;

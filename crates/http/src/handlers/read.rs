@@ -66,7 +66,9 @@ pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
 
 /// `GET /provisional`: returns the committed state with the node's uncommitted actions applied.
 pub(crate) async fn provisional(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
-    let [room] = parameters(&uri, ["room"])?;
+    // Earlier releases ignored the query here, so other parameters are accepted unless there is a room.
+    let has_room = uri.query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("room=")));
+    let [room] = if has_room { parameters(&uri, ["room"])? } else { [None] };
     let node = Scope::new(&front.node, room.as_deref())?.node;
     let bytes = front.states.unshared(heavy(&front, move || node.writable_state(true))).await?;
     Ok(response::written(StatusCode::OK, bytes))

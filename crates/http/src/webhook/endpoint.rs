@@ -159,6 +159,7 @@ async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static)
     Ok(connection)
 }
 
+#[expect(deprecated, reason = "the other provider of rustls needs cmake")]
 fn connector() -> TlsConnector {
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()

@@ -55,7 +55,12 @@ impl Roll {
             Some(last) if number <= last => return true,
             Some(last) if number == last + 1 || bugs::is(Bug::PresenceGapIgnored) => {}
             _ if is_whole => {}
-            _ => return false,
+            Some(_) => {
+                // The node is alive, so its users stay until the whole list arrives.
+                self.nodes.entry(from.clone()).and_modify(|list| list.heard = now);
+                return false;
+            }
+            None => return false,
         }
         let mut visits = self.nodes.remove(from).map(|list| list.visits).unwrap_or_default();
         if is_whole {

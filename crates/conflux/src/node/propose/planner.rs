@@ -196,7 +196,15 @@ impl<M: Payload + Clone> Planner<M> {
         for (rooms, is_whole) in [(whole, true), (timer_only, false)].into_iter().filter(|(rooms, _)| !rooms.is_empty())
         {
             let agendas = agendas(container, state, (&rooms, is_whole), store.stamps().elapsed);
-            rooms.into_iter().zip(agendas).for_each(|(room, agenda)| self.update(room, agenda, is_whole, batches, now));
+            let mut rooms = rooms.into_iter();
+            for (agenda, room) in agendas.into_iter().zip(&mut rooms) {
+                self.update(room, agenda, is_whole, batches, now);
+            }
+            // The container stopped after a slow room. The others must not delay calls, unless they are called.
+            for room in rooms {
+                self.set_schedule(&room, Schedule::default());
+                self.unasked.insert(room);
+            }
         }
         count
     }
