@@ -47,11 +47,14 @@ const tables = {
   },
 }
 
-const single = (options) => cluster({ ...tables, ...options }, ['a'])[0]
+/** A node without peers can open sooner. */
+const alone = { electionTimeout: { min: 60, max: 100 }, heartbeatInterval: 10 }
+
+const single = (options) => cluster({ ...tables, ...alone, ...options }, ['a'])[0]
 
 const code = (changes) => new Editions({ ...tables, ...changes }).own.code
 
-const place = (name) => ({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: name }, disk: path.join(root, name) })
+const place = (name) => ({ ...alone, id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: name }, disk: path.join(root, name) })
 
 async function until(isDone) {
   for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
