@@ -25,8 +25,9 @@ const server = createServer(async (request, response) => {
     await sendMail(mail, { key: request.headers['webhook-id'] })
     response.writeHead(204).end()
   } catch (error) {
+    console.error(`cannot send to ${mail.to}: ${error.message}`)
     // 422 ends the job. The leader retries after 502.
-    response.writeHead(error.permanent ? 422 : 502).end(error.message)
+    response.writeHead(error.permanent ? 422 : 502).end()
   }
 })
 server.listen(Number(PORT), '127.0.0.1', () => console.log(`http://127.0.0.1:${server.address().port}`))

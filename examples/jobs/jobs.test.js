@@ -101,7 +101,7 @@ describe('the queue retries mails and keeps dead letters', { concurrency: true }
       const { sent, dead } = await drained()
       assert.equal(sent, 2)
       assert.deepEqual(Object.keys(dead).sort(), [full, unknown].sort())
-      assert.match(dead[unknown].error, /550/)
+      assert.match(dead[unknown].error, name === 'inside Node' ? /550/ : /422/)
       const [first, ...repeats] = received['ben@example.com']
       assert.deepEqual(repeats, [first])
       assert.equal(received['anna@example.com'].length, 1)

@@ -70,14 +70,15 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   await Promise.all(cluster.nodes.map((node) => node.start()))
 
   const pageErrors = []
-  const [anna, ben, cleo] = await Promise.all(cluster.nodes.map(async (node) => {
-    const page = await (await browser.createBrowserContext()).newPage()
+  /** Each context has its own storage, and so its own guest. */
+  async function visit(context, address) {
+    const page = await context.newPage()
     page.on('pageerror', (error) => pageErrors.push(String(error)))
     page.on('console', (message) => message.text().includes('prediction') && pageErrors.push(message.text()))
-    await page.goto(node.page)
+    await page.goto(address)
     return page
-  }))
-  const players = [anna, ben]
+  }
+  let [anna, ben, cleo] = await Promise.all(cluster.nodes.map(async (node) => visit(await browser.createBrowserContext(), node.page)))
 
   // The lobby follows the table.
   await sit(anna, 'Anna')
@@ -89,31 +90,31 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   await press(ben, '.buttons .primary')
   await shows(cleo, 'Anna, BenWatch')
   await press(cleo, '.tables a')
-  await Promise.all([shows(cleo, 'You are watching'), shows(anna, '1 watching')])
+  await Promise.all([shows(cleo, 'You are watching'), shows(anna, '1 watching'), shows(anna, 'Give up'), shows(ben, 'Give up')])
   const hands = await Promise.all([anna, ben, cleo].map(handOf))
   assert.deepEqual(hands.map((hand) => hand.length), [7, 7, 0])
   assert.equal(new Set(hands.flat()).size, 14)
 
   // The leader dies in the middle of the hand, and the players continue without it.
   if (await cluster.leader() !== c) await promisify(execFile)(process.execPath, [CONFLUX, 'leader', 'transfer', c.id, '--at', `http://${a.http}`])
-  await move(players)
+  await move([anna, ben])
   await c.kill()
   await shows(cleo, 'Reconnecting')
-  await move(players)
-  do await move(players); while (await until('a turn', async () => (await hasTurn(anna) && anna) || (await hasTurn(ben) && ben)) !== ben)
+  await move([anna, ben])
+  do await move([anna, ben]); while (await until('a turn', async () => (await hasTurn(anna) && anna) || (await hasTurn(ben) && ben)) !== ben)
 
-  // Ben leaves, misses his turn, and returns to his cards.
-  const kept = await handOf(ben)
-  await ben.goto('about:blank')
+  // Ben closes his tab, misses his turn, and returns to his cards.
+  const [kept, context] = [await handOf(ben), ben.browserContext()]
+  await ben.close()
   await c.start()
   await Promise.all([shows(anna, 'away'), shows(cleo, 'Ben ran out of time')])
-  await ben.goto(`${b.page}#${room}`)
+  ben = await visit(context, `${b.page}#${room}`)
   await shows(ben, 'Give up')
   const returned = await handOf(ben)
   assert.deepEqual(returned.filter((card) => kept.includes(card)), kept)
   await until('Ben to be back', async () => !(await textOf(anna, '.seats')).includes('away'))
 
-  while (await move(players));
+  while (await move([anna, ben]));
 
   // The leader dies while the receiver holds the webhook. The next leader sends it again.
   await until('the webhook', () => hooks.length > 0)
@@ -140,7 +141,7 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   const history = []
   createInterface(watch.stdout).on('line', (line) => history.push(JSON.parse(line).action))
   await leader.start()
-  for (const page of players) {
+  for (const page of [anna, ben]) {
     await shows(page, 'The result is saved')
     await press(page, '.heading button')
   }
