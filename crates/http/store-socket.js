@@ -19,7 +19,7 @@ import { copied } from './values.js'
  */
 
 /** The status that HTTP gives each error. @type {Record<string, number>} */
-const STATUSES = { rejected: 409, conflict: 409, failed: 500, unknown_method: 400, bad_arguments: 400, forbidden: 403 }
+const STATUSES = { rejected: 409, conflict: 409, failed: 500, unknown_method: 422, bad_arguments: 422, forbidden: 403 }
 
 /** The number of calls with an `unknown` outcome that can be repeated without HTTP. */
 const UNKNOWN_MAX = 100

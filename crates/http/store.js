@@ -201,7 +201,7 @@ class Store {
   #connect() {
     if (this.#transport !== null || this.#isClosing) return
     this.#devTools = DevTools.connect(this.#devToolsName, this.#shown)
-    const WebSocket = this.#WebSocket === undefined ? globalThis.WebSocket : this.#WebSocket
+    const WebSocket = this.#WebSocket === undefined ? defaultWebSocket() : this.#WebSocket
     if (WebSocket) this.#transport = new SocketTransport(this.#host, WebSocket, (undecided) => this.#useHttp(undecided))
     else this.#useHttp([])
   }
@@ -444,6 +444,9 @@ class DevTools {
     }
   }
 }
+
+/** The sockets of jsdom deliver their events by timers, so a test with fake timers would wait for ever. */
+const defaultWebSocket = () => (globalThis.navigator?.userAgent?.includes('jsdom/') ? null : globalThis.WebSocket)
 
 function refuseCall() {
   throw new Error('refused')

@@ -4,7 +4,7 @@ import http from 'node:http'
 import { after, before, test } from 'node:test'
 import * as client from 'conflux/client'
 import { WebSocket } from 'ws'
-import { cluster } from './cluster.js'
+import * as clusters from './cluster.js'
 
 /** @typedef {{ n: number, log: string[] }} State */
 
@@ -21,6 +21,9 @@ const container = {
   reduce: (state, action) => (action.type === 'ADD' ? { ...state, n: state.n + action.by } : state),
 }
 
+/** A single node waits for one election timeout at its start. @param {any} options @param {string[]} ids */
+const cluster = (options, ids) => clusters.cluster({ ...options, heartbeatInterval: 20, electionTimeout: { min: 100, max: 200 } }, ids)
+
 /** The class of sockets for the current test. @type {any} */
 let Socket = WebSocket
 
@@ -30,7 +33,8 @@ const connect = (address, options) => client.connect(address, { WebSocket: Socke
 /** Runs a test on both transports. @param {string} name @param {(t: import('node:test').TestContext) => Promise<void>} run */
 function testBoth(name, run) {
   for (const [transport, own] of [['HTTP', null], ['socket', WebSocket]]) {
-    test(`${name} (${transport})`, (t) => {
+    test(`${name} (${transport})`, async (t) => {
+      await node.perform('add', [-(await node.linearizableState()).n])
       Socket = own
       t.after(() => { Socket = WebSocket })
       return run(t)
@@ -342,9 +346,9 @@ testBoth('errors have their codes and fields', async () => {
   const store = await connected()
   const rejected = await store.perform('add', [50]).catch((error) => error)
   assert.deepEqual([rejected.code, rejected.status, rejected.rejection, typeof rejected.index], ['rejected', 409, { message: 'too much' }, 'number'])
-  await assert.rejects(store.perform('ad'), { code: 'unknown_method', status: 400, message: /add/ })
+  await assert.rejects(store.perform('ad'), { code: 'unknown_method', status: 422, message: /add/ })
   await store.perform('add', [0])
-  await assert.rejects(store.perform('add', ['\ud800']), { status: 400 })
+  await assert.rejects(store.perform('add', ['\ud800']), { status: 422 })
   await store.perform('add', [0])
 })
 
@@ -372,13 +376,12 @@ async function intercepted(t, onCall) {
 }
 
 test('pipelined calls show once and in order across a lost socket', async (t) => {
-  const { other, store, shown, sockets, fetched } = await intercepted(t, ({ number, again }, pass, socket) => {
-    if (again || number <= 8) pass()
+  const { other, store, shown, sockets, fetched } = await intercepted(t, ({ number }, pass, socket) => {
+    if (socket !== sockets[0] || number <= 8) pass()
     else if (number === 16) socket.close()
   })
   const letters = [...'abcdefghijklmnopqrst']
-  // The first socket closes only once 16 calls are under way.
-  assert.deepEqual(await Promise.all(letters.map((letter) => store.perform('append', [letter])).slice(0, 16)), letters.slice(0, 16))
+  assert.deepEqual(await Promise.all(letters.map((letter) => store.perform('append', [letter]))), letters)
   await store.close()
   assert.deepEqual([other.getState(), shown.length, shown.at(-1), sockets.length, fetched.callCount()], [letters, 20, letters.join(''), 2, 0])
 })
