@@ -17,6 +17,7 @@ use super::process::{Process, last_line, lines_with};
 use super::programs::Programs;
 use super::random::Random;
 use super::record::{Ending, Life, UPGRADER};
+use super::users;
 use super::world::{LOOK_EVERY, Slot, World};
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -59,6 +60,8 @@ struct Node {
     /// The port for connections from other nodes.
     port: u16,
     http_port: u16,
+    /// `None` in a run with released nodes, which do not serve users.
+    users_port: Option<u16>,
 }
 
 /// The redis-server or the relay. Unused with TCP.
@@ -80,12 +83,15 @@ impl Cluster {
             let file = directory.join(name);
             std::fs::write(&file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))
         };
-        write("ledger.js", LEDGER)?;
+        let (without_users, _) = LEDGER.split_once("// For users.").expect("the ledger has this comment");
+        write("ledger.js", if options.old { without_users } else { LEDGER })?;
         write("cluster.key", "the key of all nodes of this run\n")?;
+        write(users::KEY_FILE, users::KEY)?;
         let mut ports = Ports::new();
         let mut nodes = Vec::new();
         for _ in 0..=founders {
-            nodes.push(Node { process: None, port: ports.next()?, http_port: ports.next()? });
+            let users_port = if options.old { None } else { Some(ports.next()?) };
+            nodes.push(Node { process: None, port: ports.next()?, http_port: ports.next()?, users_port });
         }
         let server = Server { process: None, port: ports.next()? };
         let targets = match medium {
@@ -119,6 +125,10 @@ impl Cluster {
 
     pub(super) fn name(&self, at: usize) -> &'static str {
         NAMES[at]
+    }
+
+    pub(super) fn users_ports(&self) -> Vec<u16> {
+        self.nodes.iter().filter_map(|node| node.users_port).collect()
     }
 
     /// Returns the slot that is not a member, if there is one.
@@ -181,6 +191,7 @@ impl Cluster {
         command.current_dir(&self.directory).args(["node", "ledger.js", "--id", NAMES[at], "--data", NAMES[at]]);
         command.args(["--cluster-size", &self.founders.to_string()]);
         command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
+        command.args(node.users_port.into_iter().flat_map(users::flags));
         match self.medium {
             Medium::Tcp => {
                 // List future nodes too: a configured address takes precedence over those that other nodes announce.

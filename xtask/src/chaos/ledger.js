@@ -7,6 +7,9 @@ const place = (state) => state.dropped + state.entries.length
 const append = (state, caller, number, ballast) =>
   ({ type: 'APPEND', tag: `${caller}.${number}`, seen: place(state), ballast: 'x'.repeat(ballast) })
 
+/** Two pages share a user, as two tabs do. */
+export const userOf = (page) => `user${page % 2}`
+
 export const methods = {
   append({ state }, caller, number, ballast) {
     return append(state, caller, number, ballast)
@@ -25,6 +28,11 @@ export const methods = {
   crash() {
     return thereIsNoSuchVariable
   },
+  post({ state, caller, reject }, page, number) {
+    if (caller !== `chaos:${userOf(page)}`) throw new Error(`a call of page ${page} ran for ${caller}`)
+    if (number % 7 === 0) reject('not this number')
+    return append(state, page, number, 0)
+  },
 }
 
 export function reduce(state, action) {
@@ -36,4 +44,20 @@ export function reduce(state, action) {
 
 export function invariant(state) {
   return state.entries.every((entry, nth) => entry.endsWith(`@${state.dropped + nth}`))
+}
+
+// For users. A run with released nodes omits the rest of this file, which needs format level 3.
+
+// Pages call this method, too. Its entry must never appear.
+export const internal = {
+  grant: ({ state }, page, number) => append(state, page, number, 0),
+}
+
+// Both views reveal their state's index. `tail` is shared between users, and is long enough to be sent as patches.
+export const views = {
+  tail({ state }) {
+    const entries = state.entries.slice(-40)
+    return { dropped: place(state) - entries.length, entries }
+  },
+  mine: ({ state, caller }) => ({ caller, place: place(state) }),
 }

@@ -1,14 +1,15 @@
 //! Chaos test: real nodes are killed, paused, partitioned, wiped, added and removed while clients make calls. Every
 //! answer is then checked.
 //!
-//! `plan` schedules the faults, and `faults` applies them to the `cluster`. `callers` and `readers` are the clients,
-//! which write a `record`. `check` verifies the record against the promises.
+//! `plan` schedules the faults, and `faults` applies them to the `cluster`. `callers`, `readers`, `stores` and `users`
+//! are the clients, which write a `record`. `check` verifies the record against the promises.
 
 mod callers;
 mod check;
 mod client;
 mod cluster;
 mod faults;
+mod javascript;
 mod kind;
 mod medium;
 mod network;
@@ -24,6 +25,7 @@ mod released;
 mod report;
 mod run;
 mod stores;
+mod users;
 mod weather;
 mod world;
 

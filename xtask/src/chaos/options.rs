@@ -8,7 +8,8 @@ use super::weather::Weather;
 
 pub(crate) const HELP: &str = "\
 Starts real nodes, injects faults while clients make calls, heals the cluster, and checks every response. Two of the
-clients are browser stores that run in Node; their states are checked, too.
+clients are browser stores that run in Node, one on a socket and one on HTTP; their states are checked, too. Three more
+are users' pages, which move between nodes, sleep, renew their tokens and try an internal method.
 
 Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--channel tcp|redis|relay]
                          [--weather calm|far|slow|one-way] [--faults KIND,...] [--old | --oldest] [--keep] [--plan]
@@ -38,7 +39,7 @@ Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--c
                   server     the redis-server or the relay is killed
   --old           found the cluster with the last release, and restart nodes with that release or the current build.
                   Then restart all with the current build, raise the format level, and repeat the faults.
-                  With --channel tcp only
+                  The run has no users. With --channel tcp only
   --oldest        like --old, but with the first release, and without raising the level
   --keep          keep the run's directory even if the run passes
   --plan          print the fault plan and exit

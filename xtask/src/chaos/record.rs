@@ -12,6 +12,12 @@ pub(super) const STORES: [usize; 2] = [100, 101];
 /// The caller number in the entry that an upgrade adds.
 pub(super) const UPGRADER: usize = 102;
 
+/// The callers that are users' pages.
+pub(super) const PAGES: [usize; 3] = [110, 111, 112];
+
+/// A page adds this to its caller number whenever it signs in again after a refusal.
+pub(super) const NEW_PAGE: usize = 1000;
+
 /// Identifies a call by its caller and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tag {
@@ -303,7 +309,57 @@ pub(super) struct StoreReports {
     pub(super) shown: Vec<(u64, Sum)>,
     /// The `edition` in the last state of each store.
     pub(super) last_editions: Vec<u64>,
+    /// The number of updates that arrived on a socket.
+    pub(super) socket_updates: u64,
     /// The errors that the stores detected themselves.
+    pub(super) broken: Vec<String>,
+}
+
+/// The result of a page's `perform`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PageOutcome {
+    Done,
+    Rejected,
+    Failed,
+    NeverProposed,
+    Unknown,
+}
+
+impl PageOutcome {
+    /// Returns the label used in reports.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            PageOutcome::Done => "done",
+            PageOutcome::Rejected => "rejected",
+            PageOutcome::Failed => "failed",
+            PageOutcome::NeverProposed => "never proposed",
+            PageOutcome::Unknown => "unknown",
+        }
+    }
+}
+
+/// One perform of a page.
+#[derive(Clone, Debug)]
+pub(super) struct PageCall {
+    pub(super) tag: Tag,
+    /// Whether the method is `grant` rather than `post`.
+    pub(super) is_internal: bool,
+    pub(super) outcome: PageOutcome,
+    /// The lowest index that a view of the page showed when the perform ended.
+    pub(super) shown: u64,
+}
+
+/// The reports of the users' pages.
+#[derive(Clone, Debug, Default)]
+pub(super) struct UserReports {
+    pub(super) calls: Vec<PageCall>,
+    /// For each page, the indexes of the views `tail` and `mine` after each change.
+    pub(super) shown: BTreeMap<usize, Vec<[u64; 2]>>,
+    /// A sample of the values of `tail`, with their indexes.
+    pub(super) tails: Vec<(u64, Sum)>,
+    /// One label for each event: `moves`, `sleeps`, `renewals`, `expiries` or `refusals`.
+    pub(super) events: Vec<String>,
+    /// The errors that the pages detected themselves.
     pub(super) broken: Vec<String>,
 }
 
@@ -314,6 +370,7 @@ pub(super) struct Record {
     pub(super) reads: Vec<Read>,
     pub(super) listeners: Vec<Vec<Heard>>,
     pub(super) stores: StoreReports,
+    pub(super) users: UserReports,
     /// The number of upgrades.
     pub(super) upgrades: u64,
     pub(super) endings: Vec<Ending>,

@@ -8,7 +8,10 @@ use super::faults::Tally;
 use super::kind::Kind;
 use super::options::Options;
 use super::proxy::Counts;
-use super::record::{Call, Claim, Heard, Read, ReadKind, Record, STORES, seconds};
+use super::record::{Call, Claim, Heard, PageOutcome, Read, ReadKind, Record, STORES, seconds};
+
+/// A shorter run may end before a page has moved, slept and renewed its token.
+const USERS_LENGTH_MIN: Duration = Duration::from_secs(10);
 
 /// Formats the table of faults and the counts of observations.
 pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Counts, elapsed: Duration) -> String {
@@ -41,7 +44,13 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         Heard::Odd(_) => "odd",
     };
     line(&mut text, "subscribers", record.listeners.len(), record.listeners.iter().flatten().map(event));
-    writeln!(text, "{:>6} states that stores showed", record.stores.shown.len()).expect("writing to memory");
+    let (shown, updates) = (record.stores.shown.len(), record.stores.socket_updates);
+    writeln!(text, "{shown:>6} states that stores showed; {updates} updates on a socket").expect("writing to memory");
+    if !options.old {
+        let users = &record.users;
+        line(&mut text, "performs of users", users.calls.len(), users.calls.iter().map(|call| call.outcome.word()));
+        line(&mut text, "events of pages", users.events.len(), users.events.iter().map(String::as_str));
+    }
     let Record { leaders, agreed, snapshots, log, .. } = record;
     let (actions, terms, mega, elapsed) = (log.whole_to(), leaders.len(), links.passed_bytes >> 20, seconds(elapsed));
     let snapshots = if snapshots.is_empty() { "none".to_owned() } else { snapshots.join(", ") };
@@ -85,6 +94,21 @@ pub(super) fn never_happened(options: &Options, tally: &Tally, record: &Record) 
     }
     if !options.oldest && record.stores.last_editions.len() < STORES.len() {
         missing.push("a store did not report its last state".to_owned());
+    }
+    if !options.old && options.length >= USERS_LENGTH_MIN {
+        if record.stores.socket_updates == 0 {
+            missing.push("no store used its socket".to_owned());
+        }
+        for outcome in [PageOutcome::Done, PageOutcome::Rejected, PageOutcome::Failed] {
+            if !record.users.calls.iter().any(|call| call.outcome == outcome) {
+                missing.push(format!("no perform of a user ended as {}", outcome.word()));
+            }
+        }
+        for event in ["moves", "sleeps", "renewals"] {
+            if !record.users.events.iter().any(|happened| happened == event) {
+                missing.push(format!("the pages had no {event}"));
+            }
+        }
     }
     if record.reads.is_empty() {
         missing.push("nothing was read".to_owned());

@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 use super::callers::{Archivist, Caller};
 use super::cluster::Cluster;
 use super::faults::{Faults, Halt, Tally};
+use super::javascript::{self, Script};
 use super::kind::Kind;
 use super::options::Options;
 use super::plan::Plan;
 use super::programs::Programs;
 use super::record::{Call, Heard, Log, Read, Record, State, Tag, UPGRADER, seconds};
-use super::stores::{self, Stores};
 use super::weather::Weather;
 use super::world::{LOOK_EVERY, World};
-use super::{check, readers, report};
+use super::{check, readers, report, stores, users};
 use crate::steps::Failure;
 
 const READERS: usize = 2;
@@ -69,10 +69,13 @@ impl<'a> Run<'a> {
         self.cluster.found()?;
         self.faults().settle().map_err(|halt| failure(halt, "the cluster was not founded"))?;
         let clients = Clients::start(&self.world, self.options.callers);
+        javascript::install(self.directory)?;
+        let old = self.options.old;
         // The first release has no `/follow`.
-        let stores = (!self.options.oldest).then(|| Stores::start(self.directory, &self.world)).transpose()?;
+        let stores = (!self.options.oldest).then(|| stores::start(self.directory, &self.world, old)).transpose()?;
+        let users = (!old).then(|| users::start(self.directory, &self.cluster.users_ports())).transpose()?;
         let mut broke = self.break_things();
-        if broke.is_ok() && self.options.old && !self.options.oldest {
+        if broke.is_ok() && old && !self.options.oldest {
             println!("     {:>7}  raises the format level", seconds(self.world.begun.elapsed()));
             broke = self.faults().raise_level().and_then(|()| self.break_things());
         }
@@ -81,14 +84,17 @@ impl<'a> Run<'a> {
         }
         println!("     {:>7}  heals", seconds(self.world.begun.elapsed()));
         let healed = self.faults().settle();
-        // The stores would never finish if the cluster does not serve.
-        let output = stores.filter(|_| healed.is_ok()).map(Stores::stop).transpose();
+        // The scripts would never finish if the cluster does not serve.
+        let scripts = [stores, users].map(|script| script.filter(|_| healed.is_ok()));
+        scripts.iter().flatten().for_each(Script::end);
+        let [of_stores, of_users] = scripts.map(|script| script.map(Script::output).transpose());
         self.world.finish();
         let mut record = clients.stop(&self.world, &mut self.prober, |record| {
             // If the cluster does not serve, there is no final log to check against.
             if healed.is_ok() { finals(&self.cluster, &self.world, record) } else { Ok(()) }
         })?;
-        stores::record(&output?.unwrap_or_default(), &mut record);
+        stores::record(&of_stores?.unwrap_or_default(), &mut record);
+        users::record(&of_users?.unwrap_or_default(), &mut record);
         record.upgrades = self.tally.done(Kind::Upgrade);
         record.calls.extend((1..=record.upgrades).map(|number| Call::append(Tag { caller: UPGRADER, number })));
         record.accept_repeats_across_upgrades();

@@ -7,7 +7,7 @@ import { connect } from './store.js'
 /** One in this many shown states is reported in full. */
 const SAMPLE = 20
 
-const [callers, addresses] = process.argv.slice(2).map((list) => list.split(','))
+const [callers, addresses, [onSocket], [nodes]] = process.argv.slice(2).map((list) => list.split(','))
 const ending = new AbortController()
 process.on('SIGTERM', () => ending.abort())
 
@@ -24,8 +24,28 @@ async function run(caller) {
   // One store gives up early, so that some of its calls end as unknown.
   const timeout = caller % 2 === 0 ? 10_000 : 400
   const turn = caller % addresses.length
-  const store = connect([...addresses.slice(turn), ...addresses.slice(0, turn)], { ...ledger, methods, timeout, onError() {} })
-  await store.ready()
+  const usesSocket = caller === Number(onSocket)
+  let socketUpdates = 0
+  class CountingSocket extends WebSocket {
+    /** @param {string} url */
+    constructor(url) {
+      super(url)
+      this.addEventListener('message', ({ data }) => { if (JSON.parse(data).type === 'update') socketUpdates += 1 })
+    }
+  }
+
+  /** @returns {Promise<ReturnType<typeof connect>>} */
+  async function start() {
+    const options = { ...ledger, methods, timeout, WebSocket: usesSocket ? CountingSocket : null, onError() {} }
+    const started = connect([...addresses.slice(turn), ...addresses.slice(0, turn)], options)
+    await started.ready()
+    if (!usesSocket || socketUpdates > 0 || nodes === 'released' || ending.signal.aborted) return started
+    // A store that starts during an outage changes to HTTP for good.
+    await started.close()
+    return start()
+  }
+
+  const store = await start()
   let [shownCount, lastIndex, lastEdition, number] = [0, 0, 0, 0]
   const broken = (/** @type {string} */ what) => report({ broken: `store ${caller} ${what}` })
 
@@ -71,7 +91,7 @@ async function run(caller) {
   // After a success, no earlier call can still take effect.
   while (!await perform());
   const { dropped, entries, edition = 0 } = store.getState()
-  report({ index: dropped + entries.length, state: { dropped, entries }, edition })
+  report({ index: dropped + entries.length, state: { dropped, entries }, edition, socketUpdates })
   await store.close()
 }
 

@@ -1,60 +1,21 @@
 //! Browser stores as clients: a Node process runs `stores.mjs`, and its output is added to the record.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::path::Path;
 
 use serde_json::Value;
 
-use super::process::Process;
+use super::javascript::Script;
 use super::record::{Answer, Call, Claim, Entry, Record, STORES, State, Tag};
 use super::world::World;
 
-/// How long the stores may take to finish their calls in a healed cluster.
-const END_PATIENCE: Duration = Duration::from_secs(60);
-
-const FILES: [(&str, &str); 10] = [
-    ("package.json", r#"{"type":"module"}"#),
-    ("stores.mjs", include_str!("stores.mjs")),
-    ("client.js", include_str!("../../../crates/http/client.js")),
-    ("connection.js", include_str!("../../../crates/http/connection.js")),
-    ("draft.js", include_str!("../../../crates/http/draft.js")),
-    ("page-id.js", include_str!("../../../crates/http/page-id.js")),
-    ("store.js", include_str!("../../../crates/http/store.js")),
-    ("store-http.js", include_str!("../../../crates/http/store-http.js")),
-    ("store-socket.js", include_str!("../../../crates/http/store-socket.js")),
-    ("values.js", include_str!("../../../crates/http/values.js")),
-];
-
-pub(super) struct Stores {
-    process: Process,
-    output: PathBuf,
-}
-
-impl Stores {
-    /// Starts the stores in the directory that has `ledger.js`.
-    pub(super) fn start(directory: &Path, world: &World) -> Result<Stores, String> {
-        for (name, text) in FILES {
-            fs::write(directory.join(name), text).map_err(|error| format!("cannot write {name}: {error}"))?;
-        }
-        let addresses: Vec<&str> = world.slots.iter().map(|slot| slot.client.address()).collect();
-        let mut command = Command::new("node");
-        command.current_dir(directory).arg("stores.mjs");
-        command.args([STORES.map(|caller| caller.to_string()).join(","), addresses.join(",")]);
-        let output = directory.join("stores.log");
-        Ok(Stores { process: Process::start(command, &output)?, output })
-    }
-
-    /// Ends the stores, and returns their output.
-    pub(super) fn stop(mut self) -> Result<String, String> {
-        self.process.end();
-        match self.process.wait(END_PATIENCE) {
-            Some(status) if status.success() => {}
-            status => return Err(format!("the stores exited with {status:?}: see {}", self.output.display())),
-        }
-        fs::read_to_string(&self.output).map_err(|error| format!("cannot read {}: {error}", self.output.display()))
-    }
+/// Starts the stores. The seed selects the one that uses a socket; the other uses HTTP. With `old`, the nodes refuse
+/// the socket, so that store must change to HTTP.
+pub(super) fn start(directory: &Path, world: &World, old: bool) -> Result<Script, String> {
+    let callers = STORES.map(|caller| caller.to_string()).join(",");
+    let addresses: Vec<&str> = world.slots.iter().map(|slot| slot.client.address()).collect();
+    let on_socket = STORES[(world.seed % 2) as usize].to_string();
+    let nodes = if old { "released" } else { "current" };
+    Script::start(directory, "stores", &[callers, addresses.join(","), on_socket, nodes.to_owned()])
 }
 
 /// Adds the output of the stores to a record.
@@ -71,6 +32,7 @@ pub(super) fn record(output: &str, record: &mut Record) {
                 Err(why) => record.stores.broken.push(why),
             }
             record.stores.last_editions.extend(line["edition"].as_u64());
+            record.stores.socket_updates += line["socketUpdates"].as_u64().unwrap_or(0);
         }
     }
 }

@@ -63,7 +63,8 @@ pub(super) fn differs(promise: &'static str, what: &str, log: Log<'_>, index: u6
 /// Checks that each action's method saw the preceding index and produces an action there.
 pub(super) fn exact_validation(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
-    let methods: BTreeMap<Tag, Method> = record.calls.iter().map(|call| (call.tag, call.method)).collect();
+    let mut methods: BTreeMap<Tag, Method> = record.calls.iter().map(|call| (call.tag, call.method)).collect();
+    methods.extend(record.users.calls.iter().map(|call| (call.tag, Method::Append)));
     for (before, entry) in log.iter().enumerate() {
         let before = before as u64;
         if entry.seen != before {

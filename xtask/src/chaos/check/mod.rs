@@ -8,6 +8,7 @@ mod processes;
 mod reads;
 mod stores;
 mod subscriptions;
+mod users;
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::chaos::record::Record;
 /// Runs all checks and returns the violations.
 pub(super) fn all(record: &Record) -> Vec<Broken> {
     let log = record.log.entries();
-    let checks: [fn(&Record, Log<'_>) -> Vec<Broken>; 15] = [
+    let checks: [fn(&Record, Log<'_>) -> Vec<Broken>; 17] = [
         history::whole,
         history::one_history,
         history::exact_validation,
@@ -33,6 +34,8 @@ pub(super) fn all(record: &Record) -> Vec<Broken> {
         reads::check,
         subscriptions::check,
         stores::check,
+        users::calls,
+        users::views,
         processes::check,
     ];
     checks.into_iter().flat_map(|check| check(record, &log)).collect()
