@@ -30,10 +30,13 @@ function resultOf(hook, state) {
   throw new Unfit('a Promise; it must be synchronous')
 }
 
+/** A Set or a Map has no keys, so it would hide its effects. Another realm has another `Object.prototype`. @param {object} value */
+const isPlain = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) === null
+
 /** @param {any} effects the result of the hook @returns {Record<string, any>} */
 function effectsById(effects) {
   if (effects === null) return {}
-  if (isRecord(effects) && !types.isMap(effects)) return effects
+  if (isRecord(effects) && isPlain(effects)) return effects
   throw new Unfit(`${shown(effects)}; it must return an object { [uuid]: { run, args, method, until } }`)
 }
 
@@ -69,7 +72,7 @@ const LINES = {
   },
 
   present(users) {
-    if (Array.isArray(users) && Array.from(users).every(isText)) return `P${JSON.stringify(users)}`
+    if (Array.isArray(users) && Array.from(users).every((user) => user === '' || isText(user))) return `P${JSON.stringify(users)}`
     throw new Unfit(`${shown(users)}; it must return an array of users' ids`)
   },
 

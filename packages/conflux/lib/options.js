@@ -122,18 +122,19 @@ function checkContainer(options, others, prefix = '') {
 const isTableOfFunctions = (table) =>
   typeof table === 'object' && table !== null && !Array.isArray(table) && Object.values(table).every((value) => typeof value === 'function')
 
-/** Returns why a container's `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {object} methods */
-function obstacleToInternal(internal, methods) {
+/** Returns why a container's `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {any} options */
+function obstacleToInternal(internal, { methods, initialState }) {
+  if (initialState === undefined) return 'without "initialState", methods get no context, so they cannot know the caller'
   if (!isTableOfFunctions(internal)) return '"internal" is not an object of functions'
   const twice = Object.keys(internal).find((name) => Object.hasOwn(methods, name))
   return twice === undefined ? undefined : `"${twice}" is both in "methods" and in "internal"`
 }
 
 /** Returns why a container's `views` cannot be used, or `undefined` if they can. @param {any} options */
-function obstacleToUsers({ views, internal = {}, methods, initialState }) {
+function obstacleToUsers(options) {
+  const { views, internal = {} } = options
   if (!isTableOfFunctions(views) || Object.keys(views).length === 0) return '"views" is not an object with at least one function'
-  if (initialState === undefined) return 'without "initialState", methods get no context, so they cannot know the caller'
-  return obstacleToInternal(internal, methods)
+  return obstacleToInternal(internal, options)
 }
 
 /**
@@ -152,7 +153,7 @@ function partsOf(options) {
     return undefined
   }
   const obstacle = obstacleToUsers(options)
-  const effects = hook('effects', obstacleToInternal(options.internal, options.methods))
+  const effects = hook('effects', obstacleToInternal(options.internal, options))
   const hasInternal = obstacle === undefined || effects !== undefined
   if (obstacle !== undefined && (options.views !== undefined || (options.internal !== undefined && !hasInternal))) {
     warnOnce(`the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`)

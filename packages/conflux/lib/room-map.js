@@ -58,6 +58,13 @@ function addNames(tree, names) {
   return addNames(tree.right, names)
 }
 
+/** Orders names as Rust does. The tree orders them by UTF-16, where an emoji precedes U+E000. @param {string} one @param {string} other */
+function byCodePoints(one, other) {
+  let same = 0
+  while (same < one.length && one.charCodeAt(same) === other.charCodeAt(same)) same += 1
+  return (one.codePointAt(same) ?? -1) - (other.codePointAt(same) ?? -1)
+}
+
 /** Adds the rooms of `tree` that `other` lacks or has with another state. Skips shared subtrees. @param {Tree} tree @param {Tree} other @param {Set<string>} names */
 function addDifferent(tree, other, names) {
   if (tree === null) return names
@@ -94,7 +101,7 @@ class RoomMap {
 
   /** Returns the names in sorted order. @returns {string[]} */
   names() {
-    return addNames(this.#root, [])
+    return addNames(this.#root, []).toSorted(byCodePoints)
   }
 
   /** Returns the names of the rooms that were created, changed or removed since `earlier`. @param {RoomMap} earlier @returns {string[]} */
