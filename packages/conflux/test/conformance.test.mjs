@@ -3,12 +3,14 @@ import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
-import { test } from 'node:test'
+import { describe, test } from 'node:test'
 import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS, USER_METHODS, VIEWS } from './conformance/cases.mjs'
 import { conform } from './conformance/conform.mjs'
 import { documents } from './conformance/documents.mjs'
 import { generate } from './conformance/generated.mjs'
+import { GUIDES, SESSIONS } from './conformance/guides.mjs'
 import { packed } from './conformance/reducers.mjs'
+import { SCENARIOS, WRONG_EXPORTS, conformScenario } from './conformance/scenarios.mjs'
 import { PACKAGE, productAt } from './conformance/subjects.mjs'
 import { conformUsers } from './conformance/users.mjs'
 
@@ -66,9 +68,17 @@ test("users' methods and views", async () => {
   assert.deepEqual(steps.at(-1).state.last, [[null, null], false])
 })
 
+// These mostly wait, for elections and retries.
+describe('rooms, effects and presence', { concurrency: 3 }, () => {
+  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...GUIDES })) test(title, { skip: scenario.skip }, () => conformScenario(scenario))
+  for (const [title, session] of Object.entries(SESSIONS)) test(title, session)
+})
+
+for (const [title, scenario] of Object.entries(WRONG_EXPORTS)) test(title, () => conformScenario(scenario))
+
 test('the documents have containers', () => assert.ok(documents.length > 12))
 
-for (const container of documents) {
+for (const container of documents.filter(({ source }) => Object.values(GUIDES).every((guide) => guide.source !== source))) {
   test(container.title, async () => {
     const steps = await conform(container)
     if (/^export const views\b/m.test(container.source)) steps.push(...await conformUsers(container))

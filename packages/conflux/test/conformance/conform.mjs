@@ -9,15 +9,17 @@ import { PACKAGE, SUBJECTS, containerOf, productAt } from './subjects.mjs'
 export const UNPREDICTABLE = '/* unpredictable */'
 
 /** Keys that hold a value of `elapsed`. */
-const CLOCK_KEYS = new Set(['at', 'until'])
+const CLOCK_KEYS = new Set(['at', 'until', 'closesAt'])
+
+/** Matches a UUID in JSON, as a value or as a key. */
+const UUID = /"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}"/g
 
 /** Returns JSON, in which the order of keys counts, without what differs between two clusters: times and random numbers. */
 const comparable = (whole) => JSON.stringify(whole, (key, value) => {
-  if (typeof value === 'string' && /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/.test(value)) return 'a UUID'
   if (typeof value !== 'number') return value
   if (value > 0 && value < 1) return 'a random number'
   return CLOCK_KEYS.has(key) || Math.abs(value - Date.now()) < 3_600_000 ? 'a time' : value
-})
+})?.replace(UUID, '"a UUID"')
 
 /** Fails with the text around the first difference. */
 export function assertSame(found, wanted, message) {

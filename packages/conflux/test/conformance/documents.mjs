@@ -1,9 +1,9 @@
 // Finds the containers that users copy: those in the documents, and those that `conflux init` writes.
 import fs from 'node:fs'
 import path from 'node:path'
-import { PACKAGE } from './subjects.mjs'
+import { EXPORTS, PACKAGE } from './subjects.mjs'
 
-const read = (file) => fs.readFileSync(path.join(PACKAGE, '../..', file), 'utf8')
+export const read = (file) => fs.readFileSync(path.join(PACKAGE, '../..', file), 'utf8')
 
 const docs = fs.readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true }).filter((name) => name.endsWith('.md'))
 
@@ -21,7 +21,7 @@ const modules = { conflux: open, ${program.includes('@reduxjs/toolkit') ? "'@red
 void async function (load, console, process, __filename) {
 ${program.replace(/^import (.+) from (.+)$/gm, 'const $1 = require($2)').replaceAll('require(', 'load(')}
 }((name) => modules[name] ?? inert, inert, inert, '')
-for (const key of ['initialState', 'methods', 'reduce', 'wake', 'invariant', 'views', 'internal']) if (key in options) module.exports[key] = options[key]
+for (const key of ${JSON.stringify(EXPORTS)}) if (key in options) module.exports[key] = options[key]
 `
 
 function* containersOf(page) {

@@ -12,10 +12,13 @@ import { transformSync } from 'esbuild'
 
 export const PACKAGE = fileURLToPath(new URL('../..', import.meta.url))
 
-const PROGRAM = path.join(PACKAGE, 'bin/conflux.js')
+export const PROGRAM = path.join(PACKAGE, 'bin/conflux.js')
 
 /** Long enough for a machine under load. No call is meant to time out. */
 export const timeout = 60_000
+
+/** The exports that make a container. */
+export const EXPORTS = ['initialState', 'methods', 'reduce', 'wake', 'invariant', 'sample', 'views', 'internal', 'rooms', 'effects', 'present', 'ended']
 
 let clusters = 0
 
@@ -31,18 +34,17 @@ export function containerOf(file) {
   const module = { exports: {} }
   const code = file.endsWith('.cjs') ? text : `'use strict';${transformSync(text, { loader: 'ts', format: 'cjs' }).code}`
   new Function('module', 'require', code)(module, createRequire(file))
-  const { initialState, methods, reduce, wake, invariant, sample, views, internal } = module.exports
-  return { initialState, methods, reduce, wake, invariant, sample, views, internal }
+  return Object.fromEntries(EXPORTS.map((name) => [name, module.exports[name]]))
 }
 
-async function scriptCluster(file, more = []) {
+/** `command` can name a Rust program, which has its own container. */
+async function scriptCluster(file, more = [], command = [process.execPath, PROGRAM, 'node', file]) {
   const data = `${file}.data-${clusters += 1}`
   const flags = ['--id', 'a', '--cluster-size', '1', '--data', data, '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0']
-  const child = spawn(process.execPath, [PROGRAM, 'node', file, ...flags, ...more], { stdio: ['ignore', 'ignore', 'pipe'] })
+  const child = spawn(command[0], [...command.slice(1), ...flags, ...more], { stdio: ['ignore', 'ignore', 'pipe'] })
   const ended = once(child, 'exit')
-  const urls = {}
+  const [urls, lines] = [{}, []]
   await new Promise((resolve, reject) => {
-    const lines = []
     createInterface(child.stderr).on('close', () => reject(new Error(lines.join('\n')))).on('line', (line) => {
       lines.push(line)
       const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
@@ -50,7 +52,7 @@ async function scriptCluster(file, more = []) {
       if (urls.url && (urls.usersUrl || !more.includes('--users'))) resolve()
     })
   })
-  return { ...urls, close: () => child.kill() && ended }
+  return { ...urls, lines, close: () => child.kill() && ended }
 }
 
 function openNode({ conflux }, options) {
@@ -62,18 +64,28 @@ export async function nodeCluster(product, file, options) {
   return { node, url: `http://127.0.0.1:${(await node.listen()).port}`, close: () => node.close() }
 }
 
-const stateAt = async (url) => (await (await fetch(`${url}/state`)).json()).state
+const jsonAt = async (url) => (await fetch(url)).json()
+
+const stateAt = async (url) => (await jsonAt(`${url}/state`)).state
 
 /** The reference: a script, through nothing but its HTTP routes. */
-export async function script(file, flags) {
-  const { url, usersUrl, close } = await scriptCluster(file, flags)
-  async function perform(method, args) {
-    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args }) }
+export async function script(file, flags, command) {
+  const { url, usersUrl, lines, close } = await scriptCluster(file, flags, command)
+  async function perform(method, args, room) {
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args, room }) }
     const { action, error } = await (await fetch(`${url}/perform`, request)).json()
     if (error) throw { ...error, ...error.rejection }
-    return action
+    if (room === undefined || action === null) return action
+    assert.equal(action.room, room)
+    return action.action
   }
-  return { perform, state: () => stateAt(url), usersUrl, close }
+  return {
+    perform, usersUrl, close,
+    state: () => stateAt(url),
+    rooms: async () => (await jsonAt(`${url}/rooms`)).rooms,
+    status: () => jsonAt(`${url}/status`),
+    log: () => lines,
+  }
 }
 
 /** A node inside Node. At the end, its log must lead to the same state in a script, and after a restart. */
