@@ -199,6 +199,9 @@ pub trait JsonViews: Send {
     /// Runs a view. It may block for as long as the container allows.
     fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun;
 
+    /// Returns whether a room exists. The single state of a container without rooms always does.
+    fn contains(&self, room: Option<&RoomName>) -> bool;
+
     /// Returns the whole state, or that of one room, for an operator.
     fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState>;
 }

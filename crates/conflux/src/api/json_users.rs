@@ -35,6 +35,10 @@ impl<C: Container> JsonViews for Views<C> {
         }
     }
 
+    fn contains(&self, room: Option<&RoomName>) -> bool {
+        self.container.rooms().zip(room).is_none_or(|(rooms, room)| rooms.contains(&self.state, room))
+    }
+
     fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState> {
         comparable(&*self.container, self.state.clone(), room)
     }

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::api::json::JsonUsers;
 use crate::api::node::Node;
 use crate::calls::outcome::PerformError;
 use crate::node::effects::runner::{EffectCall, EffectError};
@@ -53,6 +54,13 @@ pub(super) fn run_room_effect<C: Container>(
         let node = node.ok_or_else(|| EffectError::retry("the node is closed"))?;
         let RoomCall { room, method, args } = call.arguments().map_err(EffectError::permanent)?;
         let room = RoomName::new(&room).map_err(EffectError::permanent)?;
+        // Users can cause this effect, so their limit applies.
+        let rooms_max = node.core().node.options.rooms_max;
+        if node.is_new_room(&room) && node.core().node.published.news_now().rooms >= Some(rooms_max) {
+            return Err(EffectError::permanent(format!(
+                "there are {rooms_max} rooms, which is the limit (`--rooms-max`)"
+            )));
+        }
         let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
         // The id drops repeats for as long as the cluster remembers it.
         Ok(node.perform(method).request_id(format!("effect:{}", call.key())).start())

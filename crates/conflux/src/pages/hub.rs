@@ -33,6 +33,9 @@ const LEADER_CHECK: Duration = Duration::from_secs(1);
 /// A round that takes longer than this lets other tasks move to another thread.
 const SHORT_ROUND: Duration = Duration::from_millis(5);
 
+/// After this long, a round leaves its remaining pages to the next one, which starts with them on a newer state.
+const ROUND_MAX: Duration = Duration::from_millis(100);
+
 /// A page that does not read may pile up this many answers.
 const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 
@@ -104,12 +107,14 @@ impl Hub {
             end: "this node cannot run views",
         };
         process::spawn(async move {
-            let node = hub.node.clone();
+            // A task of its own, so that slow views cannot make the leader seem lost.
+            let mut leaderless = process::spawn(lose_leader(hub.node.clone()));
             hub.end = tokio::select! {
                 biased;
-                () = lose_leader(&*node) => NO_LEADER,
+                _ = &mut leaderless => NO_LEADER,
                 () = hub.serve() => "this node is closing",
             };
+            leaderless.abort();
             hub.end_pages();
             // Queued calls still run. Closing a page must not spare their cost.
             while hub.answers.next().await.is_some() {}
@@ -136,6 +141,7 @@ impl Hub {
                 },
                 Some((id, text)) = self.answers.next() => self.obey(Command::Answer { id, text }),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
+                () = std::future::ready(()), if !self.behind.is_empty() => {}
             }
             self.collect();
             if has_changed || !self.behind.is_empty() {
@@ -206,7 +212,7 @@ impl Hub {
     fn close_view(&mut self, id: PageId, view: u32) {
         let Some(tab) = self.tabs.get_mut(&id) else { return };
         let Some(open) = tab.views.remove(&view) else { return };
-        if let (Some(users), Some(caller), true) = (self.node.users(), &tab.caller, open.is_granted()) {
+        if let (Some(users), Some(caller), true) = (self.node.users(), &tab.caller, open.is_granted) {
             users.count_view(open.room(), caller.id(), false);
         }
         if let Some((room, views)) = open.room().and_then(|room| Some((room, self.by_room.get_mut(room)?))) {
@@ -281,7 +287,8 @@ impl Hub {
         // The pages of an address in debt take turns.
         plans.sort_by_key(|(served_at, ..)| *served_at);
         let mut round = Round::new(state, users);
-        for (_, id, last) in plans {
+        let mut plans = plans.into_iter();
+        for (_, id, last) in plans.by_ref() {
             let tab = self.tabs.get_mut(&id).expect("a planned page is open");
             if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
                 tab.is_postponed = true;
@@ -300,7 +307,11 @@ impl Hub {
             if now - begun > SHORT_ROUND {
                 long::goes_on();
             }
+            if now - begun > ROUND_MAX {
+                break;
+            }
         }
+        self.behind.extend(plans.map(|(_, id, _)| id));
     }
 }
 
@@ -312,7 +323,7 @@ impl Drop for Hub {
 }
 
 /// Waits until the node has been without a leader for too long.
-async fn lose_leader(node: &dyn JsonNode) {
+async fn lose_leader(node: Arc<dyn JsonNode>) {
     let mut confirmed = Instant::now();
     while confirmed.elapsed() < WITHOUT_LEADER_MAX || bugs::is(Bug::CutOffNodeServes) {
         sleep(LEADER_CHECK).await;

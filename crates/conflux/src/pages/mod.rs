@@ -216,6 +216,7 @@ impl Page {
         poll_fn(|context| {
             let mut shared = self.link.lock();
             if std::mem::take(&mut self.has_update_out) {
+                self.link.account.hold_update(0);
                 shared.is_busy = false;
                 if std::mem::take(&mut shared.was_skipped) {
                     self.send(Command::Ready { id: self.id });

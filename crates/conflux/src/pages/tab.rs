@@ -24,6 +24,11 @@ pub trait Account: Send + Sync {
         None
     }
 
+    /// Is called with the size of each update when it is built, and with 0 once it has been sent.
+    fn hold_update(&self, bytes: usize) {
+        let _ = bytes;
+    }
+
     /// Is called with a problem of which the user learns no details. `code` names its kind.
     fn log(&self, code: &'static str, message: &str) {
         let _ = (code, message);
@@ -70,6 +75,7 @@ impl Link {
     }
 
     pub(super) fn deliver(&self, update: String) {
+        self.account.hold_update(update.len());
         self.notify(|shared| (shared.update, shared.is_busy) = (Some(update), true));
     }
 

@@ -60,20 +60,17 @@ pub(super) struct OpenView {
     sent: Option<Arc<Rendered>>,
     /// Whether the view must run again.
     pub(super) is_stale: bool,
+    /// Whether the view makes its user present: it has a value, and its room exists.
+    pub(super) is_granted: bool,
 }
 
 impl OpenView {
     pub(super) fn new(key: Option<ViewKey>) -> OpenView {
-        OpenView { key, sent: None, is_stale: true }
+        OpenView { key, sent: None, is_stale: true, is_granted: false }
     }
 
     pub(super) fn room(&self) -> Option<&RoomName> {
         self.key.as_ref()?.0.0.as_ref()
-    }
-
-    /// Returns whether the last result was a value for a user.
-    pub(super) fn is_granted(&self) -> bool {
-        matches!(self.sent.as_deref(), Some(Rendered::Value(_)))
     }
 
     fn bytes(&self) -> usize {
@@ -114,7 +111,6 @@ impl<'a> Round<'a> {
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.elapsed() > PAGE_TIME_MAX);
             let result = view.key.as_ref().filter(|_| !is_over).map(|key| self.run(key, caller, account));
-            let was_granted = view.is_granted();
             let before = std::mem::replace(&mut view.sent, result.as_ref().map(|(now, _)| now.clone()));
             bytes += view.bytes();
             let (now, is_shared) = result.filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
@@ -122,8 +118,10 @@ impl<'a> Round<'a> {
                 (view.sent.insert(failed()).clone(), false)
             });
             view.is_stale = false;
-            if let Some(caller) = caller.filter(|_| view.is_granted() != was_granted) {
-                self.users.count_view(view.room(), caller.id(), !was_granted);
+            let is_granted = matches!(*now, Rendered::Value(_)) && self.state.contains(view.room());
+            if let Some(caller) = caller.filter(|_| is_granted != view.is_granted) {
+                view.is_granted = is_granted;
+                self.users.count_view(view.room(), caller.id(), is_granted);
             }
             let own;
             let change = if is_shared {
@@ -217,8 +215,13 @@ pub(super) fn answer(number: u64, outcome: &str) -> String {
 pub(super) fn invalid_call(number: u64, is_repeat: bool, error: Option<&CallError>) -> String {
     let outcome = if is_repeat { "unknown" } else { "failed" };
     let Some(error) = error else { return answer(number, outcome) };
-    let code = if matches!(error, CallError::UnknownMethod { .. }) { "unknown_method" } else { "bad_arguments" };
-    json!({"number": number, "outcome": outcome, "code": code, "message": error.to_string()}).to_string()
+    let mut fields =
+        json!({"number": number, "outcome": outcome, "code": "bad_arguments", "message": error.to_string()});
+    if let CallError::UnknownMethod { near, methods, .. } = error {
+        fields["code"] = "unknown_method".into();
+        (fields["near"], fields["methods"]) = (json!(near), json!(methods));
+    }
+    fields.to_string()
 }
 
 /// Returns the JSON of an answer. For a user, it must never include an index, an action or the reason for a failure.

@@ -100,6 +100,20 @@ async fn a_rejected_outcome_is_retried_without_the_effect_and_a_closed_one_is_dr
 }
 
 #[tokio::test(start_paused = true)]
+async fn outcomes_are_recorded_while_a_backlog_drains() {
+    let quick = |_| async {
+        sleep(Duration::from_millis(1)).await;
+        Ok(Value::Null)
+    };
+    let nodes = three(&MemoryChannel::new(), |builder| builder.effect("mail", quick).effects_running_max(1)).await;
+    let leader = &nodes[leading(&nodes)];
+    futures_util::future::join_all((0..60).map(|_| perform(leader, "a", send("mail", 1)))).await;
+    until(leader, |rooms| !rooms.get("a").unwrap().outcomes.is_empty()).await;
+    assert!(leader.metrics().effects[0].open > 30);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_room_effect_performs_in_another_room() {
     let nodes = three(&MemoryChannel::new(), |builder| builder).await;
     for (from, word) in [("a", "hello"), ("b", "")] {

@@ -67,6 +67,13 @@ impl<M: 'static> Effects<M> {
         self.push(id, kind, arguments, method, Some(until));
     }
 
+    /// Returns the only id that matters, if the leader just checks whether that effect is open. A state with thousands of
+    /// open effects can then look it up, instead of adding all of them for each outcome.
+    #[must_use]
+    pub fn wanted(&self) -> Option<&str> {
+        if let Mode::Find { id, .. } = &self.0 { Some(id) } else { None }
+    }
+
     fn push(
         &mut self,
         id: &str,

@@ -44,7 +44,7 @@ fn a_refused_call_does_not_shift_the_random_streams_of_replicas() {
     let (key, mut leader) = (store.sessions().key(&session("a", 1)).unwrap(), fork(&store));
     let calls = (CallNumber::FIRST.0..).map(CallNumber).zip([DRAW, 0, DRAW]);
     let user_calls = calls.clone().map(|(number, _)| ((key, number), user_call("anna", None))).collect();
-    for counter in 1..=2 {
+    for counter in 1001..=1002 {
         let request = |(number, method)| Request::Call {
             session: key,
             number,
@@ -129,8 +129,10 @@ fn any_numbers_from_pages_take_effect_once_in_order_and_halt_no_replica() {
             );
             apply(&mut store, &batch.unwrap_or_else(|halt| panic!("seed {seed}: {halt}")).unwrap());
             store = restored(&store);
+            // A refused call ends its batch.
+            next = leader.next(key).unwrap();
         }
-        assert!(store.state().len() > 40 && store.state().iter().all(|(who, call)| who != "operator" && *call > 0));
+        assert!(store.state().len() > 20 && store.state().iter().all(|(who, call)| who != "operator" && *call > 0));
         for page in ["0", "1"] {
             let numbers = store.state().iter().filter(|(who, _)| who == page).map(|(_, number)| number);
             assert!(numbers.is_sorted_by(|a, b| a < b), "seed {seed}: {:?}", store.state());

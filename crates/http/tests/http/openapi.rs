@@ -185,7 +185,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     walk.ask(&server, "/digest", "/digest", &[], "").await;
     walk.ask(&server, "/state", "/state?linearizable=true", &[], "").await;
     for path in ["/state", "/provisional", "/subscribe", "/rooms"] {
-        walk.ask(&server, path, &format!("{path}?x=1"), &[], "").await;
+        walk.ask(&server, path, &format!("{path}?room=r1&x=1"), &[], "").await;
         walk.ask(&server, path, &format!("{path}?room=r1"), &[], "").await;
     }
     walk.ask(&server, "/subscribe", "/subscribe?from=x", &[], "").await;

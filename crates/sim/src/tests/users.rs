@@ -30,13 +30,13 @@ fn tables(leaks: bool) -> Simulation<Rooms<Table>> {
 /// Each bug, the fault that exposes it, the seed at which the search starts, and the promises that may be broken.
 const FOUND: [(Bug, FaultKind, u64, &[Promise]); 11] = [
     (Bug::LeaderAdmitsInternal, FaultKind::Delay, 0, &[Promise::Callers]),
-    (Bug::PageCallsOutOfOrder, FaultKind::LeaderAlone, 0, &[Promise::PageOrder]),
-    (Bug::PageWithoutCatchUp, FaultKind::Partition, 0, &[Promise::Views]),
-    (Bug::CutOffNodeServes, FaultKind::LeaderAlone, 0, &[Promise::CutOff]),
+    (Bug::PageCallsOutOfOrder, FaultKind::LeaderAlone, 1, &[Promise::PageOrder]),
+    (Bug::PageWithoutCatchUp, FaultKind::Partition, 1, &[Promise::Views]),
+    (Bug::CutOffNodeServes, FaultKind::LeaderAlone, 1, &[Promise::CutOff]),
     (Bug::AnswerBeforeView, FaultKind::Delay, 0, &[Promise::ViewsBeforeAnswers]),
     (Bug::EffectBeforeCommit, FaultKind::Delay, 0, &[Promise::Effects]),
     (Bug::ClosedEffectRecorded, FaultKind::Delay, 0, &[Promise::Effects]),
-    (Bug::IdleRoomsForgotten, FaultKind::Transfer, 0, &[Promise::Timers, Promise::Effects, Promise::Rooms]),
+    (Bug::IdleRoomsForgotten, FaultKind::Transfer, 2, &[Promise::Timers, Promise::Effects, Promise::Rooms]),
     (Bug::RoomEndsWithEffects, FaultKind::Delay, 0, &[Promise::Rooms]),
     (Bug::PresenceGapIgnored, FaultKind::Loss, 0, &[Promise::Presence]),
     (Bug::PresenceWithoutGrace, FaultKind::Transfer, 0, &[Promise::Presence]),

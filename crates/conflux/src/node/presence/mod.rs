@@ -113,7 +113,8 @@ impl Attendance {
     /// The task that sends this node's reports, and expires users on the leader.
     pub(crate) async fn track_presence(self: Arc<Self>) {
         loop {
-            let is_idle = lock(&self.own).views.is_empty() & lock(&self.roll).as_ref().is_none_or(Roll::is_empty);
+            let has_users = !lock(&self.own).views.is_empty();
+            let is_idle = !has_users && lock(&self.roll).as_ref().is_none_or(Roll::is_empty);
             if is_idle {
                 self.changed.notified().await;
             } else {

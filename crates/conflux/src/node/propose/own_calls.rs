@@ -37,6 +37,10 @@ impl<C: Container> Leadership<'_, C> {
             }
             self.planner.ask_now(&rooms);
             self.look_ahead();
+            // The container may have stopped after a slow room.
+            while self.planner.ask_now(&rooms) {
+                self.look_ahead();
+            }
             let now = Now { instant: Instant::now(), stamps };
             let urgent = self.planner.with_due_timer(&rooms, now);
             if now.instant - begun > HOLD_MAX && round > 0 {

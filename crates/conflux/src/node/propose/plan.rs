@@ -151,14 +151,20 @@ impl<M: Payload + Clone> Plan<M> {
     }
 
     /// Replaces the open effects. Returns the ids of those that wait for a commit, and the tickets of those that were
-    /// closed while they ran.
+    /// closed or changed while they ran.
     pub(super) fn set_effects(&mut self, listed: Vec<Effect<M>>, now: Instant) -> (Vec<Arc<str>>, Vec<Ticket>) {
         let (mut before, mut new) = (std::mem::take(&mut self.effects), Vec::new());
         for effect in listed {
             if self.effects.contains_key(&effect.id) {
                 continue;
             }
-            let mut stage = before.remove(&effect.id).map(|open| open.stage).unwrap_or_else(|| {
+            // An effect that has changed starts again, unless it has its outcome.
+            let continues = |OpenEffect { effect: old, stage }: &OpenEffect<M>| {
+                (&old.kind, &old.arguments, old.until) == (&effect.kind, &effect.arguments, effect.until)
+                    || matches!(stage, Stage::Finished { .. })
+            };
+            let kept = before.get(&effect.id).is_some_and(continues).then(|| before.remove(&effect.id)).flatten();
+            let mut stage = kept.map(|open| open.stage).unwrap_or_else(|| {
                 new.push(effect.id.clone());
                 Stage::Uncommitted
             });

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::text::one_line;
-use conflux_core::{Agenda, Container, Effect, Payload, RoomName, Store, agendas, panics};
+use conflux_core::{Agenda, Container, Effect, Failure, Payload, RoomName, Store, agendas, panics};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::node::effects::runner::EffectCall;
@@ -40,6 +41,8 @@ pub(crate) struct Planner<M> {
     plans: BTreeMap<Room, Plan<M>>,
     /// The rooms that were not asked on this working copy yet. Their plans are not used.
     unasked: BTreeSet<Room>,
+    /// Where the background work continues, so that frequent new working copies starve no room.
+    asked_last: Room,
     /// The rooms to ask before the next batch.
     changed: BTreeSet<Room>,
     /// The changed rooms whose long lists are read later.
@@ -73,6 +76,7 @@ impl<M: Payload + Clone> Planner<M> {
             leaves_from: Instant::now() + grace,
             plans: BTreeMap::new(),
             unasked: BTreeSet::new(),
+            asked_last: None,
             changed: BTreeSet::new(),
             deferred: BTreeSet::new(),
             uncommitted: VecDeque::new(),
@@ -140,15 +144,22 @@ impl<M: Payload + Clone> Planner<M> {
         self.changed.insert(room);
     }
 
-    /// Has `rooms` asked next, if they were not asked yet.
-    pub(super) fn ask_now(&mut self, rooms: &BTreeSet<Room>) {
-        self.changed.extend(rooms.iter().filter(|room| self.unasked.contains(room)).cloned());
+    /// Has `rooms` asked next, if they were not asked yet. Returns whether there are such rooms.
+    pub(super) fn ask_now(&mut self, rooms: &BTreeSet<Room>) -> bool {
+        let unasked = rooms.intersection(&self.unasked);
+        self.changed.extend(unasked.clone().cloned());
+        unasked.count() > 0
     }
 
     /// Has some more of the rooms asked that were not asked yet.
     pub(super) fn ask_some(&mut self) {
+        let in_turn = self.unasked.range(&self.asked_last..).chain(self.unasked.range(..&self.asked_last));
         let is_forgotten = |room: &&Room| room.is_some() && bugs::is(Bug::IdleRoomsForgotten);
-        self.changed.extend(self.unasked.iter().take(BACKGROUND_ROOMS).filter(|room| !is_forgotten(room)).cloned());
+        let rooms: Vec<Room> = in_turn.take(BACKGROUND_ROOMS).filter(|room| !is_forgotten(room)).cloned().collect();
+        if let Some(last) = rooms.last() {
+            self.asked_last.clone_from(last);
+        }
+        self.changed.extend(rooms);
     }
 
     /// Takes in finished effects and users who arrived or left. Returns whether there are rooms to [`ask`](Self::ask).
@@ -249,7 +260,10 @@ impl<M: Payload + Clone> Planner<M> {
         let is_committed = |(batches, ..): &mut (u64, _, _)| *batches <= applied || bugs::is(Bug::EffectBeforeCommit);
         while let Some((_, call, until)) = self.uncommitted.pop_front_if(is_committed) {
             let open = self.plans.get_mut(&call.room).and_then(|plan| plan.effects.get_mut(&call.id));
-            if let Some(OpenEffect { stage: stage @ Stage::Uncommitted, .. }) = open {
+            // An effect that has changed since then is queued again, for a later commit.
+            if let Some(OpenEffect { effect, stage: stage @ Stage::Uncommitted }) = open
+                && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
+            {
                 let until = until.map(|until| now.instant + until.saturating_sub(now.stamps.elapsed));
                 *stage = Stage::Running(self.effects.add(call, until));
             }
@@ -318,7 +332,7 @@ impl<M: Payload + Clone> Planner<M> {
     ) -> Vec<OwnCall<M>> {
         let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant).map(|(_, room)| room);
         let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
-        let due = by_instant.take(most).chain(by_wall_clock.map(|(_, room)| room).take(most));
+        let due = by_wall_clock.map(|(_, room)| room).take(most).chain(by_instant.take(most));
         let mut seen = BTreeSet::new();
         let rooms: Vec<Room> = urgent.iter().chain(due).filter(|room| seen.insert(*room)).cloned().collect();
         let mut calls = Vec::new();
@@ -327,14 +341,12 @@ impl<M: Payload + Clone> Planner<M> {
             if free == 0 {
                 break;
             }
-            // Building a call runs the application's code.
-            match panics::caught("building a call", || self.calls_of(store, &room, now, free)) {
-                Ok(own) => {
-                    calls.extend(own.into_iter().map(|(job, method)| OwnCall { room: room.clone(), job, method }))
-                }
-                Err(failure) => {
-                    self.set_schedule(&room, Schedule { problem: Some(failure.to_string()), ..Schedule::default() });
-                    continue;
+            for (job, method) in self.calls_of(store, &room, now, free) {
+                match method {
+                    Ok(method) => calls.push(OwnCall { room: room.clone(), job, method }),
+                    Err(failure) => {
+                        self.record_try(room.clone(), job, Box::new(move || (Value::Null, failure.to_string())))
+                    }
                 }
             }
             self.reschedule(&room, now);
@@ -348,15 +360,16 @@ impl<M: Payload + Clone> Planner<M> {
         room: &Room,
         now: Now,
         most: usize,
-    ) -> Vec<(Job, M)> {
+    ) -> Vec<(Job, Result<M, Failure>)> {
         let Some(plan) = self.plans.get(room) else { return Vec::new() };
         if let Some(wake) = plan.due_timer(now) {
-            return vec![(Job::Timer(key(wake)), wake.method.clone())];
+            return vec![(Job::Timer(key(wake)), Ok(wake.method.clone()))];
         }
         let outcome = |(_, id): &(Instant, Arc<str>)| match plan.effects.get(id)? {
-            OpenEffect { effect, stage: Stage::Finished { outcome, .. } } => {
-                Some((Job::Outcome(id.clone()), (effect.method)(outcome.clone())))
-            }
+            OpenEffect { effect, stage: Stage::Finished { outcome, .. } } => Some((
+                Job::Outcome(id.clone()),
+                panics::caught("building the call", || (effect.method)(outcome.clone())),
+            )),
             _ => None,
         };
         // Presence goes first, because outcomes may never run out.
@@ -371,10 +384,12 @@ impl<M: Payload + Clone> Planner<M> {
                 .collect();
         };
         let method = match store.container().rooms().zip(room.as_ref()).filter(|_| plan.wants_removal()) {
-            Some((rooms, room)) => Some(rooms.removal(room)),
+            Some((rooms, room)) => Some(Ok(rooms.removal(room))),
             None => {
                 let (arrived, left) = plan.presence_change(now.instant, self.leaves_from);
-                plan.presence.as_ref().map(|presence| (presence.method)(arrived.to_vec(), left.to_vec()))
+                plan.presence
+                    .as_ref()
+                    .map(|it| panics::caught("building the call", || (it.method)(arrived.to_vec(), left.to_vec())))
             }
         };
         method.map(|method| (Job::Upkeep(key), method)).into_iter().collect()

@@ -16,8 +16,11 @@ const SLOW_BATCH: Duration = Duration::from_millis(250);
 /// After a slow call, the other calls from its address are postponed for this many times its duration.
 const PENALTY: u32 = 4;
 
-/// The leader measures at most this many changed rooms at a time, with this pause in between.
-const MEASURED_ROOMS: usize = 32;
+/// Calls from pages are failed at most once in this time, and postponed otherwise, because such a failure ends its batch.
+const FAILURE_PAUSE: Duration = Duration::from_millis(10);
+
+/// The leader measures changed rooms for this long at a time, with this pause in between.
+const MEASURE_TIME: Duration = Duration::from_millis(2);
 const MEASURE_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) struct Screen {
@@ -29,6 +32,7 @@ pub(crate) struct Screen {
     /// The rooms that have changed since they were measured: in order, and as a set.
     unmeasured: (VecDeque<RoomName>, BTreeSet<RoomName>),
     measure_at: Instant,
+    fail_at: Instant,
 }
 
 impl Screen {
@@ -40,6 +44,7 @@ impl Screen {
             too_large: BTreeSet::new(),
             unmeasured: Default::default(),
             measure_at: Instant::now(),
+            fail_at: Instant::now(),
         }
     }
 
@@ -75,7 +80,12 @@ impl Screen {
             } else {
                 format!("users may create at most {} rooms: let rooms end, or raise `--rooms-max`", self.rooms_max)
             };
-            user.refusal = Some(Refusal::Failed(Failure { message, at: None }));
+            user.refusal = Some(if user.oldest_open.is_some() && now < self.fail_at {
+                Refusal::Later
+            } else {
+                self.fail_at = now + FAILURE_PAUSE;
+                Refusal::Failed(Failure { message, at: None })
+            });
         }
     }
 
@@ -120,20 +130,21 @@ impl Screen {
     /// Measures the rooms that changed longest ago.
     pub(super) fn measure<C: Container>(&mut self, store: &Store<C>) {
         let Some(rooms) = store.container().rooms() else { return };
-        let mut text = Vec::new();
-        for _ in 0..MEASURED_ROOMS {
-            let Some(room) = self.unmeasured.0.pop_front() else { break };
+        let (mut text, begun) = (Vec::new(), Instant::now());
+        while begun.elapsed() < MEASURE_TIME
+            && let Some(room) = self.unmeasured.0.pop_front()
+        {
             self.unmeasured.1.remove(&room);
-            let from = text.len();
-            // A state that is not JSON counts up to the place where writing fails.
-            let _ = conflux_core::panics::caught("writing it", || rooms.write_room(store.state(), &room, &mut text));
-            if text.len() - from > self.room_bytes_max && rooms.contains(store.state(), &room) {
+            text.clear();
+            if rooms.contains(store.state(), &room) {
+                // A state that is not JSON counts up to the place where writing fails.
+                let _ =
+                    conflux_core::panics::caught("writing it", || rooms.write_room(store.state(), &room, &mut text));
+            }
+            if text.len() > self.room_bytes_max {
                 self.too_large.insert(room);
             } else {
                 self.too_large.remove(&room);
-            }
-            if text.len() > self.room_bytes_max {
-                break;
             }
         }
         self.measure_at = Instant::now() + MEASURE_PAUSE;

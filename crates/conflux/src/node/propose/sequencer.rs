@@ -35,6 +35,9 @@ const IDLE_MIN: Duration = Duration::from_secs(2);
 /// After this much idle time, the replicas compare their state digests even if a member is missing or behind.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
+/// Without other calls, the leader's own calls that become due within this time share a batch.
+const OWN_CALLS_PAUSE: Duration = Duration::from_millis(1);
+
 /// Maximum number of batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
 /// While batches are in flight, the next one waits until it has `1 / WORTH_WHILE` as many calls as they do, or until
@@ -162,6 +165,7 @@ impl<C: Container> Leadership<'_, C> {
         // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
         // includes all that were applied.
         let mut has_failed = false;
+        let mut own_calls_at = Instant::now();
         if self.fork.store().settled_files().is_pending() {
             self.mark(Mark::default(), None).await?;
         }
@@ -197,8 +201,14 @@ impl<C: Container> Leadership<'_, C> {
             }
             if !has_failed && !self.fork.is_damaged() {
                 self.work_in_background();
+                // The sleep below restarts at every event, so it cannot be the only way to make these calls.
+                if idle && self.until_due() == Some(Duration::ZERO) && Instant::now() >= own_calls_at {
+                    self.propose(Vec::new()).await?;
+                    own_calls_at = Instant::now() + OWN_CALLS_PAUSE;
+                    continue;
+                }
             }
-            let until_due = self.until_due().map_or(tick, |until| until.clamp(Duration::from_millis(1), tick));
+            let until_due = self.until_due().map_or(tick, |until| until.clamp(OWN_CALLS_PAUSE, tick));
             let pause = if is_held {
                 QUICK_COMMIT
             } else if self.parked {

@@ -101,8 +101,13 @@ impl Container for Table {
     }
 
     fn users(&self) -> Users<State, Method> {
+        // Only the initial state is shown to the stranger.
         Users::new(|method| matches!(method, Method::Say(_))).view("words", |state: &State, viewer, ()| {
-            if viewer.caller().id() == "stranger" { Err("keep out".into()) } else { Ok(state.words.clone()) }
+            if viewer.caller().id() == "stranger" && !state.words.is_empty() {
+                Err("keep out".into())
+            } else {
+                Ok(state.words.clone())
+            }
         })
     }
 }
