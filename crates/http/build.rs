@@ -8,7 +8,7 @@ use std::{env, fs, io};
 /// The modules of each file, in the order of their imports. They share one scope in the result, so their top-level
 /// names must differ. The last one names the file.
 const FILES: [&[&str]; 2] = [
-    &["values.js", "draft.js", "connection.js", "page-id.js", "store-http.js", "store-socket.js", "store.js"],
+    &["values.js", "draft.js", "connection.js", "store-http.js", "store-socket.js", "store.js"],
     &["values.js", "connection.js", "patch.js", "users.js"],
 ];
 

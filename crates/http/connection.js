@@ -9,7 +9,7 @@
  * @property {() => void} onReady is called once a new socket carries calls
  * @property {(update: any) => void} onUpdate
  * @property {(error: { code: string, message: string }) => void} onRefusal must end the socket
- * @property {(link: Link) => void} onLoss is called after the next attempt has been scheduled
+ * @property {(link: Link, isPageHide: boolean) => void} onLoss is called after the next attempt has been scheduled
  * @property {(call: any) => boolean} admits whether a call may be sent now. Later calls wait behind it, unless it is removed
  */
 
@@ -97,6 +97,7 @@ export class Connection {
     this.disconnect()
     /** @type {Link} */
     const link = this.link = { socket: null, isOpened: false, isWelcomed: false, heardAt: 0 }
+    globalThis.addEventListener?.('pagehide', this.#onPageHide)
     this.#expect('the token function did not return', SILENCE_MS)
     try {
       // `prepare` may use the owner, whose constructor has not returned yet.
@@ -123,6 +124,8 @@ export class Connection {
     this.link = null
     for (const timer of this.#timers.values()) clearTimeout(timer)
     this.#timers.clear()
+    globalThis.removeEventListener?.('pagehide', this.#onPageHide)
+    globalThis.removeEventListener?.('pageshow', this.#onPageShow)
     // `close` of the package `ws` waits 30 s for a dead peer, and keeps the process alive.
     if (socket?.terminate) socket.terminate()
     else socket?.close()
@@ -280,8 +283,18 @@ export class Connection {
     this.lastFailure = `${this.#urls[this.#turn]}: ${why}`
     this.#turn = (this.#turn + 1) % this.#urls.length
     this.connectLater(pauseMin)
-    this.#owner.onLoss(link)
+    this.#owner.onLoss(link, false)
   }
+
+  /** The back/forward cache would keep the socket open, and so the user present. */
+  #onPageHide = () => {
+    const link = /** @type {Link} */ (this.link)
+    this.disconnect()
+    globalThis.addEventListener('pageshow', this.#onPageShow)
+    this.#owner.onLoss(link, true)
+  }
+
+  #onPageShow = () => this.connect()
 
   /** Gives up the link unless something happens in time. @param {string} failure @param {number} ms */
   #expect(failure, ms) {

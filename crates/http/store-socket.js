@@ -1,7 +1,6 @@
 // The store's transport over the operators' socket. One WebSocket carries the state and up to 16 calls.
 import { ConfluxError, frozen, patched, reusing } from './client.js'
 import { Connection, ENVELOPE_BYTES, NAME_BYTES_MAX, fits, socketUrlOf } from './connection.js'
-import { requestIdOf } from './page-id.js'
 import { copied } from './values.js'
 
 /**
@@ -21,6 +20,9 @@ import { copied } from './values.js'
 /** The status that HTTP gives each error. @type {Record<string, number>} */
 const STATUSES = { rejected: 409, conflict: 409, failed: 500, unknown_method: 422, bad_arguments: 422, forbidden: 403 }
 
+/** The errors of HTTP that also hold for an earlier try of the same call. */
+const OUTCOMES = new Set(['rejected', 'conflict', 'failed', 'not_visible', 'unknown'])
+
 /** The number of calls with an `unknown` outcome that can be repeated without HTTP. */
 const UNKNOWN_MAX = 100
 
@@ -35,6 +37,8 @@ export class SocketTransport {
   #index = -1
   /** @type {unknown} */
   #generation
+  /** The start of the request ids of this page's calls. */
+  #requestPrefix = ''
   /** When a node last decided a call of this store. */
   #progressAt = 0
   /** The calls that timed out after they were sent, by request id. @type {Map<string, Entry>} */
@@ -43,7 +47,11 @@ export class SocketTransport {
   #isPageSpent = false
   /** Whether the socket is closed because the page is hidden. */
   #isPaused = false
-  /** The number of sockets that have not opened since HTTP was found to work; `null` while that is not known. @type {number | null} */
+  /** The number of sockets that have ended since the last state arrived. */
+  #losses = 0
+  /** Whether the node has ended the current socket for a reason that applies to HTTP as well. */
+  #isUnavailable = false
+  /** The number of sockets that have failed since HTTP was found to work; `null` while that is not known. @type {number | null} */
   #refusedUpgrades = null
   #isProbing = false
   #end = new AbortController()
@@ -62,9 +70,8 @@ export class SocketTransport {
       onWelcome: (welcome) => this.#welcome(welcome),
       onReady: () => this.#proceed(),
       onUpdate: (update) => this.#update(update),
-      // HTTP gives the application the errors that it expects, such as `unauthorized`.
-      onRefusal: (error) => (['unavailable', 'busy', 'timeout'].includes(error.code) ? this.#connection.moveOn(error) : this.#leave()),
-      onLoss: ({ isOpened }) => this.#lose(isOpened),
+      onRefusal: (error) => this.#endedByNode(error),
+      onLoss: ({ isOpened }, isPageHide) => (isPageHide ? undefined : this.#lose(isOpened)),
       admits: (entry) => !this.#isPageSpent && !this.#needsHttp(entry),
     }, true)
     globalThis.document?.addEventListener('visibilitychange', this.#proceed)
@@ -94,9 +101,9 @@ export class SocketTransport {
     this.#connection.disconnect()
   }
 
-  /** @param {{ generation: unknown, elapsed: number }} welcome */
-  #welcome({ generation, elapsed }) {
-    this.#refusedUpgrades = null
+  /** @param {{ generation: unknown, elapsed: number, requestPrefix: string }} welcome */
+  #welcome({ generation, elapsed, requestPrefix }) {
+    this.#requestPrefix = requestPrefix
     if (this.#generation !== undefined && generation !== this.#generation) this.#host.onNewHistory()
     this.#generation = generation
     this.#host.onElapsed(elapsed)
@@ -107,7 +114,11 @@ export class SocketTransport {
   /** @param {{ views?: any[], answers?: any[], last?: number, index?: number }} update */
   #update({ views: [item] = [], answers = [], last = 0, index = this.#index }) {
     if (item?.error) return this.#leave()
-    if (item) this.#state = item.patch ? patched(this.#state, item.patch) : reusing(this.#state, frozen(item.value))
+    if (item) {
+      this.#state = item.patch ? patched(this.#state, item.patch) : reusing(this.#state, frozen(item.value))
+      this.#losses = 0
+      this.#refusedUpgrades = null
+    }
     // A socket starts with everything that was committed, so only another history has a lower index.
     if (index < this.#index) this.#host.onNewHistory()
     this.#index = index
@@ -142,9 +153,14 @@ export class SocketTransport {
     entry.waiters.clear()
   }
 
+  /** Returns the id of a sent call for `GET /outcome`, and for a repeat by `POST /perform`. @param {Entry} entry */
+  #requestIdOf({ number }) {
+    return this.#requestPrefix + number.toString(16).padStart(16, '0')
+  }
+
   /** Ends performs as `unknown`. @param {Entry} entry @param {string} message @param {Iterable<Waiter>} [waiters] */
   #abandon(entry, message, waiters = entry.waiters) {
-    entry.requestId ||= requestIdOf(this.#connection.page, entry.number)
+    entry.requestId ||= this.#requestIdOf(entry)
     this.#isPageSpent = true
     this.#unknown.set(entry.requestId, entry)
     if (this.#unknown.size > UNKNOWN_MAX) this.#unknown.delete([...this.#unknown.keys()][0])
@@ -213,43 +229,66 @@ export class SocketTransport {
     this.#isPaused = false
   }
 
-  /** @param {boolean} wasOpened */
-  #lose(wasOpened) {
-    const { rounds, failures } = this.#connection
-    // A browser cannot tell an earlier release or a proxy without upgrades from a node that is down.
-    if (this.#index < 0 && rounds >= 1) return this.#leave()
-    if (wasOpened) this.#refusedUpgrades = null
-    else if (this.#refusedUpgrades === null) {
-      if (rounds >= 2) this.#probe()
-    } else if ((this.#refusedUpgrades += 1) > failures / rounds) this.#leave()
+  /** @param {{ code: string, message: string }} error */
+  #endedByNode(error) {
+    // HTTP gives the application the errors that it expects, such as `unauthorized`.
+    if (!['unavailable', 'busy', 'timeout'].includes(error.code)) return this.#leave()
+    this.#isUnavailable = error.code === 'unavailable'
+    this.#connection.moveOn(error)
+    this.#isUnavailable = false
   }
 
-  /** Finds out whether the nodes answer by HTTP, although no socket opens. */
-  async #probe() {
+  /** @param {boolean} wasOpened */
+  #lose(wasOpened) {
+    const nodes = this.#host.client.addresses.length
+    if (this.#isUnavailable && this.#index >= 0) {
+      this.#refusedUpgrades = null
+      return
+    }
+    this.#losses += 1
+    // A browser cannot tell an earlier release or a proxy without upgrades from a node that is down.
+    if (this.#index < 0 && this.#losses >= nodes) return this.#leave()
+    if (this.#refusedUpgrades === null) {
+      if (this.#losses >= 2 * nodes) this.#probe(wasOpened)
+    } else if ((this.#refusedUpgrades += 1) > nodes) this.#leave()
+  }
+
+  /** Finds out whether the nodes answer by HTTP, although no socket brings a state. @param {boolean} wasOpened */
+  async #probe(wasOpened) {
     if (this.#isProbing) return
     this.#isProbing = true
-    try {
-      await this.#host.client.getElapsed(this.#end.signal)
-      if (!this.#connection.isWelcomed) this.#refusedUpgrades = 0
-    } catch (error) {
-      // A status means that something has answered.
-      const { status = 500 } = /** @type {ConfluxError} */ (error)
-      if (status < 500) this.#refusedUpgrades = 0
-    }
+    // A status means that something has answered.
+    const works = await this.#host.client.getElapsed(this.#end.signal).then(() => true, ({ status = 500 }) => status < 500)
     this.#isProbing = false
+    if (!works || this.#losses === 0 || this.#end.signal.aborted) return
+    // If the socket did not open, its node may have started only since then.
+    if (wasOpened) this.#leave()
+    else this.#refusedUpgrades = 0
   }
 
   /** Hands the store over to HTTP for good. That decides the calls that were sent, before it sends the others. */
   #leave() {
     const { sent, queued } = this.#connection
     this.close()
-    for (const entry of sent.values()) this.#abandon(entry, 'the socket ended before the answer: the call may have taken effect, or may still')
-    const transport = this.#fallBack(Array.from(sent.values(), ({ call, requestId, since }) => ({ ...call, requestId, firstTry: since })))
-    for (const { waiters: [{ call, resolve, reject, timer }] } of queued) {
-      clearTimeout(timer)
-      call.begun = Math.max(call.begun, this.#progressAt)
-      transport.perform(call).then(resolve, reject)
+    for (const entry of sent.values()) {
+      // A state from HTTP does not say which of these calls it contains, so their predictions could show twice.
+      const repeat = { requestId: this.#requestIdOf(entry), firstTry: entry.since, prediction: null }
+      for (const { call } of [entry, ...entry.waiters]) Object.assign(call, repeat)
+    }
+    const transport = this.#fallBack(Array.from(sent.values(), ({ call }) => ({ ...call })))
+    for (const { number, waiters } of [...sent.values(), ...queued]) {
+      for (const { call, resolve, reject, timer } of waiters) {
+        clearTimeout(timer)
+        call.begun = Math.max(call.begun, this.#progressAt)
+        transport.perform(call).then(resolve, (error) => reject(number === 0 || OUTCOMES.has(error.code) ? error : stillUnknown(call, error)))
+      }
     }
     this.#host.show(null)
   }
+}
+
+/** @param {import('./store.js').Call} call @param {Error} cause why its repeat has failed */
+function stillUnknown({ requestId, firstTry }, cause) {
+  const message = `the socket ended before the answer, and the call may have taken effect; repeating it failed: ${cause.message}`
+  return new ConfluxError(message, 'unknown', { requestId, firstTry, cause })
 }

@@ -170,6 +170,8 @@ class Store {
   /** @param {string | URL | (string | URL)[] | undefined} addresses @param {Options} options */
   constructor(addresses, options = {}) {
     const { reduce, methods, initialState, devTools, lazy, WebSocket, onError = console.error, ...rest } = options
+    // The options may be a container's module, with a helper of this name.
+    if (typeof rest.room === 'function') delete rest.room
     const { room, token, background } = rest
     const problem = room === undefined ? null : roomProblem(room)
     if (problem !== null) throw new ConfluxError(problem, 'invalid')

@@ -78,7 +78,7 @@ test('a game and its webhook survive two killed leaders', async (t) => {
     await page.goto(address)
     return page
   }
-  let [anna, ben, cleo] = await Promise.all(cluster.nodes.map(async (node) => visit(await browser.createBrowserContext(), node.page)))
+  const [anna, ben, cleo] = await Promise.all(cluster.nodes.map(async (node) => visit(await browser.createBrowserContext(), node.page)))
 
   // The lobby follows the table.
   await sit(anna, 'Anna')
@@ -103,12 +103,12 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   await move([anna, ben])
   do await move([anna, ben]); while (await until('a turn', async () => (await hasTurn(anna) && anna) || (await hasTurn(ben) && ben)) !== ben)
 
-  // Ben closes his tab, misses his turn, and returns to his cards.
-  const [kept, context] = [await handOf(ben), ben.browserContext()]
-  await ben.close()
+  // Ben navigates away, misses his turn, and returns to his cards.
+  const kept = await handOf(ben)
+  await ben.goto(new URL('/users.js', a.page).href)
   await c.start()
   await Promise.all([shows(anna, 'away'), shows(cleo, 'Ben ran out of time')])
-  ben = await visit(context, `${b.page}#${room}`)
+  await ben.goto(`${b.page}#${room}`)
   await shows(ben, 'Give up')
   const returned = await handOf(ben)
   assert.deepEqual(returned.filter((card) => kept.includes(card)), kept)

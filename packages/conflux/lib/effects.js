@@ -6,14 +6,19 @@ const { LENGTH_MAX, isError, textOf, thrownText } = require('./container')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
 
-/** Returns the JSON of a successful attempt. A retry would repeat the work, so an unusable result ends the effect. @param {unknown} result */
-function succeeded(result) {
+/** The functions that have returned an unusable result. @type {WeakSet<EffectFunction>} */
+const warned = new WeakSet()
+
+/** Returns the JSON of a successful attempt. The effect has happened, so an unusable result becomes null. @param {EffectFunction} run @param {unknown} result */
+function succeeded(run, result) {
   try {
     const text = JSON.stringify({ result: copied(result ?? null, 'result') })
     if (text.length > LENGTH_MAX) throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     return text
   } catch (error) {
-    return JSON.stringify({ permanent: `the function succeeded, but its result cannot be recorded: ${messageOf(error)}` })
+    if (!warned.has(run)) process.emitWarning(`conflux: the result of the effect function ${run.name || '(anonymous)'} is recorded as null: ${messageOf(error)}`)
+    warned.add(run)
+    return JSON.stringify({ result: null })
   }
 }
 
@@ -46,7 +51,7 @@ class Attempts {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
       return run(args, { ...context, signal })
     })
-    return attempt.then(succeeded, threw).finally(() => this.#running.delete(number))
+    return attempt.then((result) => succeeded(run, result), threw).finally(() => this.#running.delete(number))
   }
 
   /** Aborts the `signal` of an attempt whose result is no longer needed. @param {number} number */

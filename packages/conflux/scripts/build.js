@@ -6,7 +6,7 @@ const path = require('node:path')
 const { transformSync } = require('esbuild')
 
 const SHARED = [
-  'client.js', 'connection.js', 'draft.js', 'page-id.js', 'patch.js', 'store.js', 'store-http.js', 'store-socket.js', 'users.js', 'values.js',
+  'client.js', 'connection.js', 'draft.js', 'patch.js', 'store.js', 'store-http.js', 'store-socket.js', 'users.js', 'values.js',
 ]
 
 /** esbuild exports by getters, which are slow in the path of each action. */

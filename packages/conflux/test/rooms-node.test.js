@@ -148,7 +148,7 @@ test('effects are retried, recorded once, and delay the removal of their room', 
   assert.deepEqual(attempts.map((context) => [context.id, context.room, context.attempt]), [[id, 'x', 1], [id, 'x', 2]])
   assert.match(attempts[0].key, /^[\da-f]{64}$/)
   assert.match(room.getState().outcomes.map((outcome) => JSON.stringify(outcome)).toSorted().join(),
-    /^{"error":"no such address"},{"error":"the function succeeded, [^"]*a Date[^"]*"},{"result":{"to":"anna"}}$/)
+    /^{"error":"no such address"},{"result":null},{"result":{"to":"anna"}}$/)
   assert.equal((await node.status()).effects.find(({ kind }) => kind === 'mail').failed, 1)
   await room.perform('send', ['room', { room: 'lobby', method: 'add', args: [3] }, { isClosed: true }])
   await until(() => node.rooms().join() === 'lobby')

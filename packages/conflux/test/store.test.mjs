@@ -408,7 +408,46 @@ test('after `unsupported`, HTTP decides the open calls before later ones', async
   const outcomes = [...'ab'].map((word) => store.perform('append', [word]).catch(({ code }) => code))
   sockets[0].emit('message', JSON.stringify({ type: 'error', code: 'unsupported', message: '' }), false)
   await store.perform('append', ['c'])
-  assert.deepEqual([await Promise.all(outcomes), other.getState(), store.getState()], [['unknown', 'unknown'], [...'abc'], [...'abc']])
+  assert.deepEqual([await Promise.all(outcomes), other.getState(), store.getState()], [[...'ab'], [...'abc'], [...'abc']])
+})
+
+test('a call in flight stays unknown if HTTP cannot repeat it', async (t) => {
+  const { store, sockets, fetched } = await intercepted(t, () => {})
+  fetched.mockImplementation(async () => Response.json({ error: { code: 'busy', message: '' } }, { status: 503 }))
+  const outcomes = [...'ab'].map((word) => store.perform('append', [word], 50).catch(({ code }) => code))
+  sockets[0].emit('message', JSON.stringify({ type: 'error', code: 'unsupported', message: '' }), false)
+  assert.deepEqual(await Promise.all(outcomes), ['unknown', 'unknown'])
+  await store.close()
+})
+
+test('a store changes to HTTP if its sockets keep ending before their first state', async (t) => {
+  const { other, store, sockets } = await intercepted(t, () => {})
+  t.mock.method(Object.getPrototypeOf(sockets[0]), 'send', function () { this.close() })
+  sockets[0].close()
+  await other.perform('append', ['a'])
+  await other.perform('append', ['b'])
+  await seen(store, (state) => state.length === 2)
+})
+
+test('a page in the back/forward cache has no socket', async (t) => {
+  const page = new EventTarget()
+  for (const name of ['addEventListener', 'removeEventListener']) {
+    globalThis[name] = page[name].bind(page)
+    t.after(() => delete globalThis[name])
+  }
+  const { store, sockets, fetched } = await intercepted(t, (_, pass) => pass())
+  page.dispatchEvent(new Event('pagehide'))
+  assert.ok(sockets[0].readyState >= WebSocket.CLOSING)
+  page.dispatchEvent(new Event('pageshow'))
+  await store.perform('append', ['a'])
+  await store.close()
+  page.dispatchEvent(new Event('pageshow'))
+  assert.deepEqual([sockets.length, fetched.callCount()], [2, 0])
+})
+
+testBoth('a container may export a function `room`', async () => {
+  const store = await connected({ ...container, room: () => {} })
+  assert.deepEqual(await store.perform('add', [1]), { type: 'ADD', by: 1 })
 })
 
 test('a hidden page has a socket only while it performs', async (t) => {

@@ -18,7 +18,6 @@ const FILES: [(&str, &str); 14] = [
     ("client.js", include_str!("../../../crates/http/client.js")),
     ("connection.js", include_str!("../../../crates/http/connection.js")),
     ("draft.js", include_str!("../../../crates/http/draft.js")),
-    ("page-id.js", include_str!("../../../crates/http/page-id.js")),
     ("patch.js", include_str!("../../../crates/http/patch.js")),
     ("store.js", include_str!("../../../crates/http/store.js")),
     ("store-http.js", include_str!("../../../crates/http/store-http.js")),

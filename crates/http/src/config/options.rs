@@ -94,7 +94,7 @@ pub struct Limits {
     /// The maximum bytes of state in transit to readers and subscribers. Default: 256 MiB.
     ///
     /// Further requests wait for [`Limits::stall_time`] and are then refused as `busy`. Clients that receive the same
-    /// state share it. A state above the limit is sent alone.
+    /// state share it. A state above the limit is sent alone. Sockets get no updates while the limit is reached.
     pub states_bytes_max: usize,
     /// The timeout for a request head, counted from the connection or from the head's first byte. Default: 15 s.
     ///

@@ -9,7 +9,7 @@ use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 /// The minimum token length. Shorter tokens can be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 /// The maximum token length.
-const TOKEN_BYTES_MAX: usize = 512;
+pub(crate) const TOKEN_BYTES_MAX: usize = 512;
 /// The maximum number of tokens in a file. Every request is compared with all of them.
 const TOKENS_MAX: usize = 1_024;
 /// The maximum size of a token file.

@@ -32,6 +32,8 @@ pub(crate) struct States {
     unshared: Mutex<()>,
     room: Arc<Semaphore>,
     units_max: u32,
+    /// The units of all [`Reserved`] bytes for which no permit was free.
+    owed: Arc<AtomicUsize>,
     /// How long to wait for permits. A client that stalls for this long is disconnected, which frees its permits.
     patience: Duration,
 }
@@ -67,6 +69,19 @@ struct CachedState {
 impl AsRef<[u8]> for CachedState {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+/// Bytes that count against the limit of bytes in transit until this is dropped.
+pub(crate) struct Reserved {
+    _room: Option<OwnedSemaphorePermit>,
+    owes: usize,
+    owed: Arc<AtomicUsize>,
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.owed.fetch_sub(self.owes, Ordering::SeqCst);
     }
 }
 
@@ -116,8 +131,24 @@ impl States {
             unshared: Mutex::default(),
             room: Arc::new(Semaphore::new(units)),
             units_max: u32::try_from(units).unwrap_or(u32::MAX),
+            owed: Arc::default(),
             patience: limits.stall_time,
         }
+    }
+
+    /// Counts bytes that exist already, even if they exceed the limit. Check [`States::is_full`] before producing them.
+    pub(crate) fn reserve(&self, bytes: usize) -> Reserved {
+        let units = bytes / UNIT + 1;
+        let free = u32::try_from(units.min(self.room.available_permits())).unwrap_or(u32::MAX);
+        let room = self.room.clone().try_acquire_many_owned(free).ok();
+        let owes = units - room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        self.owed.fetch_add(owes, Ordering::SeqCst);
+        Reserved { _room: room, owes, owed: self.owed.clone() }
+    }
+
+    /// Returns whether the bytes in transit have reached the limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.room.available_permits() <= self.owed.load(Ordering::SeqCst)
     }
 
     /// Returns a state at least as new as the node's at the time of the call. Concurrent callers share it, unless it is
@@ -195,6 +226,18 @@ mod tests {
 
     async fn state(text: String) -> Result<(Index, Arc<dyn JsonState>), Refused> {
         Ok((Index(1), Arc::new(Value::from(text))))
+    }
+
+    #[test]
+    fn reserved_bytes_count_beyond_the_limit() {
+        let states = States::new(&Limits { states_bytes_max: 64 << 10, ..Limits::default() });
+        let small = states.reserve(10 << 10);
+        assert!(!states.is_full());
+        let large = states.reserve(1 << 20);
+        drop(small);
+        assert!(states.is_full());
+        drop(large);
+        assert!(!states.is_full());
     }
 
     #[tokio::test]

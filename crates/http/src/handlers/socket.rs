@@ -1,6 +1,6 @@
 //! The operators' WebSocket: the protocol of the users' socket, with the state itself as the only view.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::Extension;
@@ -16,8 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::config::options::{Access, Cors};
-use crate::config::tokens::Role;
+use crate::config::tokens::{Role, TOKEN_BYTES_MAX};
 use crate::context::Front;
+use crate::context::state_cache::Reserved;
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::Ending;
@@ -27,8 +28,11 @@ use crate::socket::handshake::{foreign_origin, limited};
 use crate::socket::messages::{End, Greeting};
 use crate::socket::session::{self, Visitor, page_key};
 
-/// The maximum number of open views on one socket.
-const VIEWS_MAX: usize = 64;
+/// The maximum number of open views on one socket. Each would add a copy of the state to an update.
+const VIEWS_MAX: usize = 1;
+
+/// How long an update is postponed while the limit of bytes in transit is reached.
+const FULL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The maximum number of sockets that have not sent `hello`. They have shown no token, so they must not take the places
 /// of subscribers.
@@ -75,15 +79,24 @@ pub(crate) async fn socket(
     Ok(upgrade.on_upgrade(move |socket| session::serve(socket, operator, ending)))
 }
 
-/// A socket's place among the subscribers, and the time for views that all operators share.
+/// A socket's place among the subscribers, and its use of the time for views and of the bytes in transit.
 struct Subscriber {
+    front: Arc<Front>,
     sockets: Arc<Sockets>,
+    /// The update that has not been sent yet.
+    unsent: Mutex<Option<Reserved>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Account for Subscriber {
     fn charge_views(&self, spent: Duration) -> Option<Instant> {
-        self.sockets.views.add(spent * TIME_SHARES)
+        let until = self.front.states.is_full().then(|| Instant::now() + FULL_PAUSE);
+        self.sockets.views.add(spent * TIME_SHARES).max(until)
+    }
+
+    fn hold_update(&self, bytes: usize) {
+        let reserved = (bytes > 0).then(|| self.front.states.reserve(bytes));
+        *self.unsent.lock().unwrap_or_else(PoisonError::into_inner) = reserved;
     }
 }
 
@@ -93,6 +106,8 @@ struct Operator {
     /// Whether the request for the socket had the header `Authorization`.
     has_header: bool,
     may_perform: bool,
+    /// The page's key in request ids, once `hello` has arrived.
+    key: u128,
     /// Held until `hello` arrives.
     stranger: Option<OwnedSemaphorePermit>,
     _counted: Counted,
@@ -101,6 +116,11 @@ struct Operator {
 fn busy(message: &str) -> End {
     refusals::record("busy", message);
     End::Error("busy", message.into())
+}
+
+fn unauthorized(why: &str) -> End {
+    refusals::record("unauthorized", why);
+    End::Error("unauthorized", why.into())
 }
 
 fn unsupported(why: &str) -> End {
@@ -112,12 +132,19 @@ impl Operator {
         // Count the socket now: the connection's own permit ends with the response.
         let place = sockets.strangers.clone().try_acquire_owned().ok().zip(Counted::within(connections_allowed()));
         let (stranger, counted) = place.ok_or_else(|| busy("too many sockets are open; try again in a moment"))?;
-        Ok(Operator { front, sockets, has_header, may_perform: false, stranger: Some(stranger), _counted: counted })
+        Ok(Operator {
+            front,
+            sockets,
+            has_header,
+            may_perform: false,
+            key: 0,
+            stranger: Some(stranger),
+            _counted: counted,
+        })
     }
 
     /// Checks a token, and adopts its role.
     fn authorize(&mut self, token: Option<&str>) -> Result<(), End> {
-        let unauthorized = |why: &str| End::Error("unauthorized", why.into());
         self.may_perform = match (&self.front.options.access, token) {
             (Access::Loopback, _) => true,
             // An application may allow every `GET`, and guard only `POST /perform`. It would not see a socket's calls.
@@ -141,6 +168,7 @@ impl Operator {
 
 impl Visitor for Operator {
     const REFUSALS: (&'static str, &'static str) = ("bad_message", "too_slow");
+    const TOKEN_BYTES_MAX: usize = TOKEN_BYTES_MAX;
 
     fn node(&self) -> &dyn JsonNode {
         &*self.front.node
@@ -162,8 +190,10 @@ impl Visitor for Operator {
         }
         let permit = self.front.subscribers.clone().try_acquire_owned();
         let permit = permit.map_err(|_| busy("too many subscribers are connected; try again in a moment"))?;
-        let account = Arc::new(Subscriber { sockets: self.sockets.clone(), _permit: permit });
-        let hello = Hello { key: page_key(None, &page), caller: None, sent, source: 0, account };
+        let (front, sockets) = (self.front.clone(), self.sockets.clone());
+        let account = Arc::new(Subscriber { front, sockets, unsent: Mutex::default(), _permit: permit });
+        self.key = page_key(None, &page);
+        let hello = Hello { key: self.key, caller: None, sent, source: 0, account };
         let page = self.sockets.pages.open(hello).await.map_err(End::unavailable)?;
         // The node has caught up now, so it knows the level.
         if self.front.node.metrics().format_level.is_some_and(|level| level < FORMAT_LEVEL) {
@@ -177,6 +207,7 @@ impl Visitor for Operator {
     }
 
     fn extend_welcome(&self, welcome: &mut Value) {
+        welcome["requestPrefix"] = json!(format!("page:{:032x}:", self.key));
         welcome["generation"] = json!(self.front.node.status().generation);
         welcome["elapsed"] = json!(self.front.node.elapsed().map(|elapsed| elapsed.as_millis() as u64));
     }

@@ -26,11 +26,16 @@ const WRITE_TIME: Duration = Duration::from_secs(20);
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
 /// For rate limiting, a large message counts as one more message per this many bytes.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
+/// The maximum size of `hello`, apart from its token. Its sender is unknown, and parsing multiplies its size.
+const HELLO_BYTES_MAX: usize = 16 << 10;
 
 /// The party at the other end of a socket, a user or an operator, with the rules that apply to it.
 pub(crate) trait Visitor: Send {
     /// The codes under which a bad message and a stalled page are counted.
     const REFUSALS: (&'static str, &'static str);
+
+    /// The bytes that `hello` may have in addition for its token.
+    const TOKEN_BYTES_MAX: usize;
 
     fn node(&self) -> &dyn JsonNode;
 
@@ -171,6 +176,13 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<Pa
     }
     let first = timeout(SIGN_IN_TIME, socket.recv()).await;
     let first = first.map_err(|_| End::Error("timeout", "the page sent no `hello`".into()))?;
+    let bytes_max = HELLO_BYTES_MAX + V::TOKEN_BYTES_MAX;
+    if let Some(Ok(Message::Text(text))) = &first
+        && text.len() > bytes_max
+    {
+        let bytes = text.len();
+        return Err(End::bad_message(format!("the first message has {bytes} bytes; at most {bytes_max} are allowed")));
+    }
     let (FromPage::Hello(greeting), _) = read(first)? else {
         return Err(End::bad_message("the first message must be `hello`"));
     };

@@ -33,9 +33,13 @@ pub use secret::WebhookSecret;
 /// The maximum depth of a result. It leaves room for the call, the action and the state that enclose the result.
 const RESULT_NESTING_MAX: usize = 32;
 
+/// The maximum number of characters that a final error quotes from the response.
+const EXCERPT_CHARS_MAX: usize = 200;
+
 /// The receiver of one kind of effect. Clones share their connections.
 ///
-/// It follows no redirect and uses no proxy. Its errors show at most the host and the port of the URL.
+/// It follows no redirect and uses no proxy. Its errors show at most the host and the port of the URL, unless a
+/// response with the status 410 or 422 repeats more.
 #[derive(Clone)]
 pub struct Webhook(Arc<Shared>);
 
@@ -63,7 +67,8 @@ impl Webhook {
     /// nests more than 32 levels deep.
     ///
     /// # Errors
-    /// The statuses 410 and 422 end the effect. Any other failure is retried, after `Retry-After` for 429 and 503.
+    /// The statuses 410 and 422 end the effect, with up to 200 characters of the body in the error. Any other failure
+    /// is retried, after `Retry-After` for 429 and 503.
     pub fn send(&self, call: EffectCall) -> BoxFuture<'static, Result<Value, EffectError>> {
         let shared = self.0.clone();
         Box::pin(async move { shared.send(call).await })
@@ -93,10 +98,10 @@ impl Shared {
                 Value::Null
             }));
         }
-        // The body is left out, because error pages often repeat the URL.
+        // Only a deliberate refusal is quoted, because error pages often repeat the URL.
         let message = format!("the receiver answered {}", head.status.as_u16());
         Err(match (head.status.as_u16(), retry_after(&head.headers)) {
-            (410 | 422, _) => EffectError::permanent(message),
+            (410 | 422, _) => EffectError::permanent(with_excerpt(message, body.as_deref().unwrap_or_default())),
             (429 | 503, Some(pause)) => EffectError::retry_after(message, pause),
             (300..400, _) => {
                 EffectError::retry(format!("{message}, and redirects are not followed: use the final URL"))
@@ -117,6 +122,15 @@ fn result_of(body: Option<&[u8]>) -> Result<Value, &'static str> {
         return Err("contains the reserved text `$serde_json::private::`");
     }
     Ok(serde_json::from_str(text).unwrap_or_default())
+}
+
+/// Appends the start of a response's body to `message`, on one line.
+fn with_excerpt(message: String, body: &[u8]) -> String {
+    // The error becomes an argument of a method, so it must not contain the reserved text.
+    let text = String::from_utf8_lossy(body).replace("$serde_json::", "$ serde_json::");
+    let words = text.split(|it: char| it.is_whitespace() || it.is_control()).filter(|word| !word.is_empty());
+    let excerpt: String = words.collect::<Vec<_>>().join(" ").chars().take(EXCERPT_CHARS_MAX).collect();
+    if excerpt.is_empty() { message } else { format!("{message}: {excerpt}") }
 }
 
 /// Parses the header `Retry-After`: a number of seconds, or a date.

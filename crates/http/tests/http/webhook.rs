@@ -70,7 +70,9 @@ async fn the_response_decides_between_result_retry_and_end() {
         assert_eq!(send(200, body).await, Ok(Value::Null), "{body:.50}");
     }
     let answered = |status: u16| format!("the receiver answered {status}");
-    assert_eq!(send(422, "hunter2").await, Err(EffectError::permanent(answered(422))));
+    assert_eq!(send(410, "\n").await, Err(EffectError::permanent(answered(410))));
+    let quoted = format!("{}: no such {}", answered(422), "é".repeat(192));
+    assert_eq!(send(422, &format!("no\r\nsuch\0{}", "é".repeat(300))).await, Err(EffectError::permanent(quoted)));
     assert_eq!(send(500, "hunter2").await, Err(EffectError::retry(answered(500))));
     assert_eq!(send(429, "").await, Err(EffectError::retry_after(answered(429), Duration::from_secs(7))));
     assert!(send(307, "").await.unwrap_err().to_string().contains("redirects are not followed"));

@@ -1,6 +1,7 @@
 //! Builds the open effects and present users of a JavaScript container, for scripts and for containers inside Node.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conflux_core::{Effect, EffectOutcome, Failure, Payload, Presence, RoomName};
@@ -43,19 +44,28 @@ pub fn parse_effects(json: &str, room: Option<&RoomName>) -> Result<Vec<Effect<M
     Ok(listed.into_iter().map(effect).collect())
 }
 
-/// Returns the call `name(id, outcome)`. A result that JavaScript cannot receive unchanged becomes an error.
+/// Returns the call `name(id, outcome)`. A result that JavaScript cannot receive unchanged becomes null: the effect has
+/// happened, so it must not appear to have failed.
 fn recording(name: &str, id: &str, outcome: EffectOutcome) -> Method {
-    let error = match outcome {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    let outcome = match outcome {
         EffectOutcome::Result(result) => {
             let outcome = Value::Object([("result".to_owned(), result)].into_iter().collect());
             match Method::from_call(name, vec![id.into(), outcome]) {
                 Ok(method) => return method,
-                Err(error) => format!("the effect succeeded, but its result cannot be passed to {error}"),
+                Err(error) => {
+                    if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+                        tracing::warn!(
+                            "an effect's result is null, as it cannot be passed to {error} (logged only once)"
+                        );
+                    }
+                    json!({ "result": null })
+                }
             }
         }
-        EffectOutcome::Error(error) => error,
+        EffectOutcome::Error(error) => json!({ "error": error }),
     };
-    Method::new(name, vec![id.into(), json!({ "error": error })])
+    Method::new(name, vec![id.into(), outcome])
 }
 
 /// Returns the record of the present `users`, which the internal method `presence(arrived, left)` updates.

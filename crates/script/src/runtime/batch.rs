@@ -158,8 +158,10 @@ impl<'js, 'a> Running<'js, 'a> {
             Some(this) => args.this(this.clone())?,
             None => {
                 lent.fill(place, origin, user, room)?;
-                // A memoized selector would take the shared object for an unchanged argument, and keep its first caller.
-                match self.script.views.is_empty() {
+                // A memoized selector would take the shared object for an unchanged argument, and keep its first caller
+                // or room.
+                let has_effects = self.script.has_hooks[Hook::Effects as usize];
+                match self.script.views.is_empty() && !self.script.has_rooms && !has_effects {
                     true => args.push_arg(lent.object.clone())?,
                     false => args.push_arg(self.world.get::<_, Function>("copyContext")?.call::<_, Value>(())?)?,
                 }

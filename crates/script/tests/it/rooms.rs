@@ -106,6 +106,17 @@ fn rooms_in_one_batch_draw_different_numbers() {
 }
 
 #[test]
+fn each_call_in_a_room_has_its_own_context() {
+    let game = load(
+        "export const rooms = true, initialState = null, reduce = (state, action) => action
+        export const methods = { mark(context) { context.first ??= context.room; return [context.first] } }",
+    );
+    let mut state = game.initial();
+    decide(&game, &mut state, &["a", "b"].map(|name| Method::new("mark", vec![]).in_room(&room(name))));
+    assert_eq!(state.to_json().unwrap(), json!({"a": ["a"], "b": ["b"]}));
+}
+
+#[test]
 fn failed_calls_change_and_create_no_room() {
     let game = load(GAME);
     let mut state = game.initial();
@@ -176,7 +187,7 @@ fn an_outcome_is_recorded_only_once() {
     decide(&game, &mut state, &[set("a", outbox)]);
     let effect = game.agendas(&state, &[Some(room("a"))], true).pop().unwrap().effects.unwrap().pop().unwrap();
     assert_eq!((&*effect.kind, &*effect.arguments, effect.until), ("mail", "[1]", Some(Duration::from_millis(1500))));
-    assert!((effect.method)(EffectOutcome::Result(json!(u64::MAX))).arguments().starts_with(r#"["x",{"error":"#));
+    assert_eq!((effect.method)(EffectOutcome::Result(json!(u64::MAX))).arguments(), r#"["x",{"result":null}]"#);
 
     let method = (effect.method)(EffectOutcome::Result(json!(7)));
     assert!(game.is_effect_open(&state, &method, &effect.id));

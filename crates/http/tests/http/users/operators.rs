@@ -25,7 +25,11 @@ async fn an_operator_sees_the_state_actions_and_failures() {
     assert_eq!(page.view(1, "state", json!([])).await, json!({"id": 1, "value": []}));
     let done = json!({"number": 1, "outcome": "done", "index": 1, "action": {"appended": "foo"}});
     assert_eq!(page.perform((1, 1), "append", json!(["foo"])).await, done);
+    let outcome = format!("/outcome/{}{:016x}", welcome["requestPrefix"].as_str().unwrap(), 1);
+    assert_eq!(world.server().get(&outcome).await.json(200)["index"], 1);
     assert_eq!(page.perform((2, 2), "nonsense", json!([])).await["code"], "unknown_method");
+    assert_eq!(welcome["limits"]["views"], 1);
+    page.send(json!({"type": "close", "id": 1})).await;
     page.send(json!({"type": "view", "id": 2, "name": "state", "room": "r1"})).await;
     assert_eq!(page.error().await, "bad_message", "the whole state must not pass for a room's");
 }
@@ -38,6 +42,7 @@ async fn tokens_origins_and_the_subscriber_limit_apply() {
     for token in [None, Some("wrong")] {
         assert_eq!(greet(port, token).await.1["code"], "unauthorized");
     }
+    assert_eq!(greet(port, Some(&"x".repeat(17 << 10))).await.1["code"], "bad_message");
     let (mut reader, mut writer) = (greet(port, Some(READ)).await.0, greet(port, Some(PERFORM)).await.0);
     assert_eq!(reader.perform((1, 1), "append", json!(["no"])).await["code"], "forbidden");
     assert_eq!(writer.perform((1, 1), "append", json!(["yes"])).await["index"], 1);
