@@ -143,6 +143,10 @@ class Client {
   #stopped = null
   /** Whether the last attempt to connect had no token. @type {boolean | null} */
   #isGuest = null
+  /** The token in the last `hello` or renewal. @type {string | null} */
+  #sentToken = null
+  /** The first refusal of a token since the last `welcome`. @type {{ token: string, message: string } | null} */
+  #refusal = null
   /** The ids of the views that still show a value from an earlier socket. @type {Set<number>} */
   #stale = new Set()
   /** The updates that wait for those views, so that all views change together. @type {any[]} */
@@ -213,6 +217,7 @@ class Client {
       this.#forgetSocket()
       this.#status = 'loading'
       this.#stopped = null
+      this.#refusal = null
       this.#connection.failures = 0
       this.#connection.connect()
       this.#show()
@@ -344,12 +349,15 @@ class Client {
       if (link === this.#connection.link) this.#report(error)
       throw error
     })
+    const refusal = link === this.#connection.link ? this.#refusal : null
+    if (refusal !== null && (token === null || token === refusal.token)) this.#refuse(refusal.message)
     return () => {
       if (this.#isGuest === (token !== null)) {
         this.#forgetUser()
         queueMicrotask(() => this.#show())
       }
       this.#isGuest = token === null
+      this.#sentToken = token
       return token === null ? { guest: this.#guest ??= guestSecret() } : { token }
     }
   }
@@ -366,6 +374,7 @@ class Client {
 
   /** @param {{ caller: string, expires: number | null }} welcome @param {boolean} isRenewal */
   #welcome({ caller, expires }, isRenewal) {
+    this.#refusal = null
     if (this.#caller !== null && this.#caller !== caller) {
       this.#changeUser(caller)
       return false
@@ -391,6 +400,7 @@ class Client {
       try {
         const token = await this.#askToken()
         if (link !== this.#connection.link) return
+        this.#sentToken = token
         if (token === null) this.#changeUser(null)
         else this.#connection.send({ type: 'token', token })
       } catch (error) {
@@ -404,12 +414,28 @@ class Client {
   /** @param {{ code: string, message: string }} error */
   #endedByNode({ code, message }) {
     if (code === 'other_user') return this.#changeUser(null)
-    if (code !== 'unauthorized' && code !== 'bad_message') return this.#connection.moveOn({ code, message })
-    const error = code === 'unauthorized'
-      ? new ConfluxError(`${message}; call reconnect() when there is another token`, code)
-      : new ConfluxError(`the client is closed, because the node refused a message: ${message}`, 'closed')
+    if (code === 'unauthorized') return this.#tryAnotherToken(message)
+    if (code !== 'bad_message') return this.#connection.moveOn({ code, message })
+    const error = new ConfluxError(`the client is closed, because the node refused a message: ${message}`, 'closed')
     this.#report(error)
-    this.#stop(code === 'unauthorized' ? 'refused' : 'closed', error)
+    this.#stop('closed', error)
+  }
+
+  /** A token can expire before a slow node reads it, so the token function is asked once more. @param {string} message */
+  #tryAnotherToken(message) {
+    if (this.#sentToken === null || this.#refusal !== null) return this.#refuse(message)
+    this.#refusal = { token: this.#sentToken, message }
+    this.#forgetSocket()
+    if (this.#status === 'ready') this.#status = 'offline'
+    this.#connection.connect()
+    this.#show()
+  }
+
+  /** @param {string} message */
+  #refuse(message) {
+    const error = new ConfluxError(`${message}; call reconnect() when there is another token`, 'unauthorized')
+    this.#report(error)
+    this.#stop('refused', error)
   }
 
   /** @param {string | null} caller the new user, if known */

@@ -7,6 +7,7 @@ import { setImmediate as settle } from 'node:timers/promises'
 import { connect } from 'conflux/users'
 
 const LIMITS = { views: 64, messageBytes: 65_536, argumentBytes: 65_536 }
+const UNAUTHORIZED = { type: 'error', code: 'unauthorized', message: 'no' }
 
 /** Returns a client whose sockets the test plays. @param {import('node:test').TestContext} t @param {any} [options] @param {string[]} [addresses] */
 function scripted(t, options, addresses = ['http://a']) {
@@ -402,7 +403,8 @@ test('unauthorized clears the views, and stops the client until reconnect', asyn
   const sent = outcomeOf(client.perform('add'))
   socket.say({ type: 'error', code: 'expired', message: '' })
   const unsent = outcomeOf(client.perform('add'))
-  await accept({ type: 'error', code: 'unauthorized', message: 'no' })
+  await accept(UNAUTHORIZED)
+  await settle()
   assert.deepEqual([client.status(), client.caller, ...stateOf(view)], ['refused', null, 'refused', undefined, 'unauthorized'])
   const outcomes = [sent, unsent, outcomeOf(client.perform('add')), outcomeOf(client.ready())]
   assert.deepEqual(await Promise.all(outcomes), ['unknown', 'unauthorized', 'unauthorized', 'unauthorized'])
@@ -413,6 +415,40 @@ test('unauthorized clears the views, and stops the client until reconnect', asyn
   await accept()
   assert.deepEqual([client.status(), view.status()], ['ready', 'loading'])
 })
+
+test('a refused token is replaced, and open calls continue', async (t) => {
+  let asked = 0
+  const { client, errors, accept, pass } = scripted(t, { token: () => `token-${++asked}` })
+  const view = client.view('list')
+  const outcome = outcomeOf(client.perform('add'))
+  await accept(UNAUTHORIZED)
+  const first = await accept({ expires: 2000 })
+  first.update({ views: [{ id: 1, value: ['a'] }] })
+  await pass(first, 1)
+  assert.deepEqual([first.hello.token, first.sent.at(-1)], ['token-2', { type: 'token', token: 'token-3' }])
+  first.say(UNAUTHORIZED)
+  assert.deepEqual([client.status(), ...stateOf(view)], ['offline', 'offline', ['a'], undefined])
+  const second = await accept()
+  assert.deepEqual([second.hello, second.sent.at(-1).again], [{ ...first.hello, token: 'token-4', sent: 1 }, true])
+  second.update({ views: [{ id: 1, value: ['b'] }], answers: [answer(1)] })
+  assert.deepEqual([await outcome, client.status(), errors], ['done', 'ready', []])
+})
+
+for (const [name, tokens, refusals] of /** @type {[string, (string | null)[], number][]} */ ([
+  ['the same token', ['a', 'a'], 1], ['no second token', ['a', null], 1], ['a refused second token', ['a', 'b'], 2], ['a guest', [null], 1],
+])) {
+  test(`unauthorized is final for ${name}`, async (t) => {
+    const { client, errors, sockets, accept } = scripted(t, { token: () => tokens.shift() })
+    const outcome = outcomeOf(client.perform('add'))
+    for (let i = 0; i < refusals; i++) await accept(UNAUTHORIZED)
+    await settle()
+    assert.deepEqual([client.status(), await outcome, tokens, sockets, errors.length], ['refused', 'unauthorized', [], [], 1])
+    tokens.push('a', 'c')
+    client.reconnect()
+    await accept(UNAUTHORIZED)
+    assert.equal((await accept()).hello.token, 'c')
+  })
+}
 
 test('bad_message closes the client, and ends everything that waits', async (t) => {
   const { client, errors, accept } = scripted(t)
