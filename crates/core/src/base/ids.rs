@@ -197,6 +197,8 @@ impl fmt::Display for PageCall {
 pub(crate) struct SeriesId<'a> {
     /// The text that all ids of the same client or browser tab start with.
     pub(crate) prefix: &'a str,
+    /// The value of the digits in `prefix`.
+    pub(crate) series: u128,
     pub(crate) number: u64,
     /// How many of the most recent calls from this client or browser tab the cluster remembers.
     pub(crate) window: u64,
@@ -204,17 +206,33 @@ pub(crate) struct SeriesId<'a> {
 
 impl SeriesId<'_> {
     pub(crate) fn parse(id: &str) -> Option<SeriesId<'_>> {
-        let is_hex =
-            |text: &str, len| text.len() == len && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
         let (rest, window) = match id.strip_prefix("client:") {
             Some(rest) => (rest, 1),
             None => (id.strip_prefix("page:")?, PageCall::WINDOW),
         };
-        let (series, digits) =
-            rest.split_once(':').filter(|(series, digits)| is_hex(series, 32) && is_hex(digits, 16))?;
-        let prefix = &id[..id.len() - rest.len() + series.len() + 1];
-        Some(SeriesId { prefix, number: u64::from_str_radix(digits, 16).ok()?, window })
+        let (series, [b':', digits @ ..]) = rest.as_bytes().split_first_chunk::<32>()? else { return None };
+        let [high, low, number] = [&series[..16], &series[16..], digits].map(sixteen_hex_digits);
+        let series = u128::from(high?) << 64 | u128::from(low?);
+        Some(SeriesId { number: number?, prefix: &id[..id.len() - 16], series, window })
     }
+}
+
+/// Parses exactly 16 lowercase hex digits. It works on all of them at once, because every node parses the id of each
+/// call several times.
+fn sixteen_hex_digits(digits: &[u8]) -> Option<u64> {
+    const ONES: u128 = u128::MAX / 0xff;
+    const TOPS: u128 = ONES << 7;
+    let bytes = Some(u128::from_be_bytes(digits.try_into().ok()?)).filter(|bytes| bytes & TOPS == 0)?;
+    // Sets the top bit of each byte that is at least `least`. Nothing carries, because all bytes are ASCII.
+    let at_least = |least: u8| (bytes + ONES * u128::from(0x80 - least)) & TOPS;
+    let letters = at_least(b'a') & !at_least(b'g');
+    let is_valid = letters | (at_least(b'0') & !at_least(b':')) == TOPS;
+    let mut value = (bytes & (ONES * 0xf)) + (letters >> 7) * 9;
+    for width in [4, 8, 16, 32] {
+        // Joins neighbouring groups of `width` bits.
+        value = (value | value >> width) & (u128::MAX / ((1 << (2 * width)) + 1));
+    }
+    is_valid.then_some(value as u64)
 }
 
 impl fmt::Display for NumberedCall {
@@ -226,6 +244,17 @@ impl fmt::Display for NumberedCall {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hex_digits_are_parsed_as_the_standard_library_does() {
+        for (at, byte) in (0..16).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut digits = *b"0123456789abcdef";
+            digits[at] = byte;
+            let text = std::str::from_utf8(&digits).ok().filter(|_| !matches!(byte, b'A'..=b'F' | b'+'));
+            assert_eq!(sixteen_hex_digits(&digits), text.and_then(|text| u64::from_str_radix(text, 16).ok()));
+        }
+        assert_eq!(sixteen_hex_digits(b"0123456789abcde"), None);
+    }
 
     #[test]
     fn request_ids_are_read_back() {

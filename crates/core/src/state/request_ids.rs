@@ -1,14 +1,14 @@
 //! The table of request ids that callers chose, with the outcomes of their calls.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::container::Container;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
-use crate::base::ids::SeriesId;
+use crate::base::ids::{PageCall, SeriesId};
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, ChosenId, chosen_id, elapsed, put_elapsed};
 use crate::state::outcome::Outcome;
@@ -29,10 +29,15 @@ pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
 }
 
 /// Returns the highest call number among the ids that start with `prefix`, which identifies a client or browser tab.
-fn last_number<V>(ids: &BTreeMap<Arc<str>, V>, prefix: &str) -> Option<u64> {
-    let end = format!("{prefix}g");
-    let series = ids.range::<str, _>((Included(prefix), Excluded(&*end)));
-    series.rev().find_map(|(id, _)| Some(SeriesId::parse(id)?.number))
+fn last_number(ids: &BTreeMap<Arc<str>, Digest>, prefix: &str) -> Option<u64> {
+    let series = ids.range::<str, _>((Included(prefix), Unbounded)).take_while(|(id, _)| id.starts_with(prefix));
+    series.filter_map(|(id, _)| Some(SeriesId::parse(id)?.number)).last()
+}
+
+/// Returns whether the call `id` evicts the call `number` of the same client or browser tab. Only the most recent calls
+/// are remembered.
+fn is_evicted(number: u64, id: SeriesId<'_>) -> bool {
+    id.number.saturating_sub(number) >= id.window
 }
 
 #[derive(Debug)]
@@ -49,9 +54,53 @@ impl<C: Container> Clone for Entry<C> {
     }
 }
 
+/// A map by request id. The ids of a client or browser tab are stored together under its number, because every node
+/// looks them up several times for each call, and comparing their long texts is slow.
+#[derive(Clone, Debug)]
+struct Entries<V> {
+    texts: BTreeMap<Arc<str>, V>,
+    /// For each series and its window, the entries in the order of their numbers. None is empty.
+    series: BTreeMap<(u128, u64), VecDeque<(u64, V)>>,
+}
+
+impl<V> Entries<V> {
+    fn of_series(&self, id: SeriesId<'_>) -> Option<&VecDeque<(u64, V)>> {
+        self.series.get(&(id.series, id.window))
+    }
+
+    fn last_of(&self, id: SeriesId<'_>) -> Option<u64> {
+        Some(self.of_series(id)?.back()?.0)
+    }
+
+    fn get(&self, text: &str) -> Option<&V> {
+        let Some(id) = SeriesId::parse(text) else { return self.texts.get(text) };
+        let calls = self.of_series(id)?;
+        Some(&calls[calls.binary_search_by_key(&id.number, |(number, _)| *number).ok()?].1)
+    }
+
+    fn insert(&mut self, text: &Arc<str>, value: V) {
+        let Some(id) = SeriesId::parse(text) else { return drop(self.texts.insert(text.clone(), value)) };
+        let calls = self.series.entry((id.series, id.window)).or_insert_with(|| VecDeque::with_capacity(1));
+        match calls.binary_search_by_key(&id.number, |(number, _)| *number) {
+            Ok(at) => calls[at].1 = value,
+            Err(at) => calls.insert(at, (id.number, value)),
+        }
+    }
+
+    fn remove(&mut self, text: &str) -> Option<V> {
+        let Some(id) = SeriesId::parse(text) else { return self.texts.remove(text) };
+        let calls = self.series.get_mut(&(id.series, id.window))?;
+        let removed = calls.remove(calls.binary_search_by_key(&id.number, |(number, _)| *number).ok()?);
+        if calls.is_empty() {
+            self.series.remove(&(id.series, id.window));
+        }
+        removed.map(|(_, value)| value)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct ChosenIds<C: Container> {
-    entries: BTreeMap<Arc<str>, Entry<C>>,
+    entries: Entries<Entry<C>>,
     /// The ids in decision order, each with the time of its decision.
     order: BTreeMap<u64, (Duration, Arc<str>)>,
     /// The encoded size of each outcome above [`SMALL_BYTES_MAX`], by its key in `order`. `large_bytes` is their sum.
@@ -72,14 +121,15 @@ impl<C: Container> Clone for ChosenIds<C> {
 
 impl<C: Container> Default for ChosenIds<C> {
     fn default() -> Self {
-        let (entries, order, large) = Default::default();
+        let (texts, series, order, large) = Default::default();
+        let entries = Entries { texts, series };
         ChosenIds { entries, order, large, large_bytes: 0, forgotten: Duration::ZERO, is_bounded: false }
     }
 }
 
 impl<C: Container> ChosenIds<C> {
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.order.len()
     }
 
     /// Returns the cluster's elapsed time at which the oldest remembered call was decided, or `None` if there is none.
@@ -92,7 +142,10 @@ impl<C: Container> ChosenIds<C> {
     pub(crate) fn find(&self, id: &str) -> Option<(Digest, Outcome<C>)> {
         match self.entries.get(id) {
             Some(entry) => Some((entry.call, entry.outcome.clone())),
-            None => self.has_later(&self.entries, id).then(|| (ANY_CALL, Outcome::forgotten())),
+            None => self
+                .series(id)
+                .is_some_and(|id| self.entries.last_of(id) > Some(id.number))
+                .then(|| (ANY_CALL, Outcome::forgotten())),
         }
     }
 
@@ -105,37 +158,28 @@ impl<C: Container> ChosenIds<C> {
             return Some(ANY_CALL);
         }
         let known = added.get(id).copied().or_else(|| self.find(id).map(|(call, _)| call));
-        known.or_else(|| self.has_later(added, id).then_some(ANY_CALL))
+        known.or_else(|| distance.filter(|(distance, _)| *distance > 0).map(|_| ANY_CALL))
     }
 
     fn series<'a>(&self, id: &'a str) -> Option<SeriesId<'a>> {
         SeriesId::parse(id).filter(|_| self.is_bounded)
     }
 
-    /// Returns whether `ids` has a call with a higher number from the same client or browser tab as `id`.
-    fn has_later<V>(&self, ids: &BTreeMap<Arc<str>, V>, id: &str) -> bool {
-        self.series(id).is_some_and(|id| last_number(ids, id.prefix).is_some_and(|last| last > id.number))
+    /// Returns whether inserting `id` evicts a remembered id.
+    fn evicts_one(&self, id: &str) -> bool {
+        self.series(id).and_then(|id| Some(is_evicted(self.entries.of_series(id)?.front()?.0, id))) == Some(true)
     }
 
-    /// Returns a remembered id that inserting `id` evicts, if any. Only the most recent calls of each client or browser
-    /// tab are remembered.
-    fn earlier(&self, id: &str) -> Option<&Arc<str>> {
-        let SeriesId { prefix, number, window } = self.series(id)?;
-        let mut earlier = self.entries.range::<str, _>((Included(prefix), Excluded(id)));
-        let (oldest, its_number) = earlier.find_map(|(id, _)| Some((id, SeriesId::parse(id)?.number)))?;
-        (number - its_number >= window).then_some(oldest)
-    }
-
-    /// Returns the highest remembered call number of the client or browser tab that `id` belongs to, if any.
-    pub(crate) fn last_of_series(&self, id: &str) -> Option<u64> {
-        last_number(&self.entries, self.series(id)?.prefix)
+    /// Returns the highest remembered call number of a browser tab, if any.
+    pub(crate) fn last_of_page(&self, page: u128) -> Option<u64> {
+        Some(self.entries.series.get(&(page, PageCall::WINDOW)).filter(|_| self.is_bounded)?.back()?.0)
     }
 
     /// Returns whether `id` is the next call expected from its browser tab, once the ids in `added` are inserted. The
     /// tab has given up on every undecided call with a number below `oldest_open`.
     pub(crate) fn is_next(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str, oldest_open: u64) -> bool {
         self.series(id).is_some_and(|id| {
-            let last = last_number(added, id.prefix).or_else(|| last_number(&self.entries, id.prefix));
+            let last = last_number(added, id.prefix).or_else(|| self.entries.last_of(id));
             id.number == last.map_or(0, |last| last.saturating_add(1)).max(oldest_open)
         })
     }
@@ -144,15 +188,21 @@ impl<C: Container> ChosenIds<C> {
     pub(crate) fn replaces_one(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> bool {
         // In a wider window, an id in `added` may have replaced the same entry already.
         let is_first = |id: SeriesId<'_>| id.window == 1 || last_number(added, id.prefix).is_none();
-        self.earlier(id).is_some() && self.series(id).is_some_and(is_first)
+        self.evicts_one(id) && self.series(id).is_some_and(is_first)
     }
 
     /// Remembers an id that [`find`](Self::find) does not know.
     pub(crate) fn insert(&mut self, chosen: &ChosenId, outcome: Outcome<C>, now: Duration) {
-        while let Some(earlier) = self.earlier(&chosen.id).cloned() {
-            self.remove(&earlier);
+        if let Some(id) = self.series(&chosen.id)
+            && let Some(calls) = self.entries.series.get_mut(&(id.series, id.window))
+        {
+            // If none is left, `push` adds one again.
+            while let Some((_, Entry { position, .. })) = calls.pop_front_if(|(number, _)| is_evicted(*number, id)) {
+                self.order.remove(&position);
+                self.large_bytes -= self.large.remove(&position).unwrap_or(0);
+            }
         }
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(SMALL_BYTES_MAX);
         // An outcome that cannot be serialized stops the leader before its batch is proposed.
         let _ = outcome.encode(&mut bytes);
         self.push(chosen, outcome, bytes.len(), now);
@@ -161,15 +211,16 @@ impl<C: Container> ChosenIds<C> {
             && let Some((position, bytes)) = self.large.pop_first()
         {
             self.large_bytes -= bytes;
-            self.entries.get_mut(&self.order[&position].1).expect("each ordered id has an entry").outcome =
-                Outcome::forgotten();
+            let id = &self.order[&position].1;
+            let entry = self.entries.remove(id).expect("each ordered id has an entry");
+            self.entries.insert(id, Entry { outcome: Outcome::forgotten(), ..entry });
         }
     }
 
     fn push(&mut self, ChosenId { id, call }: &ChosenId, outcome: Outcome<C>, bytes: usize, decided: Duration) {
         let position = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
         self.order.insert(position, (decided, id.clone()));
-        self.entries.insert(id.clone(), Entry { call: *call, outcome, position });
+        self.entries.insert(id, Entry { call: *call, outcome, position });
         if bytes > SMALL_BYTES_MAX {
             self.large.insert(position, bytes);
             self.large_bytes += bytes;
@@ -193,13 +244,14 @@ impl<C: Container> ChosenIds<C> {
     /// Makes each stored id match every call. Used after an upgrade, because new code may encode the same call
     /// differently.
     pub(crate) fn trust_ids(&mut self) {
-        self.entries.values_mut().for_each(|entry| entry.call = ANY_CALL);
+        let numbered = self.entries.series.values_mut().flatten().map(|(_, entry)| entry);
+        self.entries.texts.values_mut().chain(numbered).for_each(|entry| entry.call = ANY_CALL);
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         bytes.put_varint(self.order.len() as u64);
         for (decided, id) in self.order.values() {
-            let Entry { call, outcome, .. } = &self.entries[id];
+            let Entry { call, outcome, .. } = self.entries.get(id).expect("each ordered id has an entry");
             bytes.put_bytes(id.as_bytes());
             bytes.put_digest(*call);
             put_elapsed(bytes, *decided);
@@ -212,7 +264,7 @@ impl<C: Container> ChosenIds<C> {
         let mut ids = ChosenIds::default();
         for _ in 0..reader.count("the chosen request ids", 8)? {
             let (chosen, decided, left) = (chosen_id(reader)?, elapsed(reader)?, reader.left());
-            if ids.entries.contains_key(&chosen.id) {
+            if ids.entries.get(&chosen.id).is_some() {
                 return Err(CodecError::invalid("the chosen request ids", format!("{:?} twice", chosen.id)).into());
             }
             let outcome = Outcome::decode(reader)?;

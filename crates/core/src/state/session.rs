@@ -243,7 +243,7 @@ impl<C: Container> Sessions<C> {
     #[doc(hidden)]
     #[must_use]
     pub fn last_of_page(&self, page: u128) -> Option<u64> {
-        self.chosen.last_of_series(&crate::base::ids::PageCall { page, number: 0 }.to_string())
+        self.chosen.last_of_page(page)
     }
 
     /// Returns the number of user-chosen request ids that are remembered.
