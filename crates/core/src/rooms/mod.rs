@@ -259,6 +259,11 @@ impl<C: Container> Container for Rooms<C> {
         hints::tells_when_long(&self.inner)
     }
 
+    /// The leader then holds each room once, instead of in its working copy and in the committed state.
+    fn copies_at_once(&self) -> bool {
+        true
+    }
+
     fn migrates(&self) -> bool {
         hints::migrates(&self.inner)
     }
