@@ -32,7 +32,10 @@ const STACKS: [(&str, &str); 7] = [
         "crates/http/src",
         "lib.rs startup.rs router.rs embed.rs webhook users handlers socket auth context server config client protocol",
     ),
-    ("crates/script/src", "lib.rs container.rs users.rs room_access.rs state.rs check runtime source draft world tree base"),
+    (
+        "crates/script/src",
+        "lib.rs container.rs users.rs room_access.rs state.rs check runtime source draft world tree base",
+    ),
     (
         "crates/sim/src",
         "lib.rs simulation.rs leaks shrink.rs run.rs actors cluster check record trace subject plan base",

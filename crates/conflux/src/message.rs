@@ -215,7 +215,7 @@ pub(crate) struct HandOver {
 /// A room, and the id of a user in it.
 pub(crate) type Visit = (Option<RoomName>, Arc<str>);
 
-/// Tells the leader which users are present at the sender.
+/// Reports to the leader which users are present at the sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PresenceReport {
     /// A random number that identifies this run of the sender.

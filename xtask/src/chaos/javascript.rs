@@ -10,7 +10,7 @@ use super::process::Process;
 /// How long a script may take to finish its calls in a healed cluster.
 const END_PATIENCE: Duration = Duration::from_secs(60);
 
-const FILES: [(&str, &str); 14] = [
+const FILES: [(&str, &str); 13] = [
     ("package.json", r#"{"type":"module"}"#),
     ("stores.mjs", include_str!("stores.mjs")),
     ("users.mjs", include_str!("users.mjs")),

@@ -55,7 +55,7 @@ async function run(page) {
     timeout: page % 3 === 0 ? 400 : 30_000,
     onError: (/** @type {any} */ error) => ['unreachable', 'unauthorized'].includes(error.code) || report({ broken: `the client reported ${error}` }),
   })
-  // A token can expire while a paused node has not read it. The node then refuses the user, and the client starts as a new page,
+  // Two tokens in a row can expire while a paused node has not read them. The node then refuses the user, and the client starts as a new page,
   // whose calls are not ordered after the earlier ones. They get another caller in their tags.
   let caller = page
   client.subscribe(() => {

@@ -212,7 +212,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
 }
 
 fn next(id: &str, recovered: &Recovered) -> Result<(), Refusal> {
-    say!("  start {id:?} again as before; it serves alone")?;
+    say!("  start {id:?} again as before, or with `--cluster-size 1`; it serves alone")?;
     say!("  the cluster has format level {FORMAT_LEVEL}: all its nodes need a release that supports that level")?;
     say!(
         "  effects wait, so that a copy sends nothing. If this cluster replaces the original, start all its nodes \

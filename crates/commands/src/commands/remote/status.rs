@@ -229,7 +229,12 @@ impl Rows {
         let mut text = rooms.map(|count| format!("\nrooms: {count}")).unwrap_or_default();
         let header = ["effect", "node", "open", "running", "stuck", "oldest", "succeeded", "failed", "given up", "why"];
         let mut table = vec![header.map(str::to_owned).to_vec()];
-        for report in reports() {
+        let leads = |status: &StatusReport| status.leader.as_ref() == Some(&status.id);
+        // The zeros of a follower would look healthy.
+        if reports().any(|report| !report.effects.is_empty()) && !reports().any(|report| leads(&report.status)) {
+            text.push_str("\neffects: only the leader reports them");
+        }
+        for report in reports().filter(|report| leads(&report.status)) {
             table.extend(report.effects.iter().map(|effect| {
                 vec![
                     effect.kind.clone(),

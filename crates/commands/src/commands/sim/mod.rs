@@ -198,7 +198,8 @@ pub(crate) fn run<F: Factory>(
         simulation = simulation.user(user.map_err(|error| Refusal::new(format!("--claims: {error}")))?);
     }
     let mut kinds = BTreeSet::new();
-    for (kind, result) in options.effect_result.iter().cloned() {
+    for (kind, result) in &options.effect_result {
+        let (kind, result) = (kind.clone(), result.clone());
         if !kinds.insert(kind.clone()) {
             return Err(Refusal::new(format!("--effect-result names {kind:?} twice: give one result for each kind")));
         }

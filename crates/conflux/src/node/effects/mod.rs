@@ -103,6 +103,9 @@ impl EffectRunner {
     /// Forgets all effects, at the start or end of a term as the leader of the history `generation`.
     pub(crate) fn reset(&self, generation: u64) {
         let is_released = generation == 0 || self.node.options.released_generation == Some(generation);
+        if let Some(named) = self.node.options.released_generation.filter(|_| !is_released) {
+            tracing::warn!("effects are released for generation {named}, but the cluster has generation {generation}");
+        }
         self.change(|queue| {
             queue.clear();
             queue.held = (!is_released).then_some(generation);
