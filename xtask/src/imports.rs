@@ -20,7 +20,7 @@ const STACKS: [(&str, &str); 7] = [
     (
         "crates/conflux/src/node",
         "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs propose effects presence discovery upgrade divergence \
-         membership leader_requests.rs mailbox read health handle.rs program.rs",
+         membership leader_requests.rs mailbox read health handle.rs effect_call.rs program.rs",
     ),
     ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
     (

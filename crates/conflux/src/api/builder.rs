@@ -9,6 +9,7 @@ use conflux_core::{Code, Container, NodeName, Random, Retention};
 use serde_json::Value;
 
 use crate::api::node::Node;
+use crate::api::room_effect;
 use crate::base::clock::WallClock;
 use crate::base::options::{BadOption, Timing, written};
 use crate::channel::{Channel, ChannelError};
@@ -16,7 +17,7 @@ use crate::disk::{Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
 use crate::node::discovery::peers::Founders;
-use crate::node::effects::runner::{EffectCall, EffectError, ROOM_EFFECT};
+use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
 use crate::node::handle::Options;
 use crate::node::instance::Instance;
 use crate::raft::{Compaction, DiskImage, Unfit};
@@ -288,7 +289,7 @@ impl<C: Container> NodeBuilder<C> {
         let random = Random::new(self.seed.unwrap_or_else(rand::random));
         let port = attached.port.clone();
         let opened = Instance::open(self.container, name, founders, self.options, opened, attached, random).await;
-        opened.map(Node::of).map_err(|stop| {
+        opened.map(Node::of).inspect(room_effect::register).map_err(|stop| {
             port.close();
             journal.close();
             stop.into()

@@ -7,6 +7,7 @@ mod json_users;
 pub(crate) mod node;
 pub(crate) mod perform;
 pub mod regression;
+mod room_effect;
 mod rooms;
 pub(crate) mod snapshot;
 pub(crate) mod thread_handle;

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::api::perform::Perform;
-use crate::api::rooms::{check_room, run_room_effect};
+use crate::api::rooms::check_room;
 use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::Backup;
@@ -20,7 +20,6 @@ use crate::archive::incident::{Incident, RecordError};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Performed, answer};
 use crate::node::core::Core;
-use crate::node::effects::runner::ROOM_EFFECT;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::{Status, StatusWatch};
@@ -117,12 +116,13 @@ impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
         let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
-        if handle.instance.local.container().rooms().is_some() {
-            let weak = Arc::downgrade(&handle);
-            let run = move |call| run_room_effect(weak.upgrade().map(|handle| Node { handle, room: None }), &call);
-            handle.instance.core.effects.register(ROOM_EFFECT, Arc::new(run));
-        }
         Node { handle, room: None }
+    }
+
+    /// Returns a function that gives this node without keeping it open.
+    pub(super) fn downgrade(&self) -> impl Fn() -> Option<Node<C>> + use<C> {
+        let weak = Arc::downgrade(&self.handle);
+        move || weak.upgrade().map(|handle| Node { handle, room: None })
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {

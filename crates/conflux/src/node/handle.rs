@@ -16,7 +16,7 @@ use crate::calls::call_queue::AnyCalls;
 use crate::identity::{Identity, Keeper};
 use crate::member::Member;
 use crate::message::Source;
-use crate::node::effects::runner::Runner;
+use crate::node::effect_call::Runner;
 use crate::node::program::Program;
 use crate::raft::{ClusterId, Compaction, Engine, Progress};
 use crate::replica::any::AnyReplica;

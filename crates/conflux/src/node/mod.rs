@@ -7,6 +7,7 @@ pub(crate) mod core;
 pub(crate) mod discovery;
 mod dispatch;
 mod divergence;
+pub(crate) mod effect_call;
 pub(crate) mod effects;
 pub(crate) mod export;
 pub(crate) mod handle;

@@ -3,6 +3,7 @@
 //! `conflux-http` connects a [`Page`] to a WebSocket, and the simulation drives it directly.
 //! `docs/reference/users-socket.md` describes the updates.
 
+mod account;
 mod hub;
 mod tab;
 mod update;
@@ -28,7 +29,7 @@ use crate::pages::hub::{Command, Hub};
 use crate::pages::tab::Link;
 use crate::pages::update::{ViewKey, answer};
 
-pub use tab::Account;
+pub use account::Account;
 
 /// The time that a new page waits for its node to catch up with the leader.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);

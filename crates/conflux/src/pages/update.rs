@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews};
-use crate::pages::tab::Account;
+use crate::pages::account::Account;
 
 /// The maximum total size of one page's view results. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;

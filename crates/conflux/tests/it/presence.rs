@@ -19,6 +19,8 @@ async fn visit(node: &Tables, user: &str, name: &str) -> Page {
     let mut page = Pages::new(Arc::new(node.clone())).open(hello).await.unwrap();
     assert!(page.open_view(1, Some(room(name)), "words".into(), Vec::new()));
     page.next().await.unwrap();
+    // Only a page that asks for its next update gets one.
+    assert!(page.next().now_or_never().is_none());
     page
 }
 

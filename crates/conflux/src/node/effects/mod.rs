@@ -4,7 +4,6 @@
 //! calls. Nothing here is durable: the next leader finds the open effects in the state.
 
 mod queue;
-pub(crate) mod runner;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -23,8 +22,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::base::notice::Notice;
 use crate::base::process;
+use crate::node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
 use crate::node::effects::queue::Queue;
-use crate::node::effects::runner::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
 use crate::node::handle::Handle;
 
 pub(crate) use queue::{Finished, Ticket};

@@ -9,7 +9,7 @@ use conflux_core::{EffectOutcome, Random, RoomName};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::node::effects::runner::{EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
+use crate::node::effect_call::{EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
 
 /// The pause after the first failed attempt. It doubles each time, up to `PAUSE_MAX`, and is shortened at random by up
 /// to a half.

@@ -9,7 +9,7 @@ pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
 pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;
-pub use crate::node::effects::runner::EffectMetrics;
+pub use crate::node::effect_call::EffectMetrics;
 pub use crate::raft::LogMetrics;
 use crate::raft::Role;
 use crate::wire::Stats;

@@ -13,7 +13,7 @@ use conflux_core::{Agenda, Container, Effect, Failure, Payload, RoomName, Store,
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::node::effects::runner::EffectCall;
+use crate::node::effect_call::EffectCall;
 use crate::node::effects::{EffectRunner, Finished};
 use crate::node::presence::{Attendance, GRACE};
 use crate::node::propose::plan::{Job, Now, OpenEffect, Plan, Repeated, Schedule, Stage, Try};

@@ -1,0 +1,29 @@
+//! The interface through which a transport limits its pages.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The limits that a page's work counts against. The default methods impose none.
+pub trait Account: Send + Sync {
+    /// Is called when a call has failed, `took` after it was queued. The reason is for the operator.
+    fn charge_failure(&self, why: &str, took: Duration) {
+        let _ = (why, took);
+    }
+
+    /// Adds time that was spent on views. Returns the time until which no more may run, if there is one.
+    fn charge_views(&self, spent: Duration) -> Option<Instant> {
+        let _ = spent;
+        None
+    }
+
+    /// Is called with the size of each update when it is built, and with 0 once it has been sent.
+    fn hold_update(&self, bytes: usize) {
+        let _ = bytes;
+    }
+
+    /// Is called with a problem of which the user learns no details. `code` names its kind.
+    fn log(&self, code: &'static str, message: &str) {
+        let _ = (code, message);
+    }
+}
