@@ -69,6 +69,9 @@ pub(crate) struct History<C: Container> {
     words: BTreeMap<u64, String>,
     /// The container's rules for users.
     pub(crate) rules: Rules<C>,
+    /// The views that pages open. One that loops on the initial state is left to the leak check, because each run of it
+    /// takes real time.
+    pub(crate) usable_views: Vec<String>,
     /// The user behind each call that has one.
     callers: BTreeMap<u64, Caller>,
     pub(crate) page_order: PageOrder,
@@ -100,8 +103,15 @@ impl Failures {
 impl<C: Container> History<C> {
     pub(crate) fn new(container: Arc<Observed<C>>, subject: Subject<C>) -> Self {
         let store = Store::new(container.clone());
+        let rules = C::users(&container.inner);
+        let room = store.container().rooms().map(|_| RoomName::sample(&mut Random::new(0)));
+        let is_usable = |name: &&str| {
+            let run = rules.run_in(room.as_ref(), name, &store.state().state, &subject.users.all()[0], &[]);
+            !matches!(run.value, Err(conflux::ViewError::Failed(failure)) if failure.at.is_some() && subject.is_fatal(&failure))
+        };
         History {
-            rules: C::users(&container.inner),
+            usable_views: rules.views().filter(is_usable).map(str::to_owned).collect(),
+            rules,
             callers: BTreeMap::new(),
             page_order: PageOrder::default(),
             agendas: Agendas::default(),

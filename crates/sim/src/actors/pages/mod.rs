@@ -279,7 +279,10 @@ impl<C: Container> Tab<C> {
     fn open_view(&mut self, connection: &mut Connection<C>) {
         // View the rooms that calls go to.
         let Some((_, room)) = self.draw(0) else { return };
-        let names: Vec<String> = self.world.known().history.rules.views().map(str::to_owned).collect();
+        let names = self.world.known().history.usable_views.clone();
+        if names.is_empty() {
+            return;
+        }
         let arguments = match self.random.below(10) {
             0 => vec![Value::from(self.user.id())],
             1 => vec![Value::from(self.random.below(4))],
