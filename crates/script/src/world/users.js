@@ -89,7 +89,7 @@ function runView(nth, state, room, argumentsText, caller, claimsText) {
   const view = viewFunctions[nth];
   wasUserRead = false;
   isViewing = true;
-  return (argumentsText === undefined ? view(context) : view(context, ...parse(argumentsText))) ?? null;
+  return (argumentsText === undefined ? view(freeze(context)) : view(freeze(context), ...sealText(argumentsText))) ?? null;
 }
 
 // The outcomes of a view that returned a value that is not JSON, and of one that threw.
