@@ -61,6 +61,8 @@ async function connected(options) {
   const store = connect(url, options)
   stores.push(store)
   await store.ready()
+  // A stream that is shared with an earlier store may lag behind the node.
+  await seen(store, (state) => JSON.stringify(state) === JSON.stringify(node.getState()))
   return store
 }
 
