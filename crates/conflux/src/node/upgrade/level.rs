@@ -19,6 +19,10 @@ impl Upgrades {
         if self.node.options.starts_at_lowest_level {
             return false;
         }
+        // No earlier release can run a container with rooms, so an unreachable founder need not keep users out.
+        if self.node.published.news_now().rooms.is_some() {
+            return true;
+        }
         // A founder does not answer until it knows the cluster, so start with short timeouts.
         let mut patience = self.node.options.timing.heartbeat;
         loop {
