@@ -79,7 +79,7 @@ impl<C: Container> Node<C> {
             digest_every: 1000,
             wall_clock: WallClock::system(),
             is_seeded: false,
-            starts_at_lowest_level: false,
+            starts_at_highest_level: None,
             effects: Vec::new(),
             other_effects: None,
             effects_running_max: 64,
@@ -250,7 +250,15 @@ impl<C: Container> NodeBuilder<C> {
     /// tests.
     #[doc(hidden)]
     pub fn lowest_format_level(mut self) -> Self {
-        self.options.starts_at_lowest_level = true;
+        self.options.starts_at_highest_level = Some(false);
+        self
+    }
+
+    /// Makes a newly founded cluster use the newest formats even if a founder does not answer. For tests in which all
+    /// nodes run this release.
+    #[doc(hidden)]
+    pub fn highest_format_level(mut self) -> Self {
+        self.options.starts_at_highest_level = Some(true);
         self
     }
 

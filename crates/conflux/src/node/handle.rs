@@ -36,7 +36,8 @@ pub(crate) struct Options {
     pub(crate) wall_clock: WallClock,
     /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
-    pub(crate) starts_at_lowest_level: bool,
+    /// Whether a new cluster starts at the highest format level or the lowest, if a test has fixed that.
+    pub(crate) starts_at_highest_level: Option<bool>,
     /// The functions that run effects, by kind.
     pub(crate) effects: Vec<(String, Runner)>,
     /// The function for all other kinds, in a simulation.

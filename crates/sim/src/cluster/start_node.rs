@@ -151,6 +151,9 @@ impl<C: Container> World<C> {
         let begun = Instant::now();
         let begun_ms = self.trace.now() / 1000;
         let world = Arc::downgrade(self);
+        // Users are refused until the level has risen, which the checkers would take for a fault. A cluster with rooms
+        // starts at the highest level by itself.
+        let needs_highest_level = self.has_views && conflux::Container::rooms(&container).is_none();
         let mut builder = Node::builder(container, name(node))
             .channel(self.channel.clone())
             .disk(WatchedDisk { inner, watch })
@@ -179,6 +182,8 @@ impl<C: Container> World<C> {
             .digest_every(settings.digest_every);
         if self.starts_low() {
             builder = builder.lowest_format_level();
+        } else if needs_highest_level {
+            builder = builder.highest_format_level();
         }
         if settings.short_sessions {
             let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);

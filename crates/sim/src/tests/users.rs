@@ -90,6 +90,17 @@ fn in_which_everything_happens() {
     }
 }
 
+/// In about one run of thirty, a founder is unreachable when the first leader chooses the format level.
+#[test]
+fn in_which_everything_happens_without_rooms() {
+    let draw = |random: &mut conflux::Random| match Method::draw(random).value() {
+        Some(Method::Visit(_)) | None => Method::Mail,
+        Some(method) => method.clone(),
+    };
+    let simulation = crate::check(Table { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(quieten);
+    simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+}
+
 #[test]
 fn a_leak_after_presence_calls_names_its_room() {
     let Err(Failed::Broken(broken)) = tables(true).seeds(0..3).threads(1).try_run() else { panic!("it leaks") };

@@ -16,8 +16,8 @@ impl Upgrades {
     /// Returns whether all members support the newest disk and message formats, so that a new cluster may use them from
     /// its first batch.
     pub(crate) async fn may_start_at_highest_level(&self) -> bool {
-        if self.node.options.starts_at_lowest_level {
-            return false;
+        if let Some(fixed) = self.node.options.starts_at_highest_level {
+            return fixed;
         }
         // No earlier release can run a container with rooms, so an unreachable founder need not keep users out.
         if self.node.published.news_now().rooms.is_some() {
