@@ -20,6 +20,7 @@ mod recover;
 mod rooms;
 mod scenarios;
 mod script_deploys;
+mod slow_users;
 mod snapshots;
 #[cfg(feature = "tcp")]
 mod tcp;

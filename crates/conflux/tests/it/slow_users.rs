@@ -1,0 +1,67 @@
+//! Tests that the leader postpones the calls from an address whose call has blocked it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::{Caller, Container, Context, MemoryChannel, Never, Node, Users};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Blocks in its method, as a script does until its time limit.
+struct Sleeper;
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Method {
+    Sleep(u64),
+}
+
+impl Container for Sleeper {
+    type State = ();
+    type Method = Method;
+    type Action = ();
+    type Rejection = Never;
+
+    fn initial(&self) {}
+
+    #[expect(clippy::disallowed_methods, reason = "the leader measures real time")]
+    fn decide(&self, (): &(), Method::Sleep(millis): Method, _: &Context<'_>) -> Result<Option<()>, Never> {
+        std::thread::sleep(Duration::from_millis(millis));
+        Ok(None)
+    }
+
+    fn reduce(&self, (): &mut (), (): &(), _: &Context<'_>) {}
+
+    fn users(&self) -> Users<(), Method> {
+        Users::new(|_| true).view("nothing", |(): &(), _, ()| Ok(()))
+    }
+
+    fn may_take_long(&self) -> bool {
+        true
+    }
+}
+
+struct Free;
+impl Account for Free {}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_call_postpones_the_calls_of_its_address_only() {
+    let node = Node::builder(Sleeper, "a").cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
+    node.perform(Method::Sleep(0)).await.unwrap();
+    let pages = Pages::new(Arc::new(node.clone()));
+    let open = async |key, source| {
+        let hello = Hello { key, caller: Caller::new("guest").ok(), sent: 0, source, account: Arc::new(Free) };
+        pages.open(hello).await.unwrap()
+    };
+    let outcome = async |page: &mut Page, millis: u64| {
+        let (since, method, args) = (node.time(), "Sleep".into(), vec![millis.into()]);
+        assert!(page.call(Call { number: 1, oldest: 1, since, again: false, room: None, method, args }));
+        serde_json::from_str::<Value>(&page.next().await.unwrap()).unwrap()["answers"][0]["outcome"].clone()
+    };
+    let (mut slow, mut neighbour, mut stranger) = (open(1, 1).await, open(2, 1).await, open(3, 2).await);
+    // The penalty lasts four times as long as the call.
+    assert_eq!(outcome(&mut slow, 1000).await, "done");
+    assert_eq!(outcome(&mut neighbour, 0).await, "retry");
+    assert_eq!(outcome(&mut stranger, 0).await, "done");
+    node.close().await;
+}
