@@ -8,9 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
-use conflux_core::{
-    BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, RoomName, SessionId, UserCall,
-};
+use conflux_core::{BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, SessionId, UserCall};
 
 use crate::disk::EntryId;
 use crate::member::Member;
@@ -210,22 +208,6 @@ pub(crate) struct HandOver {
     pub(crate) term: u64,
     /// The new leader, or `None` for any eligible voter.
     pub(crate) to: Option<NodeName>,
-}
-
-/// A room, and the id of a user in it.
-pub(crate) type Visit = (Option<RoomName>, Arc<str>);
-
-/// Reports to the leader which users are present at the sender.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PresenceReport {
-    /// A random number that identifies this run of the sender.
-    pub(crate) start: u64,
-    /// Counts the reports of this run.
-    pub(crate) number: u64,
-    /// Whether `present` is the whole list, instead of the changes since the previous report.
-    pub(crate) is_whole: bool,
-    pub(crate) present: Vec<Visit>,
-    pub(crate) absent: Vec<Visit>,
 }
 
 pub(crate) trait Message: Sized {
@@ -619,35 +601,6 @@ impl Message for Expect {
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let session = reader.session_id()?;
         Ok(Expect { session, next: CallNumber(reader.varint("a call's number")?) })
-    }
-}
-
-impl Message for PresenceReport {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u64(self.start);
-        bytes.put_varint(self.number);
-        bytes.put_u8(u8::from(self.is_whole));
-        for visits in [&self.present, &self.absent] {
-            bytes.put_varint(visits.len() as u64);
-            for (room, user) in visits {
-                bytes.put_bytes(room.as_deref().unwrap_or_default().as_bytes());
-                bytes.put_bytes(user.as_bytes());
-            }
-        }
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
-        let (start, number) = (reader.u64("a node's start")?, reader.tally("a report's number")?);
-        let is_whole = reader.flag("whether a report is whole")?;
-        let visit = |reader: &mut Reader<'_>| {
-            let room = Some(reader.text("a room", 256)?).filter(|name| !name.is_empty()).map(RoomName::new);
-            Ok((
-                room.transpose().map_err(|error| CodecError::invalid("a room", error))?,
-                reader.text("a user", 512)?.into(),
-            ))
-        };
-        let mut visits = || (0..reader.count("users", 2)?).map(|_| visit(reader)).collect::<Result<_, CodecError>>();
-        Ok(PresenceReport { start, number, is_whole, present: visits()?, absent: visits()? })
     }
 }
 

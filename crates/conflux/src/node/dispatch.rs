@@ -7,8 +7,9 @@ use bytes::Bytes;
 use crate::base::process;
 use crate::base::responder_pool::ResponderPool;
 use crate::channel::Inbox;
-use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Predicted, PresenceReport, StateWanted};
+use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Predicted, StateWanted};
 use crate::node::core::Core;
+use crate::node::presence::report::PresenceReport;
 use crate::raft::Engine;
 use crate::wire::{Arrival, Wire, kind};
 

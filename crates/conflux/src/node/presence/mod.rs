@@ -3,6 +3,7 @@
 //! Each node reports its own users to the leader: numbered changes, and the whole list after a gap. Reports stay out of
 //! the log. The sequencer compares the leader's record with the state, and logs only the differences.
 
+pub(crate) mod report;
 mod roll;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +15,9 @@ use conflux_core::{NodeName, RoomName};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::message::{Message, PresenceReport, Visit};
+use crate::message::Message;
 use crate::node::handle::Handle;
+use crate::node::presence::report::{PresenceReport, Visit};
 use crate::node::presence::roll::Roll;
 use crate::wire::kind;
 

@@ -8,7 +8,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::{NodeName, RoomName};
 use tokio::time::Instant;
 
-use crate::message::{PresenceReport, Visit};
+use crate::node::presence::report::{PresenceReport, Visit};
 
 /// A user stays present for this long after their last view closed, or after the last report of their node. A new
 /// leader lets no user leave for this long.
