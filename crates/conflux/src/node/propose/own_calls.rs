@@ -35,9 +35,8 @@ impl<C: Container> Leadership<'_, C> {
                 // The origins resend the calls at the next fork.
                 return Ok(());
             }
-            self.planner.ask_now(&rooms);
             self.look_ahead();
-            // The container may have stopped after a slow room.
+            // This takes several passes if the container stops after a slow room.
             while self.planner.ask_now(&rooms) {
                 self.look_ahead();
             }
