@@ -233,9 +233,9 @@ class ConfluxNode {
     const stream = (this.#lastStream += 1)
     try {
       while (this.#phase === 'open') {
-        const changes = await this.#ask({ changes: { stream, from } }, (/** @type {any[]} */ told) => {
+        const changes = await this.#ask({ changes: { stream, from } }, (/** @type {any[]} */ items) => {
           const read = []
-          for (let i = 0; i < told.length; i += 4) read.push(realm.event(told[i], told[i + 1], told[i + 2], told[i + 3]))
+          for (let i = 0; i < items.length; i += 4) read.push(realm.event(items[i], items[i + 1], items[i + 2], items[i + 3]))
           return read
         })
         if (changes.length === 0) return

@@ -107,14 +107,14 @@ fn check_reports_broken_effects_and_views() {
 #[test]
 fn options_that_cannot_work_are_refused() {
     let app = TestDir::new("rooms-options").write("words.js", WORDS);
-    for (options, told) in [
+    for (options, message) in [
         ("--effect http://127.0.0.1:1/?a=b", "must be NAME=URL"),
         ("--effect room=http://127.0.0.1:1", "built-in"),
         ("--effect-secret-file no.secret", "requires a webhook"),
         ("--rooms-max 5", "requires a container with rooms"),
     ] {
         let line: Vec<&str> = ["dev", app.as_str()].into_iter().chain(options.split(' ')).collect();
-        conflux(&line, "").refused_with(&[told]);
+        conflux(&line, "").refused_with(&[message]);
     }
 }
 

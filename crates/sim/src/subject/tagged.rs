@@ -22,8 +22,8 @@ impl fmt::Display for Trail {
 impl Trail {
     pub(super) const BYTES: usize = 16;
 
-    pub(super) fn after(self, told: u64, bytes: &[u8]) -> Trail {
-        Trail { length: self.length + 1, hash: mix(mix(self.hash ^ told) ^ fnv(bytes)) }
+    pub(super) fn after(self, context: u64, bytes: &[u8]) -> Trail {
+        Trail { length: self.length + 1, hash: mix(mix(self.hash ^ context) ^ fnv(bytes)) }
     }
 
     pub(super) fn write(self, bytes: &mut Vec<u8>) {

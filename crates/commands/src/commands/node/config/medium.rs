@@ -64,9 +64,9 @@ pub(super) fn medium_of(
             ("peers", !file.peers.is_empty()),
         ];
         if let Some((name, _)) = both.iter().find(|(_, given)| *given) {
-            let told = "either all nodes dial the channel, or they dial each other";
+            let message = "either all nodes dial the channel, or they dial each other";
             return Err(Refusal::new(format!(
-                "the configuration file sets both channel and {name}, which cannot be combined: {told}"
+                "the configuration file sets both channel and {name}, which cannot be combined: {message}"
             )));
         }
     }
@@ -88,9 +88,9 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
         (None, None) => None,
         (Some(cert), Some(key)) if scheme == "rediss" => Some((cert, key)),
         _ => {
-            let told = "--tls-cert and --tls-key must both be given, with --listen or rediss://; on a shared channel, nodes \
+            let message = "--tls-cert and --tls-key must both be given, with --listen or rediss://; on a shared channel, nodes \
                         authenticate with --cluster-key-file";
-            return Err(Refusal::new(told));
+            return Err(Refusal::new(message));
         }
     };
     match Some(&*scheme) {
@@ -115,9 +115,9 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
         ("room-token-file", arguments.room_token_file.as_ref().or(file.room_token_file.as_ref())),
     ];
     if let Some((name, _)) = of_channel.iter().find(|(_, given)| given.is_some()) {
-        let told =
+        let message =
             "requires --channel; nodes that dial each other authenticate with --tls-cert, --tls-key and --tls-ca";
-        return Err(Refusal::new(format!("--{name} {told}")));
+        return Err(Refusal::new(format!("--{name} {message}")));
     }
     let mut peers: BTreeMap<String, String> = BTreeMap::new();
     // Peers on the command line replace those in the file.

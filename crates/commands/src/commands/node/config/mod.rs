@@ -121,8 +121,8 @@ fn merge(
     let http = http.map(|address| socket("--http", &address, "http", true)).transpose()?;
     let token_file = arguments.token_file.or(file.token_file);
     if token_file.is_some() && http.is_none() {
-        let told = "--token-file controls HTTP access, but HTTP is not enabled: pass --http HOST:PORT";
-        return Err(Refusal::new(told));
+        let message = "--token-file controls HTTP access, but HTTP is not enabled: pass --http HOST:PORT";
+        return Err(Refusal::new(message));
     }
     let www = arguments.www.or(file.www);
     let cors = if arguments.cors.is_empty() { file.cors } else { arguments.cors };

@@ -127,7 +127,7 @@ fn addresses_are_read_in_every_spelling_and_refused_by_their_option() {
         (&**listen, &*peers["b"], settings.http.as_deref()),
         ("10.0.0.1:1", "10.0.0.2:1", Some("127.0.0.1:8001"))
     );
-    for (option, told) in [
+    for (option, message) in [
         (["--http", "8001"], "--http is \"8001\": it is a port without a host"),
         (["--http", "https://h:1"], "--http is \"https://h:1\": https:// is not supported here"),
         (["--advertise", "0.0.0.0:1"], "--advertise is \"0.0.0.0:1\": 0.0.0.0 stands for all addresses"),
@@ -135,8 +135,8 @@ fn addresses_are_read_in_every_spelling_and_refused_by_their_option() {
         (["--listen", "::1:7001"], "--listen is \"::1:7001\": an IPv6 address must be in brackets: write [::1]:7001"),
         (["--peers", "b=h"], "the address of \"b\" in --peers is \"h\": it has no port"),
     ] {
-        let error = merged(&option, file).expect_err(told);
-        assert!(error.starts_with(told), "{error}");
+        let error = merged(&option, file).expect_err(message);
+        assert!(error.starts_with(message), "{error}");
     }
 }
 
