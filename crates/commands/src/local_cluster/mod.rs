@@ -243,7 +243,19 @@ impl Cluster {
                 tell!("{error}");
             }
         }
+        self.await_voters().await;
         taken
+    }
+
+    /// Waits, with a timeout, until every running node knows that all of them vote. Until then, the cluster would not
+    /// survive the loss of the node that the others have joined.
+    async fn await_voters(&self) {
+        let count = self.living().count();
+        let knows = self.living().map(async |node| {
+            let mut statuses = node.watch_status();
+            while statuses.next().await.is_some_and(|status| status.voters.len() < count) {}
+        });
+        let _ = timeout(if self.parted { SETTLE_WAIT_PARTED } else { SETTLE_WAIT }, future::join_all(knows)).await;
     }
 
     /// Partitions the nodes and returns the resulting groups. Unnamed nodes form one more group.
