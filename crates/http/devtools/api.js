@@ -1,0 +1,146 @@
+// Requests to the chosen node, and polling that limits the page's cost to that node.
+
+import { app, subscribe, update } from './app.js'
+import { failure, parseJson, render } from './dom.js'
+
+const ROOT = new URL('../', import.meta.url)
+const TOKEN_KEY = `conflux token ${ROOT.pathname}`
+
+/** A poll waits this many times as long as the node worked for it, so a tab and the drawer together cost under 5 %. */
+const REST_FACTOR = 40
+
+/** An error response. `status` is 0 and `code` is `unreachable` if there was no response. */
+export class ApiError extends Error {
+  /** @param {number} status @param {{code: string, message: string} & Record<string, any>} details the `error` of the body */
+  constructor(status, details) {
+    super(details.message)
+    this.status = status
+    this.code = details.code
+    this.details = details
+  }
+}
+
+/** Keeps the token until the browser's tab closes. @param {string | null} token */
+export const setToken = (token) => (token === null ? sessionStorage.removeItem(TOKEN_KEY) : sessionStorage.setItem(TOKEN_KEY, token))
+
+/**
+ * @typedef {object} Options
+ * @property {string | null} [node] A node of `conflux dev` other than the chosen one; `null` for the server of `dev` itself.
+ * @property {Record<string, string | number | boolean | null | undefined>} [query] Values that are empty or `false` are omitted.
+ * @property {unknown} [body] Makes the request a POST.
+ * @property {AbortSignal} [signal]
+ * @property {number} [timeout] In milliseconds; 60,000 by default.
+ * @property {(ms: number) => void} [onWork] Receives the node's work time.
+ */
+
+/**
+ * Sends a request, and returns the response whatever its status.
+ *
+ * @param {string} path such as `/status` @param {Options} [options]
+ * @returns {Promise<{status: number, headers: Headers, body: any}>}
+ * @throws {ApiError} if there is no response, or it is not JSON
+ */
+export async function request(path, { node = app.node, query = {}, body, signal, timeout = 60_000, onWork } = {}) {
+  const url = new URL(`.${node === null ? '' : `/nodes/${encodeURIComponent(node)}`}${path}`, ROOT)
+  for (const [name, value] of Object.entries(query)) if (value || value === 0) url.searchParams.set(name, String(value))
+  const token = sessionStorage.getItem(TOKEN_KEY)
+  const timer = AbortSignal.timeout(timeout)
+  let response, text
+  try {
+    response = await fetch(url, {
+      cache: 'no-store',
+      headers: { ...(token && { authorization: `Bearer ${token}` }), ...(body !== undefined && { 'content-type': 'application/json' }) },
+      signal: AbortSignal.any(signal ? [signal, timer] : [timer]),
+      ...(body !== undefined && { method: 'POST', body: JSON.stringify(body) }),
+    })
+    text = await response.text()
+  } catch {
+    signal?.throwIfAborted()
+    const what = timer.aborted ? `did not answer within ${timeout / 1000} s` : 'is unreachable'
+    throw new ApiError(0, { code: 'unreachable', message: `${node === null ? url.host : `Node ${node}`} ${what}.` })
+  }
+  const { status, headers } = response
+  onWork?.(Number(/work;dur=([\d.]+)/.exec(headers.get('server-timing') ?? '')?.[1] ?? 0))
+  if (status === 401) update({ role: null, tokens: true })
+  if (!headers.get('content-type')?.includes('json')) {
+    throw new ApiError(status, { code: 'not_json', message: `${url.pathname} answered ${status} without JSON. Check the proxy in front of the node.` })
+  }
+  return { status, headers, body: parseJson(text) }
+}
+
+/** Returns the body of a response without an `error`. @param {string} path @param {Options} [options] @returns {Promise<any>} @throws {ApiError} */
+export async function get(path, options) {
+  const { status, body } = await request(path, options)
+  if (body?.error || status >= 400) throw new ApiError(status, body?.error ?? { code: 'failed', message: `${path} answered ${status}.` })
+  return body
+}
+
+/** Like {@link get}, with a body. @param {string} path @param {unknown} body @param {Options} [options] */
+export const post = (path, body, options) => get(path, { ...options, body })
+
+/** Applies a fault in `conflux dev`, such as `{op: 'kill', node: 'a'}`. @param {{op: string, node?: string, ms?: number}} command */
+export const control = async (command) => update({ cluster: await post('/dev/control', command, { node: null }) })
+
+/** @typedef {{get: typeof get, post: typeof post}} Api */
+
+/**
+ * Runs `task` repeatedly, one run at a time, while `root` is shown and the browser's tab is visible.
+ *
+ * The task must use the `get` and `post` that it receives. They measure the node's work, which determines the pause
+ * before the next run. They also end the run when the node, the role or the epoch changes.
+ *
+ * @param {HTMLElement} root
+ * @param {(api: Api) => Promise<unknown>} task
+ * @param {object} [options]
+ * @param {number} [options.every] The shortest pause in milliseconds; 1,000 by default. May be `Infinity`.
+ * @param {(keyof import('./app.js').App)[]} [options.on] Keys of `app` whose change starts a run at once.
+ * @param {HTMLElement} [options.errors] Shows the error of the last run, unless the page already says that the node is offline.
+ * @returns {() => void} a function that starts a run as soon as possible
+ */
+export function poll(root, task, { every = 1000, on = [], errors } = {}) {
+  /** @type {AbortController | null} */
+  let running = null
+  let due = 0
+  let timer = 0
+
+  function schedule() {
+    clearTimeout(timer)
+    if (!running && due !== Infinity) timer = window.setTimeout(run, due - performance.now())
+  }
+
+  async function run() {
+    if (document.hidden || app.role === null || !root.isConnected || root.closest('[hidden]')) return
+    const { signal } = (running = new AbortController())
+    let work = 0
+    const own = { signal, onWork: (/** @type {number} */ ms) => void (work += ms) }
+    /** @type {unknown} */
+    let problem = null
+    due = Infinity
+    try {
+      await task({ get: (path, options) => get(path, { ...options, ...own }), post: (path, body, options) => post(path, body, { ...options, ...own }) })
+    } catch (error) {
+      if (!signal.aborted) problem = error
+      if (problem && !errors && !(problem instanceof ApiError)) reportError(problem)
+    }
+    const transient = problem instanceof ApiError && (problem.status === 0 || problem.status === 503)
+    const shown = transient && app.offline ? null : problem
+    if (errors) render(errors, String(shown), () => shown !== null && failure(shown))
+    running = null
+    due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, REST_FACTOR * work))
+    schedule()
+  }
+
+  function refresh() {
+    due = 0
+    schedule()
+  }
+
+  subscribe(['node', 'role', 'epoch'], () => {
+    running?.abort()
+    refresh()
+  })
+  subscribe(on, refresh)
+  subscribe(['tab', 'drawer'], schedule)
+  document.addEventListener('visibilitychange', schedule)
+  return refresh
+}

@@ -1,0 +1,110 @@
+// The state that all panels share.
+//
+// A panel is a module that exports `mount(root: HTMLElement): void`. main.js calls it once, when the panel is first
+// shown, and later only hides and shows `root`. A panel reads `app`, changes it with `update`, and loads its data with
+// `poll` of api.js. Its headings start at h2. The root of a tab scrolls, and has padding.
+//
+// - perform.js is mounted in a drawer, which can stay open beside any tab. The drawer has its own h2 and close button.
+// - nodes.js also exports `mountStrip(root)`, for a compact picture of the nodes in the header.
+// - tour.js exports `startTour(): void`. It may fill the element `#tour`, which lies between the time bar and the panels.
+
+/** @typedef {'read' | 'perform' | 'admin'} Role */
+/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'nodes' | 'editions'} Tab */
+/** @typedef {{index: number, action: unknown}} Edit An `action` of `null` leaves the action out. */
+/** @typedef {{index: number | null, room: string | null, what_if: Edit[]}} Moment */
+/** @typedef {{file: string, nodes: {name: string, up: boolean, wiped: boolean}[], groups: string[][] | null, delay_ms: number}} DevCluster */
+
+/**
+ * @typedef {{generation: number, first: number, last: number, gaps: [number, number][], calls_first: number,
+ *   first_time_ms: number | null, on_disk: boolean, audit: boolean, notice: string | null}} Reach
+ * @typedef {{id: string, role: string, term: number, leader: string | null, quorum: boolean, index: number, generation: number,
+ *   cluster: string | null, voters: string[], learners: string[], notice: string | null, stopped: string | null,
+ *   rooms: number | null} & Record<string, any>} Status
+ * @typedef {{name: string, votes: boolean, leads: boolean, caught_up: boolean | null, silent_ms: number | null,
+ *   behind: number | null, round_trip_ms: number | null}} Member
+ * @typedef {{node: string, time_ms: number, status: Status, calls_in_flight: number, members: Member[],
+ *   log: {last: number, committed: number, applied: number},
+ *   counters: {actions: number, commits: number, commit_us: number, syncs: number | null, sync_us: number | null}}} Vitals
+ * @typedef {{id: string, index: number, time_ms: number, node: string, room: string | null, source: string | null,
+ *   method: string | null, args: unknown[] | null, caller: string | null, claims: unknown,
+ *   outcome: 'action' | 'nothing' | 'rejected' | 'failed' | 'upgrade', action: unknown, reason: string | null, rejection: unknown}} Call
+ */
+
+/**
+ * @typedef {object} App
+ * @property {string | null} node The chosen node in `conflux dev`. Elsewhere `null`: requests go to the page's own node.
+ * @property {DevCluster | null} cluster The cluster of `conflux dev`; `null` elsewhere.
+ * @property {Role | null} role `null` until the node accepts the page. No panel polls until then.
+ * @property {boolean} tokens Whether the node has tokens.
+ * @property {string | null} offline Why the chosen node does not answer.
+ * @property {Vitals | null} vitals Those of the chosen node, refreshed twice a second.
+ * @property {Reach | null} reach That of the chosen node, refreshed with the vitals.
+ * @property {number} epoch Increases when the history starts again. Panels then drop what they have loaded.
+ * @property {number | null} index The index that the page shows; `null` for the live state.
+ * @property {string | null} room The room that the page shows; `null` for all rooms.
+ * @property {Edit[]} edits The what-if edits, sorted by index.
+ * @property {number | null} selected The index of the action whose details are open.
+ * @property {Tab} tab
+ * @property {boolean} drawer Whether the Perform drawer is open.
+ */
+
+/** @type {Readonly<App>} */
+export const app = {
+  node: null, cluster: null, role: null, tokens: false, offline: null, vitals: null, reach: null, epoch: 0,
+  index: null, room: null, edits: [], selected: null, tab: 'actions', drawer: false,
+}
+
+/** The keys that determine {@link moment}. @type {(keyof App)[]} */
+export const MOMENT = ['index', 'room', 'edits']
+
+/** @type {Set<{keys: (keyof App)[], listener: () => void}>} */
+const subscribers = new Set()
+
+/** Changes the state, and notifies the subscribers of the keys whose JSON changed. @param {Partial<App>} changes */
+export function update(changes) {
+  const changed = /** @type {(keyof App)[]} */ (Object.keys(changes)).filter((key) => JSON.stringify(changes[key]) !== JSON.stringify(app[key]))
+  Object.assign(app, changes)
+  for (const { keys, listener } of Array.from(subscribers)) if (keys.some((key) => changed.includes(key))) listener()
+}
+
+/**
+ * Calls `listener` now, and after each change of one of `keys`.
+ *
+ * @param {(keyof App)[]} keys @param {() => void} listener @returns {() => void} a function that unsubscribes
+ */
+export function subscribe(keys, listener) {
+  const subscriber = { keys, listener }
+  subscribers.add(subscriber)
+  listener()
+  return () => void subscribers.delete(subscriber)
+}
+
+/** Returns the moment that the page shows, as the `at` of a query. Edits after it do not apply. @param {Partial<Moment>} [changes] @returns {Moment} */
+export function moment(changes) {
+  const at = { index: app.index, room: app.room, what_if: app.edits, ...changes }
+  return { ...at, what_if: at.what_if.filter((edit) => at.index === null || edit.index <= at.index) }
+}
+
+/** Whether the page shows the committed state, without edits. */
+export const isLive = () => app.index === null && app.edits.length === 0
+
+/** Whether the container has rooms. */
+export const hasRooms = () => typeof app.vitals?.status.rooms === 'number'
+
+/** Whether the token's role includes `role`. @param {Role} role */
+export function may(role) {
+  const roles = ['read', 'perform', 'admin']
+  return roles.indexOf(app.role ?? '') >= roles.indexOf(role)
+}
+
+/** Shows the state at `index`, or the live state. @param {number | null} index */
+export const travel = (index) => update({ index })
+
+/** Opens the details of the action or upgrade at `index`. @param {number} index */
+export const showAction = (index) => update({ tab: 'actions', selected: index })
+
+/** Replaces an action in the what-if. `null` leaves it out, and `undefined` restores it. @param {number} index @param {unknown} action */
+export function editAction(index, action) {
+  const others = app.edits.filter((edit) => edit.index !== index)
+  update({ edits: action === undefined ? others : [...others, { index, action }].toSorted((a, b) => a.index - b.index) })
+}
