@@ -129,7 +129,9 @@ fn an_edited_script_is_refused_with_the_way_and_goes_on_when_it_is_meant() {
     assert_on_all(app.dev(&[], ALL).ended_with(0), &["foo", "bar"]);
     // Another time has another number, whatever was put back.
     app.edit(&with_shout());
-    let ran = app.dev(&["--changed"], ":state\n").ended_with(0).says(&["a.aside-1"]);
+    let ran = app.dev(&["--changed"], ":status\n:state\n").ended_with(0).says(&["a.aside-1"]);
+    // Input starts only when the cluster can survive the loss of a node.
+    assert_eq!(ran.answers()[0].to_string().matches("\"votes\":true").count(), 3, "{}", ran.stdout);
     assert_eq!(state(&ran), json!({"state": ["foo", "bar", "b", "c"], "index": 4}));
 }
 

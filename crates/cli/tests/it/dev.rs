@@ -91,6 +91,7 @@ fn a_wiped_node_says_when_it_has_its_vote() {
 fn usage_errors_name_the_thing() {
     dev(&["--heartbeat-interval", "400ms"], "").refused_with(&["--heartbeat-interval", "400ms", "300ms"]);
     dev(&["--election-timeout-max", "10ms"], "").refused_with(&["--election-timeout-min is 300ms", "10ms"]);
+    dev(&["--devtools", "on"], "").refused_with(&["--devtools \"on\"", "HOST:PORT"]);
     conflux(&["dev"], "").refused_with(&["APP.js"]);
     conflux(&["dev", "no/such/app.js"], "").refused_with(&["no/such/app.js"]);
 }
@@ -209,5 +210,5 @@ fn enough_is_enough_for_head() {
     // Quietly, and not as a success: lines took effect whose answers nobody has.
     assert_eq!(code, Some(141), "{said}");
     assert!(said.contains("digest at") && !said.contains("did not close cleanly"), "the nodes end as ever: {said}");
-    assert_eq!(said.lines().count(), 4, "nothing but the table is said: {said}");
+    assert_eq!(said.lines().count(), 5, "only the devtools' address and the table are printed: {said}");
 }

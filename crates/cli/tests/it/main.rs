@@ -7,9 +7,11 @@ mod changed;
 mod check;
 mod common;
 mod dev;
+mod dev_server;
 mod edits;
 #[cfg(target_os = "linux")]
 mod ending;
+mod history;
 mod input;
 mod leaks;
 mod node;

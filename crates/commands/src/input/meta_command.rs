@@ -9,10 +9,13 @@ use crate::ui::text::{WHITE_SPACE, shortened};
 /// The default number of actions that `:log` shows.
 pub(crate) const LOG_COUNT: usize = 10;
 
+/// The maximum of `:delay`. A round trip then stays below the default election timeout.
+const DELAY_MS_MAX: u64 = 100;
+
 pub(crate) const VIEW_USAGE: &str = ":view USER NAME [JSON]...";
 
 /// The usage and description of each command, in the order of `:help`.
-pub(crate) const COMMANDS: [(&str, &str); 17] = [
+pub(crate) const COMMANDS: [(&str, &str); 18] = [
     (":state", "the committed state, and its index"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
     (VIEW_USAGE, "a view of the committed state, as that user sees it"),
@@ -23,6 +26,7 @@ pub(crate) const COMMANDS: [(&str, &str); 17] = [
     (":restart b [--wiped]", "open it again with its disk, or as a new node with an empty one"),
     (":partition a b | c", "split the nodes into isolated groups; unlisted nodes form one more group"),
     (":heal", "end the partition"),
+    (":delay MS", "delay every message between nodes by 0 to 100 milliseconds"),
     (":log [N]", "the last N committed actions, 10 by default"),
     (":at INDEX", "the state as it was at an index"),
     (":diff I J", "the paths of the state that changed from index I to J"),
@@ -44,6 +48,7 @@ pub(crate) enum Command {
     Restart { node: String, wiped: bool },
     Partition { groups: Vec<Vec<String>> },
     Heal,
+    Delay { ms: u64 },
     Log { count: usize },
     At { index: Index },
     Diff { from: Index, to: Index },
@@ -89,6 +94,10 @@ impl Command {
             }
             "partition" => Command::Partition { groups: words.take_groups()? },
             "heal" => Command::Heal,
+            "delay" => {
+                let ms = words.take_number("the delay in milliseconds")?;
+                Command::Delay { ms: check_delay(ms).map_err(|problem| words.error(problem))? }
+            }
             "log" if words.rest.is_empty() => Command::Log { count: LOG_COUNT },
             "log" => Command::Log { count: words.take_number("how many actions")? },
             "at" => Command::At { index: Index(words.take_number("the index")?) },
@@ -104,6 +113,13 @@ impl Command {
         words.end()?;
         Ok(command)
     }
+}
+
+pub(crate) fn check_delay(ms: u64) -> Result<u64, String> {
+    if ms > DELAY_MS_MAX {
+        return Err(format!("the delay must be 0 to {DELAY_MS_MAX} milliseconds, got {ms}"));
+    }
+    Ok(ms)
 }
 
 /// The names of all commands, with the colon.
@@ -214,6 +230,7 @@ mod tests {
                 .replace("INDEX", "3")
                 .replace("ID", "a/1")
                 .replace("I J", "1 2")
+                .replace("MS", "20")
                 .replace('N', "5");
             assert!(Command::parse(&text[1..]).is_ok(), "{text}");
         }

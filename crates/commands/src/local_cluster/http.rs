@@ -1,7 +1,10 @@
 //! HTTP for the nodes of `conflux dev`: each node has one port for the operator API and one for end users' browsers.
+//! The devtools have one more port for the whole cluster.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +17,19 @@ use conflux_http::{Limits, Options};
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::container::factory::Factory;
+use crate::local_cluster::devtools::Devtools;
 use crate::local_cluster::http_server::{HttpServer, check_origins, check_pages, check_www};
 use crate::local_cluster::names::name_of;
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
 
 /// How long the server of a closed node may take to finish pending requests.
 const GRACE: Duration = Duration::from_millis(200);
+
+/// The ports that the devtools try by default, before they let the system choose. The system might choose the port of a
+/// killed node of another `dev`, which could then not listen again.
+const DEVTOOLS_PORTS: Range<u16> = 4680..4700;
 
 /// The HTTP options of `dev`.
 #[derive(Clone, Debug, Args)]
@@ -42,6 +51,10 @@ pub(crate) struct DevHttpOptions {
     /// A directory of static files that each node serves, with `index.html` at `/`
     #[arg(long, value_name = "DIR")]
     www: Option<PathBuf>,
+    /// Serve the devtools page to this machine at this address, or `off`. With an address, the nodes keep running when
+    /// piped input ends [default: 127.0.0.1:4680, or another free port]
+    #[arg(long, value_name = "HOST:PORT|off")]
+    devtools: Option<String>,
 }
 
 /// The HTTP servers of the nodes of `dev`. A node that is down does not listen.
@@ -58,19 +71,21 @@ pub(crate) struct DevHttp {
     www: Option<PathBuf>,
     /// The files and directories in `www` that are never served.
     private: Vec<PathBuf>,
+    pub(crate) devtools: Option<Devtools>,
+    has_explicit_devtools: bool,
 }
 
 type Addresses = Vec<(NodeName, SocketAddr)>;
 
 impl DevHttp {
-    /// Binds the ports of `size` nodes for `--http` and `--users`, if they are given.
+    /// Binds the ports of `size` nodes for `--http` and `--users`, if they are given, and starts the devtools server.
     pub(crate) async fn bind(
         given: DevHttpOptions,
         size: usize,
         factory: &impl Factory,
         private: Vec<PathBuf>,
     ) -> Result<DevHttp, Refusal> {
-        let DevHttpOptions { http, mut cors, users, mut origin, www } = given;
+        let DevHttpOptions { http, mut cors, users, mut origin, www, devtools } = given;
         check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
         check_origins("--origin", &origin)?;
         check_www(www.as_deref())?;
@@ -82,6 +97,16 @@ impl DevHttp {
         }
         let (addresses, listeners) = bind_each("--http", http.as_deref(), size, true).await?;
         let (user_addresses, user_listeners) = bind_each("--users", users.as_deref(), size, false).await?;
+        let has_explicit_devtools = devtools.as_deref().is_some_and(|wanted| wanted != "off");
+        let devtools = match devtools.as_deref() {
+            Some("off") => None,
+            Some(wanted) => Some(bind_devtools(wanted).await?),
+            None => {
+                let taken: Vec<u16> = addresses.iter().chain(&user_addresses).map(|(_, at)| at.port()).collect();
+                let bound = bind_default_devtools(&taken).await;
+                bound.map_err(|error| tell!("the devtools are off: cannot listen on 127.0.0.1: {error}")).ok()
+            }
+        };
         if www.is_some() {
             // A page served by one node also calls the other nodes.
             cors.extend(origins_of(&addresses));
@@ -102,6 +127,8 @@ impl DevHttp {
             user_options: origin.into_iter().fold(UserOptions::default().guests(true), UserOptions::origin),
             www,
             private,
+            devtools: devtools.map(|bound| Devtools::serve(bound, factory.name(), size)),
+            has_explicit_devtools,
         })
     }
 
@@ -115,8 +142,9 @@ impl DevHttp {
         &self.user_addresses
     }
 
-    pub(crate) fn has_ports(&self) -> bool {
-        !self.addresses.is_empty() || !self.user_addresses.is_empty()
+    /// Whether an option names a port. The devtools' default port does not count.
+    pub(crate) fn has_explicit_ports(&self) -> bool {
+        !self.addresses.is_empty() || !self.user_addresses.is_empty() || self.has_explicit_devtools
     }
 
     /// Routes a node's ports to the newly started `node`, binding them again after a restart.
@@ -162,12 +190,8 @@ async fn bind_each(
 ) -> Result<(Addresses, Vec<TcpListener>), Refusal> {
     let (mut addresses, mut listeners) = (Vec::new(), Vec::new());
     let Some(wanted) = wanted else { return Ok((addresses, listeners)) };
-    let refused = |why: String| Refusal::new(format!("{option} {wanted:?} cannot be served: {why}"));
-    let found = lookup_host(wanted).await.map_err(|error| refused(format!("{error}; write HOST:PORT")))?;
-    let first = found.min().ok_or_else(|| refused("the host has no address".into()))?;
-    if is_local && !first.ip().to_canonical().is_loopback() {
-        return Err(refused("`dev` has no tokens, so it only listens on 127.0.0.1".into()));
-    }
+    let refused = |why: String| cannot_serve(option, wanted, &why);
+    let first = resolve(wanted, is_local).await.map_err(refused)?;
     for nth in 0..size {
         let port = if first.port() == 0 { 0 } else { usize::from(first.port()) + nth };
         let port = u16::try_from(port).map_err(|_| refused(format!("{size} nodes need ports beyond 65535")))?;
@@ -177,6 +201,41 @@ async fn bind_each(
         listeners.push(listener);
     }
     Ok((addresses, listeners))
+}
+
+async fn resolve(wanted: &str, is_local: bool) -> Result<SocketAddr, String> {
+    let found = lookup_host(wanted).await.map_err(|error| format!("{error}; write HOST:PORT"))?;
+    let first = found.min().ok_or("the host has no address")?;
+    if is_local && !first.ip().to_canonical().is_loopback() {
+        return Err("`dev` has no tokens, so it only listens on 127.0.0.1".into());
+    }
+    Ok(first)
+}
+
+fn cannot_serve(option: &str, wanted: &str, why: &str) -> Refusal {
+    Refusal::new(format!("{option} {wanted:?} cannot be served: {why}"))
+}
+
+async fn bind_devtools(wanted: &str) -> Result<(TcpListener, SocketAddr), Refusal> {
+    let refused = |why: String| cannot_serve("--devtools", wanted, &why);
+    let address = resolve(wanted, true).await.map_err(refused)?;
+    listen(address).await.map_err(|error| refused(format!("{error}; choose another port, or 0 for any free one")))
+}
+
+/// Binds a free port that is not in `taken`. Some systems would let 127.0.0.1 shadow a port that is bound on 0.0.0.0.
+async fn bind_default_devtools(taken: &[u16]) -> io::Result<(TcpListener, SocketAddr)> {
+    for port in DEVTOOLS_PORTS.filter(|port| !taken.contains(port)) {
+        if let Ok(bound) = listen(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await {
+            return Ok(bound);
+        }
+    }
+    listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await
+}
+
+async fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let listener = TcpListener::bind(address).await?;
+    let address = listener.local_addr()?;
+    Ok((listener, address))
 }
 
 async fn bind_again(name: &str, address: SocketAddr) -> Result<TcpListener, Refusal> {

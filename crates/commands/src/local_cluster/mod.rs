@@ -2,6 +2,7 @@
 
 pub(crate) mod changed_code;
 pub(crate) mod data_migration;
+pub(crate) mod devtools;
 pub(crate) mod http;
 pub(crate) mod http_server;
 pub(crate) mod names;
@@ -18,9 +19,11 @@ use conflux::json::JsonNode;
 use conflux::status::{Role, Status};
 use conflux_core::{Index, NodeName};
 use futures_util::{StreamExt, future};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::local_cluster::data_migration::TakenUp;
+use crate::local_cluster::devtools::ControlRequest;
 use crate::local_cluster::http::DevHttp;
 use crate::local_cluster::names::name_of;
 use crate::local_cluster::resources::{AnyFactory, Ground};
@@ -45,7 +48,8 @@ pub(crate) struct Cluster {
     ground: Ground,
     seats: Vec<Seat>,
     http: DevHttp,
-    parted: bool,
+    /// The groups of the current partition, if there is one.
+    groups: Option<Vec<Vec<String>>>,
     /// Whether any nondeterminism or invariant violation has been reported.
     found: AtomicBool,
 }
@@ -72,7 +76,7 @@ impl Cluster {
             }
         }
         let cluster =
-            Cluster { factory, ground, seats, http: DevHttp::default(), parted: false, found: AtomicBool::new(false) };
+            Cluster { factory, ground, seats, http: DevHttp::default(), groups: None, found: AtomicBool::new(false) };
         match refusal {
             None => Ok(cluster),
             Some(refusal) => {
@@ -85,6 +89,7 @@ impl Cluster {
     /// Serves the nodes over HTTP from now on, whenever they are up.
     pub(crate) async fn serve(&mut self, http: DevHttp) -> Result<(), Refusal> {
         self.http = http;
+        self.seats.iter().for_each(|seat| self.publish(seat));
         for node in self.seats.iter().filter_map(|seat| seat.node.as_ref()) {
             self.http.serve(node).await?;
         }
@@ -93,6 +98,18 @@ impl Cluster {
 
     pub(crate) fn http(&self) -> &DevHttp {
         &self.http
+    }
+
+    /// Returns the controls that arrive at the devtools server. Returns `None` without a server, and on later calls.
+    pub(crate) fn take_controls(&mut self) -> Option<mpsc::Receiver<ControlRequest>> {
+        self.http.devtools.as_mut()?.controls.take()
+    }
+
+    /// Updates the devtools server after a node was opened, taken down or wiped.
+    fn publish(&self, seat: &Seat) {
+        if let Some(devtools) = &self.http.devtools {
+            devtools.set_node(&seat.name, seat.node.as_ref(), seat.wiped);
+        }
     }
 
     /// Returns the name of the leader with the highest term.
@@ -134,7 +151,7 @@ impl Cluster {
 
     /// Whether all nodes are up and there is no partition.
     pub(crate) fn is_whole(&self) -> bool {
-        !self.parted && self.living().count() == self.seats.len()
+        self.groups.is_none() && self.living().count() == self.seats.len()
     }
 
     /// Returns the running node with the highest index.
@@ -181,6 +198,7 @@ impl Cluster {
         let Some(node) = self.seats[position].node.take() else {
             return Err(Refusal::new(format!("node {name:?} is already down")));
         };
+        self.publish(&self.seats[position]);
         let closed = node.close().await;
         self.http.stop(name).await;
         closed.map_err(|error| Refusal::new(format!("node {name:?} is down, but did not close cleanly: {error}")))
@@ -198,8 +216,10 @@ impl Cluster {
             self.ground.wipe(&name)?;
             self.seats[position].wiped = true;
         }
-        let node = self.factory.open(&name, &self.ground).await?;
-        self.http.serve(self.seats[position].node.insert(node)).await?;
+        let opened = self.factory.open(&name, &self.ground).await;
+        self.seats[position].node = opened.as_ref().ok().cloned();
+        self.publish(&self.seats[position]);
+        self.http.serve(&opened?).await?;
         Ok(was_up)
     }
 
@@ -216,6 +236,9 @@ impl Cluster {
         // The new code loads the snapshot unchanged but reduces later actions itself, so there should be none.
         // A node without actions refuses to take a snapshot, and needs none.
         future::join_all(self.living().map(|node| node.compact())).await;
+        if let Some(devtools) = &self.http.devtools {
+            self.seats.iter().for_each(|seat| devtools.set_node(&seat.name, None, seat.wiped));
+        }
         self.close().await;
         let taken = factory.take_up(&self.ground);
         if let Ok(taken) = &taken {
@@ -235,6 +258,7 @@ impl Cluster {
             seat.node = opened.map_err(|error| tell!("node {:?} is down: {error}", seat.name)).ok();
         }))
         .await;
+        self.seats.iter().for_each(|seat| self.publish(seat));
         for Seat { name, node, .. } in &self.seats {
             self.http.stop(name).await;
             if let Some(node) = node
@@ -249,13 +273,13 @@ impl Cluster {
 
     /// Waits, with a timeout, until every running node knows that all of them vote. Until then, the cluster would not
     /// survive the loss of the node that the others have joined.
-    async fn await_voters(&self) {
+    pub(crate) async fn await_voters(&self) {
         let count = self.living().count();
         let knows = self.living().map(async |node| {
             let mut statuses = node.watch_status();
             while statuses.next().await.is_some_and(|status| status.voters.len() < count) {}
         });
-        let _ = timeout(if self.parted { SETTLE_WAIT_PARTED } else { SETTLE_WAIT }, future::join_all(knows)).await;
+        let _ = timeout(self.settle_wait(), future::join_all(knows)).await;
     }
 
     /// Partitions the nodes and returns the resulting groups. Unnamed nodes form one more group.
@@ -272,13 +296,39 @@ impl Cluster {
             groups.push(rest);
         }
         self.ground.partition(&groups);
-        self.parted = true;
+        self.set_groups(Some(groups.clone()));
         Ok(groups)
+    }
+
+    /// Isolates one node and returns the resulting groups. A partition among the other nodes remains.
+    pub(crate) fn cut(&mut self, name: String) -> Result<Vec<Vec<String>>, Refusal> {
+        let mut groups = self.groups.clone().unwrap_or_else(|| vec![self.names()]);
+        for group in &mut groups {
+            group.retain(|other| *other != name);
+        }
+        groups.retain(|group| !group.is_empty());
+        groups.push(vec![name]);
+        self.partition(groups)
     }
 
     pub(crate) fn heal(&mut self) {
         self.ground.heal();
-        self.parted = false;
+        self.set_groups(None);
+    }
+
+    fn set_groups(&mut self, groups: Option<Vec<Vec<String>>>) {
+        if let Some(devtools) = &self.http.devtools {
+            devtools.set_groups(groups.clone());
+        }
+        self.groups = groups;
+    }
+
+    /// Sets the one-way latency of all messages between nodes.
+    pub(crate) fn delay(&self, ms: u64) {
+        self.ground.delay(Duration::from_millis(ms));
+        if let Some(devtools) = &self.http.devtools {
+            devtools.set_delay(ms);
+        }
     }
 
     /// Waits, with a timeout, until every running node has applied all answered calls or has stopped.
@@ -288,10 +338,13 @@ impl Cluster {
         if self.is_level() && self.living().all(|node| is_settled(node.status())) {
             return;
         }
-        let bound = if self.parted { SETTLE_WAIT_PARTED } else { SETTLE_WAIT };
         // A linearizable read returns once the node has caught up. A stopped node never will.
         let lagging = self.living().filter(|node| node.status().role != Role::Stopped);
-        let _ = timeout(bound, future::join_all(lagging.map(|node| node.linearizable_state()))).await;
+        let _ = timeout(self.settle_wait(), future::join_all(lagging.map(|node| node.linearizable_state()))).await;
+    }
+
+    fn settle_wait(&self) -> Duration {
+        if self.groups.is_some() { SETTLE_WAIT_PARTED } else { SETTLE_WAIT }
     }
 
     pub(crate) fn is_level(&self) -> bool {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conflux::channel::Faults;
 use conflux::json::JsonNode;
 use conflux::{FileDisk, MemoryChannel, MemoryDisk, Node, NodeBuilder};
 use conflux_core::{Container, NodeName, Random};
@@ -12,6 +13,7 @@ use futures_core::future::BoxFuture;
 use tokio::time::timeout;
 
 use crate::args::effects::EffectOptions;
+use crate::args::history::HistoryOptions;
 use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::container::factory::Factory;
@@ -26,6 +28,7 @@ pub(crate) struct NodeOptions {
     pub(crate) timing: Timing,
     pub(crate) rooms: RoomLimits,
     pub(crate) effects: EffectOptions,
+    pub(crate) history: HistoryOptions,
     pub(crate) seed: Option<u64>,
     /// The parent of the nodes' data directories; `None` for in-memory disks.
     pub(crate) data: Option<PathBuf>,
@@ -77,6 +80,7 @@ impl Ground {
             Some(directory) => builder.disk(FileDisk::new(directory)),
             None => builder.disk(disk),
         };
+        let builder = self.options.history.give(builder, self.directory(name).as_deref());
         let builder = self.options.effects.give(self.options.rooms.give(self.options.timing.give(builder)));
         match self.options.seed {
             Some(seed) => builder.seed(seed_of(seed, name, opened)),
@@ -117,6 +121,11 @@ impl Ground {
 
     pub(crate) fn heal(&self) {
         self.channel.heal();
+    }
+
+    /// Sets the one-way latency of all messages between nodes. `heal` does not reset it.
+    pub(crate) fn delay(&self, by: Duration) {
+        self.channel.set_faults(Faults { delay: by..by, ..Faults::default() });
     }
 }
 

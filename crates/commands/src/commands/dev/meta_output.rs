@@ -29,6 +29,7 @@ pub(crate) enum Report {
     Restarted { node: String, wiped: bool, was_up: bool },
     Partitioned { groups: Vec<Vec<String>> },
     Healed,
+    Delayed { ms: u64 },
     Log(Vec<JsonChange>),
     Difference { from: Index, to: Index, differences: Vec<Difference> },
     Help,
@@ -53,6 +54,7 @@ impl Report {
             }
             Report::Partitioned { groups } => json!({"partition": groups}),
             Report::Healed => json!({"healed": true}),
+            Report::Delayed { ms } => json!({"delay_ms": ms}),
             Report::Log(changes) => json!({"log": changes.iter().map(change_value).collect::<Vec<_>>()}),
             Report::Difference { from, to, differences } => {
                 let paths: Vec<String> = differences.iter().map(path).collect();
@@ -107,6 +109,10 @@ impl fmt::Display for Report {
                 write!(f, "partitioned: {}. `:heal` ends it", groups.join(" | "))
             }
             Report::Healed => f.write_str("the partition is over"),
+            Report::Delayed { ms: 0 } => f.write_str("messages between nodes are not delayed"),
+            Report::Delayed { ms } => {
+                write!(f, "every message between nodes is delayed by {ms} ms. `:delay 0` ends it")
+            }
             Report::Log(changes) if changes.is_empty() => f.write_str("the node holds no actions"),
             Report::Log(changes) => {
                 let width = changes.last().map_or(0, |change| change.index.to_string().len());

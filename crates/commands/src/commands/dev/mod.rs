@@ -1,6 +1,7 @@
 //! `conflux dev`: runs a cluster in one process and feeds it input lines.
 
 pub(crate) mod backpressure;
+pub(crate) mod controls;
 pub(crate) mod hot_reload;
 pub(crate) mod meta_output;
 pub(crate) mod printer;
@@ -19,6 +20,7 @@ use clap::Args;
 use tokio::sync::mpsc;
 
 use crate::args::effects::{EffectArguments, MissingSecret};
+use crate::args::history::HistoryOptions;
 use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::args::values::{nodes, seed};
@@ -68,6 +70,8 @@ pub(crate) struct DevOptions {
     #[command(flatten)]
     pub(crate) effects: EffectArguments,
     #[command(flatten)]
+    pub(crate) history: HistoryOptions,
+    #[command(flatten)]
     pub(crate) timing: Timing,
 }
 
@@ -82,12 +86,15 @@ const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
 
 /// Runs a cluster until the input ends.
 pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
-    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, rooms, effects, timing } = options;
+    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, rooms, effects, history, timing } =
+        options;
     let name = factory.name();
     rooms.check(&name, factory.has_rooms())?;
+    history.check(data.as_deref())?;
     let private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
     let effects = effects.load(MissingSecret::Generate)?;
     let interrupt = Interrupt::listen();
+    let mut is_migrated = false;
     if let Some(data) = data.as_deref().filter(|data| data.exists()) {
         let allowed = match (changed, ignore_actions) {
             (false, _) => Allowed::SameCode,
@@ -96,16 +103,20 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         };
         if let Some(taken) = data_migration::settle(&factory, data, size, allowed)? {
             taken.tell(&name);
+            is_migrated = true;
         }
         data_migration::enough(data, size)?;
     }
     let http = DevHttp::bind(http, size, &factory, private).await?;
     let deadline = timing.deadline.unwrap_or(DEADLINE);
-    let ground = Ground::new(size, NodeOptions { timing, rooms, effects, seed, data });
+    let ground = Ground::new(size, NodeOptions { timing, rooms, effects, history: history.for_dev(), seed, data });
     let opening = async {
         let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
         cluster.serve(http).await?;
         cluster.founded().await;
+        if is_migrated {
+            cluster.await_voters().await;
+        }
         Ok(cluster)
     };
     let Some(cluster) = interrupt.bound(Duration::ZERO, opening).await else {
@@ -119,6 +130,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     }
     for (name, address) in cluster.http().user_addresses() {
         tell!("node {name} serves users at http://{address}, who sign in as guests");
+    }
+    if let Some(devtools) = &cluster.http().devtools {
+        tell!("devtools: http://{}/devtools/", devtools.address);
     }
     let prompted = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let printer = Printer::new(tokio::io::stdout(), deadline, prompted);
@@ -146,7 +160,7 @@ async fn serve(
     let mut written = session.printer.written();
     let mut interrupted = interrupt.clone();
     // Pages still need the nodes when piped input has ended.
-    let outlives_input = progress.is_some() && session.cluster.http().has_ports();
+    let outlives_input = progress.is_some() && session.cluster.http().has_explicit_ports();
     let mut stuck = StuckEffects::new();
     loop {
         let line = tokio::select! {
@@ -155,6 +169,11 @@ async fn serve(
             _ = written.wait_for(|written| written.is_broken) => None,
             () = stuck.due() => {
                 stuck.news(&session.cluster).iter().for_each(|text| session.tell(text));
+                continue;
+            }
+            request = session.controls.recv() => {
+                let answered = controls::answer(request, &mut session.cluster, session.news.as_ref());
+                interrupt.bound(Duration::ZERO, answered).await;
                 continue;
             }
             edit = Edits::next(&mut edits, &session.cluster) => {
@@ -178,9 +197,11 @@ async fn serve(
             progress.advance(1, bytes);
         }
     }
-    let Session { cluster, printer, .. } = session;
+    let Session { mut cluster, printer, mut controls, .. } = session;
     let asked = printer.asked();
-    let finished = interrupt.bound(INTERRUPTED_WAIT, printer.finish()).await;
+    let finished = interrupt.bound(INTERRUPTED_WAIT, controls.during(printer.finish(), &mut cluster, None)).await;
+    // Later controls are refused.
+    drop(controls);
     if let Some(progress) = progress {
         progress.finish();
     }

@@ -125,13 +125,21 @@ impl News {
     }
 
     /// Prints a message and updates the names offered for completion.
-    pub(crate) fn tell(&self, text: &str, vocabulary: Vocabulary) {
+    fn tell(&self, text: &str, vocabulary: Vocabulary) {
         self.learn(vocabulary);
         let mut voice = self.voice.lock().unwrap_or_else(PoisonError::into_inner);
         let said = voice.as_mut().is_some_and(|say| say(format!("{text}\n")).is_ok());
         if !said {
             tell!("{text}");
         }
+    }
+}
+
+/// Prints a message above the prompt, or to standard error if there is no prompt.
+pub(crate) fn announce(text: &str, cluster: &Cluster, news: Option<&News>) {
+    match news {
+        Some(news) => news.tell(text, Vocabulary::of(cluster)),
+        None => tell!("{text}"),
     }
 }
 

@@ -13,15 +13,17 @@ use futures_core::future::BoxFuture;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::commands::dev::controls::{self, Controls};
 use crate::commands::dev::meta_output::Report;
 use crate::commands::dev::printer::Printer;
-use crate::commands::dev::prompt::{News, Vocabulary};
+use crate::commands::dev::prompt::{self, News, Vocabulary};
 use crate::commands::dev::reply::Answer;
 use crate::commands::dev::status_table::{LET_IN, Table};
 use crate::input::meta_command::Command;
 use crate::input::parser::{Body, Line, LineError, ROOM_HINT, Request, invalid_call};
 use crate::input::reader::InputLine;
 use crate::local_cluster::Cluster;
+use crate::local_cluster::devtools::Control;
 use crate::process::interrupt::Patience;
 use crate::ui::exit::Refusal;
 use crate::ui::output::{say, tell};
@@ -32,6 +34,7 @@ const WAIT_QUIET: Duration = Duration::from_secs(1);
 pub(crate) struct Session {
     pub(crate) cluster: Cluster,
     pub(crate) printer: Printer,
+    pub(crate) controls: Controls,
     /// The node that received the last call. Calls stay ordered only within one node, so a switch of nodes waits for
     /// earlier answers.
     last: Option<NodeName>,
@@ -45,8 +48,9 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(cluster: Cluster, printer: Printer, prompt: Option<Patience>) -> Self {
-        Session { cluster, printer, last: None, prompt, news: None, room: None }
+    pub(crate) fn new(mut cluster: Cluster, printer: Printer, prompt: Option<Patience>) -> Self {
+        let controls = Controls::of(&mut cluster);
+        Session { cluster, printer, controls, last: None, prompt, news: None, room: None }
     }
 
     /// Runs one line. Calls are left in flight, and commands wait for them. Returns `Break` on `:quit`.
@@ -88,14 +92,20 @@ impl Session {
         flow
     }
 
+    /// Awaits `work`, and answers controls from the devtools meanwhile. The nodes may have changed afterwards.
+    async fn wait<T>(&mut self, work: impl AsyncFnOnce(&Printer) -> T) -> T {
+        self.controls.during(work(&self.printer), &mut self.cluster, self.news.as_ref()).await
+    }
+
     /// Waits until the line is answered or the prompt stops waiting.
-    async fn wait_for_answer(&self, is_perform: bool) {
-        match &self.prompt {
-            None => self.printer.drain().await,
+    async fn wait_for_answer(&mut self, is_perform: bool) {
+        match self.prompt.clone() {
+            None => self.after_earlier().await,
             Some(patience) if is_perform => {
-                let quiet = timeout(WAIT_QUIET, self.printer.drain());
-                let answered = async { drop(quiet.await) };
-                let patient = patience.wait(answered).await;
+                let answered = async |printer: &Printer| {
+                    patience.wait(async { drop(timeout(WAIT_QUIET, printer.drain()).await) }).await
+                };
+                let patient = self.wait(answered).await;
                 // Do not block the prompt on a call that waits for a quorum: restoring the quorum may need another
                 // line.
                 if self.owes() {
@@ -131,9 +141,9 @@ impl Session {
     }
 
     /// Waits for the answers of earlier lines, except at a prompt.
-    async fn after_earlier(&self) {
+    async fn after_earlier(&mut self) {
         if self.prompt.is_none() {
-            self.printer.drain().await;
+            self.wait(async |printer: &Printer| printer.drain().await).await;
         }
     }
 
@@ -159,10 +169,7 @@ impl Session {
 
     /// Prints a message to standard error, or above the prompt.
     pub(crate) fn tell(&self, text: &str) {
-        match &self.news {
-            Some(news) => news.tell(text, Vocabulary::of(&self.cluster)),
-            None => tell!("{text}"),
-        }
+        prompt::announce(text, &self.cluster, self.news.as_ref());
     }
 
     /// Returns the default node and the selected room, as the prompt shows them.
@@ -181,12 +188,17 @@ impl Session {
     }
 
     async fn perform(&mut self, at: Option<&str>, caller: Option<Caller>, request: Request) -> Result<(), Refusal> {
-        let node = self.node(at)?;
-        if self.last.as_deref().is_some_and(|last| last != node.id()) {
+        // A control may replace the node during a wait, so it is chosen after the last one.
+        let (node, place) = loop {
+            let place = self.wait(async |printer: &Printer| printer.enter().await).await;
+            let node = self.node(at)?;
+            if self.last.as_deref().is_none_or(|last| last == node.id()) {
+                break (node, place);
+            }
             self.after_earlier().await;
-        }
+            self.last = None;
+        };
         self.last = Some(node.id().into());
-        let place = self.printer.enter().await;
         let Request { method, arguments } = request;
         let queued = match caller {
             Some(caller) => {
@@ -205,7 +217,8 @@ impl Session {
         self.after_earlier().await;
         self.cluster.tell_findings();
         if let Command::Outcome { request_id } = command {
-            let outcome = self.cluster.choose(at)?.outcome(&request_id).await;
+            let outcome = self.cluster.choose(at)?.outcome(&request_id);
+            let outcome = self.controls.during(outcome, &mut self.cluster, self.news.as_ref()).await;
             self.show(Answer::Asked { request_id, outcome }).await;
             return Ok(());
         }
@@ -247,20 +260,14 @@ impl Session {
                 Report::Rooms { index, names }
             }
             Command::Status => Report::Status(Table::of(&self.cluster)),
-            Command::Kill { node } => {
-                let node = if node == "leader" { self.cluster.leader()? } else { node };
-                self.cluster.kill(&node).await?;
-                Report::Killed { node }
-            }
+            Command::Kill { node } => controls::apply(&mut self.cluster, Control::Kill { node }).await?,
             Command::Restart { node, wiped } => {
-                let was_up = self.cluster.restart(&node, wiped).await?;
-                Report::Restarted { node, wiped, was_up }
+                let control = if wiped { Control::Wipe { node } } else { Control::Restart { node } };
+                controls::apply(&mut self.cluster, control).await?
             }
             Command::Partition { groups } => Report::Partitioned { groups: self.cluster.partition(groups)? },
-            Command::Heal => {
-                self.cluster.heal();
-                Report::Healed
-            }
+            Command::Heal => controls::apply(&mut self.cluster, Control::Heal {}).await?,
+            Command::Delay { ms } => controls::apply(&mut self.cluster, Control::Delay { ms }).await?,
             Command::Log { count } => Report::Log(self.node(at)?.log(count)),
             Command::At { index } => {
                 let state = state_at(&*self.node(at)?, index)?;
