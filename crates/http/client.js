@@ -49,6 +49,8 @@ const OUTCOMES = new Set(['rejected', 'failed', 'conflict'])
 const PASSING = new Set([
   'busy', 'closed', 'never_proposed', 'not_readable', 'not_ready', 'not_visible', 'too_slow', 'unknown',
 ])
+/** The options of `log`. */
+const OF_LOG = ['method', 'caller', 'room', 'rejected', 'search', 'after', 'before', 'index', 'oldest', 'limit']
 
 /**
  * Why something was not done.
@@ -56,7 +58,7 @@ const PASSING = new Set([
  * `code` is the word for programs: `rejected`, `failed`, `unknown_method`, `unknown` and so on, as `/openapi.json` lists
  * them; and of the client itself `unreachable` (nothing was performed by any node) and `closed`. Where there are such:
  * `rejection` and `index` (rejected), `requestId` (unknown, conflict, not_visible), `near` and `methods`
- * (unknown_method), `status` of the answer.
+ * (unknown_method), `history` (not_held), `status` of the answer.
  */
 export class ConfluxError extends Error {
   constructor(message, code, more = {}) {
@@ -144,12 +146,18 @@ class Client {
    *
    * @param {string} method
    * @param {any[]} [args]
-   * @param {number} [timeout] in milliseconds
+   * @param {number | { timeout?: number, caller?: string, claims?: object }} [options] the timeout in milliseconds, or also the
+   *   user as whom the call is made
    * @param {(error: ConfluxError | null, action?: any) => void} [callback]
    */
-  perform(method, args = [], timeout, callback) {
-    if (typeof timeout === 'function') [timeout, callback] = [undefined, timeout]
-    return this.#track(this.#perform(method, args, timeout ?? this.#options.timeout).then(({ action }) => action), callback)
+  perform(method, args = [], options, callback) {
+    if (typeof options === 'function') [options, callback] = [undefined, options]
+    const perform = async () => {
+      const { timeout, ...user } = typeof options === 'object' ? options ?? {} : { timeout: options }
+      checkNames('perform', user, ['timeout', 'caller', 'claims'])
+      return (await this.#perform(method, args, timeout ?? this.#options.timeout, user)).action
+    }
+    return this.#track(perform(), callback)
   }
 
   /**
@@ -158,7 +166,8 @@ class Client {
    * @param {string} method
    * @param {any[]} [args]
    * @param {number} [timeout] in milliseconds
-   * @param {{ requestId?: string, firstTry?: string }} [call] to repeat a call, the properties of its `unknown` error
+   * @param {{ requestId?: string, firstTry?: string, caller?: string, claims?: object }} [call] the user as whom the call is made
+   *   and, to repeat a call, the properties of its `unknown` error
    * @returns {Promise<{ index: number, action: any }>}
    */
   performWithIndex(method, args = [], timeout = this.#options.timeout, call = {}) {
@@ -285,6 +294,57 @@ class Client {
     return this.#track(this.#read(this.#inRoom('provisional')).then(({ state }) => state), callback)
   }
 
+  /** Resolves to how far back the node's history reaches. */
+  history() {
+    return this.#track(this.#inspect('history'))
+  }
+
+  /** Resolves to the newest decided calls that match a query, which has the parameters of `GET /log`. */
+  async log(query = {}) {
+    checkNames('log', query, OF_LOG)
+    const page = await this.#track(this.#inspect(this.#withQuery('log', query)))
+    return { ...page, calls: page.calls.map(inCamelCase) }
+  }
+
+  /** Resolves to `{ index, state, history }` for the state after the action with this index. */
+  async stateAt(index, options = {}) {
+    checkNames('stateAt', options, ['room'])
+    return this.#track(this.#inspect(this.#withQuery('state', { ...options, index: checkedIndex(index) })))
+  }
+
+  /** Resolves to the differences between the states at two indexes. */
+  async diff(from, to, options = {}) {
+    checkNames('diff', options, ['room'])
+    return this.#track(this.#inspect(this.#withQuery('diff', { ...options, from: checkedIndex(from), to: checkedIndex(to) })))
+  }
+
+  /** Resolves to what a method would answer now, even if that is a rejection. Nothing is committed. */
+  async dryRun(method, args = [], options = {}) {
+    checkNames('dryRun', options, ['room', 'caller', 'claims'])
+    if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a dry run must be an array')
+    const body = JSON.stringify({ at: { room: options.room ?? this.#options.room }, method, args, ...userOf(options) })
+    return this.#track(this.#inspect('inspect/dry-run', { method: 'POST', headers: { 'content-type': 'application/json' }, body }))
+  }
+
+  /** Adds parameters to a path. The room defaults to the client's. */
+  #withQuery(path, query) {
+    const given = Object.entries({ ...query, room: query.room ?? this.#options.room }).filter(([, value]) => (value ?? null) !== null)
+    return `${path}?${given.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join('&')}`
+  }
+
+  /** Sends a request about the node's history. */
+  async #inspect(path, request) {
+    const tooOld = () => new ConfluxError('the node runs an earlier release of conflux, which has no history: upgrade it', 'no_such_path')
+    const answer = await this.#read(path, undefined, request).catch((error) => {
+      if (error.history) error.history = inCamelCase(error.history)
+      throw error.code === 'no_such_path' ? tooOld() : error
+    })
+    if (path === 'history') return inCamelCase(answer)
+    // An earlier release may ignore the index, and return its committed state.
+    if (answer.history === undefined) throw tooOld()
+    return { ...answer, history: inCamelCase(answer.history) }
+  }
+
   /** Ends the subscriptions, and waits for what is under way. */
   close(callback) {
     this.#closed = true
@@ -308,11 +368,12 @@ class Client {
     if (this.#bases[this.#turn] === from) this.#turn = (this.#turn + 1) % this.#bases.length
   }
 
-  async #perform(method, args, timeout, { requestId, firstTry } = {}) {
-    if (requestId !== undefined) return this.#performAs(requestId, method, args, timeout, firstTry)
+  async #perform(method, args, timeout, options = {}) {
+    const [{ requestId, firstTry }, user] = [options, userOf(options)]
+    if (requestId !== undefined) return this.#performAs(requestId, method, args, timeout, firstTry, user)
     const numbers = this.#numbers.pop() ?? new CallNumbers()
     try {
-      const answer = await this.#performAs(numbers.next(), method, args, timeout, firstTry)
+      const answer = await this.#performAs(numbers.next(), method, args, timeout, firstTry, user)
       this.#numbers.push(numbers)
       return answer
     } catch (error) {
@@ -322,11 +383,11 @@ class Client {
     }
   }
 
-  async #performAs(requestId, method, args, timeout, earlierTry) {
+  async #performAs(requestId, method, args, timeout, earlierTry, user) {
     if (this.#closed) throw closed()
     if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a perform are an array')
     checkedTimeout(timeout)
-    const call = { room: this.#options.room, method, args, request_id: requestId }
+    const call = { room: this.#options.room, method, args, ...user, request_id: requestId }
     // What cannot be written must not be tried again and again.
     JSON.stringify(call)
     const watch = new Watch()
@@ -436,11 +497,11 @@ class Client {
     return read
   }
 
-  async #read(path, signal) {
+  async #read(path, signal, request = { method: 'GET', headers: {} }) {
     if (this.#closed) throw closed()
     const watch = new Watch()
     const left = () => (signal?.aborted ? 0 : this.#options.timeout - watch.waited)
-    return this.#retry(left, () => ({ path, method: 'GET', headers: {} }), undefined, signal)
+    return this.#retry(left, () => ({ path, ...request }), undefined, signal)
   }
 
   /** Asks until there is an answer that counts, or no time is left. `fate` is that of a call, which must not take effect twice. */
@@ -932,6 +993,31 @@ function checkedTimeout(timeout) {
   if (typeof timeout === 'number' && timeout >= 1 && timeout <= TIMEOUT_MS_MAX) return timeout
   const came = typeof timeout === 'number' ? timeout : `a ${typeof timeout}`
   throw new TypeError(`conflux: a timeout is a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, but ${came} came`)
+}
+
+function checkedIndex(index) {
+  if (Number.isSafeInteger(index) && index >= 0) return index
+  throw new TypeError(`conflux: an index must be a whole number of at least 0, not ${JSON.stringify(index)}`)
+}
+
+/** Refuses options that a function would ignore. */
+function checkNames(what, options, known) {
+  if (typeof options !== 'object' || options === null) throw new TypeError(`conflux: ${what} takes an object of options, not ${String(options)}`)
+  const other = Object.keys(options).find((name) => !known.includes(name))
+  if (other !== undefined) throw new TypeError(`conflux: "${other}" is not an option of ${what}; the options are ${known.join(', ')}`)
+}
+
+/** Returns the user of a call. The presence of the key decides, so that `{ caller: user?.id }` cannot make a stranger an operator. */
+function userOf(options) {
+  if (!('caller' in options || 'claims' in options)) return {}
+  const { caller, claims } = options
+  if (typeof caller === 'string') return { caller, claims }
+  throw new TypeError(`conflux: "caller" must be the id of a user, which is a string, not ${JSON.stringify(caller)}`)
+}
+
+/** Renames only the top-level keys, because the values may be the application's. */
+function inCamelCase(object) {
+  return Object.fromEntries(Object.entries(object).map(([key, value]) => [key.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]))
 }
 
 /** Which history the id of an event is of: all before its place. */

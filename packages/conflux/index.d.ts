@@ -1,3 +1,5 @@
+import type * as timeline from './types/timeline.js'
+
 type Functions = Record<string, (...args: any[]) => unknown>
 
 /** The action that a method returns. */
@@ -187,6 +189,10 @@ declare namespace conflux {
     requestIdTime?: number
     /** The maximum number of request ids and clients that the cluster remembers. Default: 1,048,576. */
     requestIdsMax?: number
+    /** Records the method, arguments and caller of each call for `log`, while this node leads. Default: false. */
+    audit?: boolean
+    /** Keeps the history on disk up to an age, a size or both: `'7d'`, `'12h'`, `'500MB'`, `'7d,2GB'`. It needs `disk`. */
+    history?: string
     /** The version of the container. It must be higher than that of `previous`. Default: 1. */
     version?: number
     /** Identifies the code when nodes compare their containers. Default: the source text of `methods`, `internal` and `reduce`. */
@@ -313,7 +319,7 @@ declare namespace conflux {
   /** An error with a machine-readable `code`. */
   interface ConfluxError extends Error {
     code: 'rejected' | 'failed' | 'unknown_method' | 'never_proposed' | 'unknown' | 'not_visible' | 'conflict' | 'closed' | 'undecided'
-      | 'forgotten' | 'not_possible' | 'invalid'
+      | 'forgotten' | 'not_possible' | 'not_held' | 'history_failed' | 'invalid'
     /** For a rejection: the index of the state that the method saw. */
     index?: number
     /** For a rejection: the data that the method passed with the message. */
@@ -322,7 +328,17 @@ declare namespace conflux {
     requestId?: string
     /** For `unknown_method`: the names of the methods. */
     methods?: string[]
+    /** For `not_held`: how far back the history reaches. */
+    history?: History
   }
+
+  type History = timeline.History
+  type LogQuery = timeline.LogQuery
+  type LoggedCall<Action = any> = timeline.LoggedCall<Action>
+  type LogPage<Action = any> = timeline.LogPage<Action>
+  type PastState<State = any> = timeline.PastState<State>
+  type StateDiff = timeline.StateDiff
+  type DryRun<Action = any> = timeline.DryRun<Action>
 
   type Change<State, Action> =
     | { index: number, action: Action, state: State, reset?: undefined }
@@ -433,6 +449,20 @@ declare namespace conflux {
     subscribe(callback: (change: Change<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
     /** Yields every action that is committed after the index `from`, or from now on, each with its state. */
     changes(options?: { from?: number }): AsyncGenerator<Change<State, ActionOf<Methods[keyof Methods]>>, void, void>
+    /** Resolves with how far back this node's history reaches. */
+    history(): Promise<History>
+    /** Resolves with the newest decided calls that match the query, including rejected and failed ones. */
+    log(query?: LogQuery): Promise<LogPage>
+    /** Resolves with the state after the action with this index. Rejects with `not_held` if the node does not retain it. */
+    stateAt(index: number): Promise<PastState<State>>
+    /** Resolves with the differences between the states at two indexes. */
+    diff(from: number, to: number): Promise<StateDiff>
+    /** Resolves with what a method would answer now, even if that is a rejection. Nothing is committed. */
+    dryRun<Name extends keyof Methods & string>(
+      name: Name, ...more: [] extends Parameters<Methods[Name]>
+        ? [args?: Parameters<Methods[Name]>, options?: Partial<User>]
+        : [args: Parameters<Methods[Name]>, options?: Partial<User>]
+    ): Promise<DryRun<ActionOf<Methods[Name]>>>
     status(): Promise<Status>
     /** Writes everything that is committed to a new file, for `conflux.restore`. */
     backup(file: string): Promise<{ index: number }>
@@ -466,7 +496,7 @@ declare namespace conflux {
 
   /** A node whose container has rooms. `State` is that of one room, and the node's states have all rooms by name. */
   interface RoomsNode<State, Methods extends Functions, Views extends Functions = {}>
-    extends Omit<Node<Record<string, State>, Methods, Views>, 'perform' | 'view' | 'subscribe' | 'changes'> {
+    extends Omit<Node<Record<string, State>, Methods, Views>, 'perform' | 'view' | 'subscribe' | 'changes' | 'stateAt' | 'diff' | 'dryRun'> {
     /** Returns a handle for one room. A name has 1 to 128 bytes, without control characters. */
     room(name: string): Room<State, Methods, Views>
     /** Returns the names of the rooms in the committed state, sorted. */
@@ -480,6 +510,15 @@ declare namespace conflux {
     view<Name extends keyof Views & string>(
       name: Name, args: Parameters<Views[Name]>, options: User & { room: string },
     ): Promise<ValueOf<ReturnType<Views[Name]>>>
+    /** Resolves with the state of one room, or of all rooms, after the action with this index. */
+    stateAt(index: number, options: { room: string }): Promise<PastState<State>>
+    stateAt(index: number): Promise<PastState<Record<string, State>>>
+    /** Resolves with the differences between the states at two indexes, in one room or in all. */
+    diff(from: number, to: number, options?: { room?: string }): Promise<StateDiff>
+    /** Resolves with what a method would answer now in a room. Nothing is committed. */
+    dryRun<Name extends keyof Methods & string>(
+      name: Name, args: Parameters<Methods[Name]>, options: Partial<User> & { room: string },
+    ): Promise<DryRun<ActionOf<Methods[Name]>>>
     /** Calls back with every action that is committed from now on, in any room. Returns a function that unsubscribes. */
     subscribe(callback: (change: RoomChange<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
     /** Yields every action that is committed after the index `from`, or from now on, in any room. */

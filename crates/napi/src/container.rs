@@ -382,6 +382,9 @@ impl Container for JsContainer {
             write_actions(jobs, actions);
             jobs.push_str("]]");
         });
+        if actions.last().is_some_and(|last| self.program.pacer.must_wait(last.index, actions.len())) {
+            let _ = self.program.queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"flush\",{ticket}]")));
+        }
         *state = next;
         Ok(())
     }

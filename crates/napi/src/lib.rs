@@ -20,6 +20,7 @@
 //! | `calls`, `outcome` | calls and their outcomes |
 //! | `users` | callers, views and the users' port |
 //! | `log` | prints why users were refused |
+//! | `timeline` | the log of calls, past states and dry runs |
 //! | `requests` | all other requests to a node |
 //! | `notifier` | notifies JavaScript of states and answers |
 //! | `exports` | the functions that JavaScript calls |
@@ -39,4 +40,5 @@ mod recovery;
 mod requests;
 mod rooms;
 mod state;
+mod timeline;
 mod users;

@@ -1,6 +1,7 @@
 //! Parses the options of a node and its transport, and opens the node.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use conflux::channel::redis::{RedisChannel, RedisOptions};
 use conflux::channel::shared::ClusterKey;
 use conflux::channel::tcp::{TcpChannel, TcpOptions, TlsFiles};
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
+use conflux::timeline::HistoryLimit;
 use conflux::{Container, Digest, FileDisk, MemoryChannel, Node, NodeBuilder, OpenError};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
@@ -44,6 +46,10 @@ pub(crate) struct Description {
     release_effects: Option<u64>,
     rooms_max: Option<usize>,
     room_bytes_max: Option<usize>,
+    #[serde(default)]
+    audit: bool,
+    /// The limit of the history on disk. It is present only together with `disk`.
+    history: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -183,7 +189,7 @@ pub(crate) async fn open(
     let described: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
     let container = JsContainer::new(Program::new((queue, node), described.program, failed.clone())?);
     let own = (container.version(), container.code());
-    let mut builder = Node::builder(container, described.id);
+    let mut builder = Node::builder(container, described.id).audit(described.audit);
     if let Some(size) = described.cluster_size {
         builder = builder.cluster_size(size);
     }
@@ -216,6 +222,10 @@ pub(crate) async fn open(
     builder = described.room_bytes_max.into_iter().fold(builder, Builder::room_bytes_max);
     if let Some(directory) = described.disk {
         builder = builder.disk(file_disk(&directory, described.moved, described.machine));
+        if let Some(limit) = described.history {
+            let limit = limit.parse::<HistoryLimit>().map_err(|error| format!("history: {error}"))?;
+            builder = builder.keep_history(Path::new(&directory).join("history"), limit);
+        }
     }
     let builder = described.channel.open(builder).await?;
     let node = builder.open().await.map_err(|error| match error {

@@ -20,6 +20,7 @@ use crate::container::{JsContainer, action_json};
 use crate::notifier::Teller;
 use crate::recovery::write_backup;
 use crate::state::{JsState, room_json};
+use crate::timeline::TimelineQuestion;
 use crate::users::{self, PortOptions, User};
 use crate::{log, outcome};
 
@@ -75,6 +76,7 @@ pub(crate) enum Question {
         args: Vec<Value>,
         user: User,
     },
+    Timeline(Box<TimelineQuestion>),
 }
 
 /// An open node, with its subscriptions and HTTP servers.
@@ -85,6 +87,8 @@ pub(crate) struct OpenNode {
     /// The servers stop when this is set to `true` or dropped.
     closing: watch::Sender<bool>,
     servers: Mutex<Vec<JoinHandle<()>>>,
+    /// Held while a question about the history is answered. Each takes a thread and copies of the state.
+    inspecting: tokio::sync::Mutex<()>,
 }
 
 type Stream = tokio::sync::Mutex<Subscription<JsContainer>>;
@@ -109,6 +113,7 @@ impl OpenNode {
             streams: Mutex::default(),
             closing: watch::channel(false).0,
             servers: Mutex::default(),
+            inspecting: tokio::sync::Mutex::default(),
         }
     }
 
@@ -191,6 +196,14 @@ impl OpenNode {
                 let node = node.clone();
                 let run = move || users::view(&node, room.as_ref(), &name, &user, &args);
                 spawn_blocking(run).await.map_err(|error| error.to_string())
+            }
+            Question::Timeline(question) => {
+                if matches!(*question, TimelineQuestion::DryRun(_)) {
+                    node.linearizable_state().await.map_err(|error| error.to_string())?;
+                }
+                let _turn = self.inspecting.lock().await;
+                let node = node.clone();
+                spawn_blocking(move || question.answer(node.timeline())).await.map_err(|error| error.to_string())
             }
         }
     }

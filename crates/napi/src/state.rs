@@ -88,6 +88,10 @@ impl JsState {
         let (StateHandle { queue, number }, room) = (&*self.handle, room_json(room));
         let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown},{room}]")));
         let said = said.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
+        // A past state could not be rebuilt. JSON never starts with this mark.
+        if let Some(why) = said.strip_prefix('!') {
+            return Err(PayloadError::new(why));
+        }
         // An empty answer means that the state does not exist because its reducer failed.
         if said.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(said) }
     }

@@ -1,3 +1,5 @@
+import type { DryRun, History, LogPage, LogQuery, PastState, StateDiff } from '../types/timeline.js'
+
 /** An error with a machine-readable `code`. */
 export class ConfluxError extends Error {
   constructor(message: string, code: string, more?: object)
@@ -7,6 +9,14 @@ export class ConfluxError extends Error {
   requestId?: string
   firstTry?: string
   rejection?: { message: string, data?: unknown }
+  /** For `not_held`: how far back the history reaches. */
+  history?: History
+}
+
+/** The user as whom a call is made. Without `caller`, it is an operator's. */
+export interface AsUser {
+  caller?: string
+  claims?: object
 }
 
 export type ClientEvent =
@@ -23,8 +33,8 @@ export interface ClientOptions {
 
 export interface Client {
   readonly addresses: URL[]
-  perform(method: string, args?: any[], timeout?: number): Promise<any>
-  performWithIndex(method: string, args?: any[], timeout?: number, call?: { requestId?: string, firstTry?: string }): Promise<{ index: number, action: any }>
+  perform(method: string, args?: any[], options?: number | ({ timeout?: number } & AsUser)): Promise<any>
+  performWithIndex(method: string, args?: any[], timeout?: number, call?: { requestId?: string, firstTry?: string } & AsUser): Promise<{ index: number, action: any }>
   outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number, action: any }>
   subscribe(callback: (event: ClientEvent) => void, options?: { from?: number | string }): () => void
   followState(callback: (committed: { index: number, state: any, isAnew: boolean }, keep: (state: any) => void) => void): () => void
@@ -32,6 +42,11 @@ export interface Client {
   getStateWithIndex(signal?: AbortSignal, seen?: number): Promise<{ index: number, state: any }>
   getProvisionalState(): Promise<any>
   getElapsed(signal?: AbortSignal): Promise<number>
+  history(): Promise<History>
+  log(query?: LogQuery): Promise<LogPage>
+  stateAt(index: number, options?: { room?: string }): Promise<PastState>
+  diff(from: number, to: number, options?: { room?: string }): Promise<StateDiff>
+  dryRun(method: string, args?: any[], options?: { room?: string } & AsUser): Promise<DryRun>
   close(): Promise<void>
 }
 

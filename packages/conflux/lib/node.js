@@ -13,6 +13,7 @@ const { checkNames, checkUsed, checked, described, named, withoutFlags } = requi
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
 const { checkedRoom } = require('./rooms')
+const { checkOptions, logQuery, momentsOf, valueOf } = require('./timeline')
 const { checkedUser, describedPort, userOfCall, verdict } = require('./users')
 
 /** @typedef {import('./replica').Moment} Moment */
@@ -300,6 +301,47 @@ class ConfluxNode {
     throw failure(index.code, index.message, index)
   }
 
+  /** Resolves with how far back this node's history reaches. */
+  async history() {
+    return (await this.#inspect('reach')).history
+  }
+
+  /** Resolves with the newest decided calls that match a query. @param {object} [query] see `LogQuery` in index.d.ts */
+  async log(query = {}) {
+    return this.#inspect({ log: logQuery(this.#replica.editions.hasRooms, query) })
+  }
+
+  /** Resolves with the state after the action with this index. @param {number} index @param {{ room?: string }} [options] */
+  async stateAt(index, options = {}) {
+    const [state] = momentsOf('stateAt', this.#replica.editions.hasRooms, { index }, options)
+    return this.#inspect({ state })
+  }
+
+  /** Resolves with the differences between the states at two indexes. @param {number} from @param {number} to @param {{ room?: string }} [options] */
+  async diff(from, to, options = {}) {
+    const moments = momentsOf('diff', this.#replica.editions.hasRooms, { from, to }, options)
+    return this.#inspect({ diff: { from: moments[0], to: moments[1] } })
+  }
+
+  /**
+   * Resolves with what a method would answer now. Nothing is committed.
+   *
+   * @param {string} name @param {any[]} [args] @param {{ caller?: string, claims?: object, room?: string }} [options]
+   */
+  async dryRun(name, args, options = {}) {
+    checkOptions('dryRun', options, ['caller', 'claims', 'room'])
+    const { own } = this.#replica.editions
+    if (!own.has(text('dryRun', 'the name of a method', name))) throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
+    const at = { room: checkedRoom(own.hasRooms, options.room) }
+    return this.#inspect({ dryRun: { at, method: name, args: checkedArguments('dryRun', name, args ?? []), ...userOfCall(options) } })
+  }
+
+  /** @param {object | string} timeline a question, as `timeline.rs` reads it */
+  async #inspect(timeline) {
+    if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', `the node is closed${this.#becauseStopped()}`)
+    return valueOf(await this.#ask({ timeline }))
+  }
+
   /** How the node is: its role, its leader, the place of its state, and what it waits for. */
   async status() {
     if (this.#phase !== 'opening' || this.#waitsFor === '') {
@@ -583,7 +625,7 @@ function text(name, what, given) {
   throw failure('invalid', `${name} takes ${what}, which is a string, not ${JSON.stringify(given) ?? String(given)}`)
 }
 
-/** Returns a copy of a call's arguments. @param {'perform' | 'view'} verb @param {string} name @param {any} args @returns {any[]} */
+/** Returns a copy of a call's arguments. @param {'perform' | 'view' | 'dryRun'} verb @param {string} name @param {any} args @returns {any[]} */
 function checkedArguments(verb, name, args) {
   if (!Array.isArray(args) && !types.isArgumentsObject(args)) {
     throw failure('invalid', `the arguments of ${name} must be an array: ${verb}('${name}', [...])`)

@@ -12,14 +12,14 @@ const OF_EFFECTS = ['runEffects', 'effectsRunningMax', 'releaseEffects']
 const OF_ROOMS = ['roomsMax', 'roomBytesMax']
 
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
-const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS])
+const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history'])
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
 const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_ROOMS_AND_USERS]
 
 const OF_NODE = [
   'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
-  'requestIdTime', 'requestIdsMax', ...OF_EFFECTS, ...OF_ROOMS,
+  'requestIdTime', 'requestIdsMax', 'audit', 'history', ...OF_EFFECTS, ...OF_ROOMS,
 ]
 
 /** @param {string} name @param {string} what @returns {never} */
@@ -175,6 +175,16 @@ function checkRunEffects({ runEffects = {} }) {
   }
 }
 
+/** Whether the option `history` is meant as a limit, which Rust then parses. @param {unknown} history */
+const isLimit = (history) => typeof history === 'string' && /^\d/.test(history)
+
+/** A program for an earlier release may export these names for something else, so another form is only a warning. @param {any} options */
+function checkHistory({ audit, history, disk }) {
+  if (audit !== undefined && typeof audit !== 'boolean') warnOnce('"audit" is not true or false, and is ignored')
+  if (history !== undefined && !isLimit(history)) warnOnce(`"history" is not a limit such as '7d', '500MB' or '7d,2GB', and is ignored`)
+  if (isLimit(history) && typeof disk !== 'string') wrong('history', 'needs a data directory: pass "disk", too')
+}
+
 /** Warns of a node's options that its container has no use for. @param {any} options @param {{ hasRooms: boolean, hasEffects: boolean }} editions */
 function checkUsed(options, { hasRooms, hasEffects }) {
   for (const name of [...(hasRooms ? [] : OF_ROOMS), ...(hasEffects ? [] : OF_EFFECTS)]) {
@@ -205,6 +215,7 @@ function checked(options) {
   checkContainer(options, OF_NODE)
   checkNumbers(options)
   checkRunEffects(options)
+  checkHistory(options)
   return options
 }
 
@@ -260,10 +271,11 @@ function describedChannel(channel) {
  */
 function described(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
-  const { runEffects = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax } = options
+  const { runEffects = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, audit, history } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
     effectKinds: Object.keys(runEffects), effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, channel: describedChannel(channel),
+    audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
   }
 }
 
@@ -274,6 +286,7 @@ const WAY_FORWARD = 'To change the code, keep the old container unedited, give t
 /** Replaces the program's flags in a message from Rust by this package's options. @param {string} text */
 const withoutFlags = (text) => text.replace('or webhook for them (`--effect`)', 'for them in `runEffects`').replace(/`--release-effects (\d+)`/g, '`releaseEffects: $1`')
   .replace(/`--(rooms-max|room-bytes-max)`/g, (_, flag) => (flag === 'rooms-max' ? '`roomsMax`' : '`roomBytesMax`'))
+  .replace(/`--(audit|history)`/g, '`$1`')
 
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
 const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout')

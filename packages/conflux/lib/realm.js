@@ -5,7 +5,7 @@
 const { performance } = require('node:perf_hooks')
 const { clearInterval, setImmediate, setInterval } = require('node:timers')
 const { Realm: Native } = require('./native').load()
-const { Broken } = require('./container')
+const { Broken, failed } = require('./container')
 const { Attempts } = require('./effects')
 const { failure } = require('./error')
 const { named } = require('./options')
@@ -163,6 +163,7 @@ class Realm {
   /** Returns an event of `changes`, as `requests.rs` describes it. @param {number} index @param {Room} room @param {any} action @param {number} number */
   event(index, room, action, number) {
     const moment = this.#moment(number)
+    moment.replica.report(moment)
     // Release the actions before it.
     if (room !== null || action !== null) moment.step = null
     return moment.replica.event(moment, index, room, action)
@@ -189,12 +190,25 @@ class Realm {
     }
   }
 
-  /** Answers a job with a text about states, or with '' if one of them is broken. @param {number} ticket @param {number[]} numbers @param {(...moments: Moment[]) => string} write */
-  #write(ticket, numbers, write) {
+  /** Reports the fault of a node's own state. @param {number} node @param {Moment} moment */
+  #report(node, moment) {
+    if (moment.isBroken) this.native.fail(node, String(moment.fault?.why))
+    moment.replica.report(moment)
+  }
+
+  /**
+   * Answers a job with a text about states, or with '' if one of them is broken.
+   *
+   * @param {number} ticket @param {number[]} numbers @param {(...moments: Moment[]) => string} write
+   * @param {(why: string) => string} [refuse] writes the answer instead, if the first state is a past one that could not be rebuilt
+   */
+  #write(ticket, numbers, write, refuse) {
     let text = ''
     try {
       const moments = numbers.map((number) => this.#moment(number))
-      if (!moments.some(({ isBroken }) => isBroken)) text = write(...moments)
+      const why = moments[0].replica.objection(moments[0])
+      if (why !== undefined && refuse !== undefined) text = refuse(why)
+      else if (!moments.some(({ isBroken }) => isBroken)) text = write(...moments)
     } catch (error) {
       console.error('conflux: cannot serialize a state:', error)
     }
@@ -251,24 +265,23 @@ class Realm {
      * @param {string} seed @param {any[]} actions as `write_actions` writes them
      */
     reduce: (node, edition, from, to, time, elapsed, seed, actions) => {
-      let moment = this.#moment(from)
-      try {
-        if (!moment.isBroken) moment = this.#replica(node).reduce(edition, moment, { time, elapsed, seed }, actions)
-      } catch (error) {
-        if (!(error instanceof Broken)) throw error
-        moment = { ...moment, state: null, step: null, isBroken: true }
-        this.native.fail(node, error.message)
-        moment.replica.fail(error.message)
-      }
+      const replica = this.#replica(node)
+      const isNew = replica.isNew(actions.at(-6))
+      const moment = replica.reduce(edition, this.#moment(from), { time, elapsed, seed }, actions)
       this.#moments.set(to, moment)
+      // Otherwise the state may be a copy, and its fault is reported only if it is committed.
+      if (isNew) this.#report(node, moment)
     },
+
+    /** Lets a thread wait for the jobs before this one. @param {number} ticket */
+    flush: (ticket) => this.native.answer(ticket, ''),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} time
      * @param {number} elapsed @param {string} seed @param {any[]} action as `write_actions` writes it
      */
-    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, , room, action]) => this.#attempt(ticket, to, () =>
-      this.#replica(node).reduce(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, -1, room, action])),
+    try: (node, edition, ticket, from, to, time, elapsed, seed, action) => this.#attempt(ticket, to, () =>
+      this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, action)),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to
@@ -281,8 +294,8 @@ class Realm {
     restore: (node, edition, ticket, to, text) => this.#attempt(ticket, to, () => this.#replica(node).restore(edition, text)),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room[]} rooms @param {boolean} isWhole */
-    agendas: (node, edition, ticket, number, rooms, isWhole) =>
-      this.#write(ticket, [number], (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole)),
+    agendas: (node, edition, ticket, number, rooms, isWhole) => this.#write(ticket, [number],
+      (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole), (why) => `${failed(why).line}\n\n\n\n`.repeat(rooms.length)),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number */
     invariant: (node, edition, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),
@@ -292,7 +305,7 @@ class Realm {
      * @param {any[]} args @param {User} user
      */
     view: (node, edition, ticket, number, room, name, args, user) =>
-      this.#write(ticket, [number], (moment) => this.#replica(node).view(edition, moment, room, name, args, user)),
+      this.#write(ticket, [number], (moment) => this.#replica(node).view(edition, moment, room, name, args, user), (why) => `0${failed(why).line}`),
 
     /**
      * A closed node does not answer: its attempts were dropped.
@@ -314,7 +327,7 @@ class Realm {
     write: (ticket, number, isShown, room) => this.#write(ticket, [number], (moment) => {
       if (room !== null) return JSON.stringify(moment.replica.shownIn(moment, room))
       return JSON.stringify(isShown ? moment.replica.shown(moment) : plain(moment.state))
-    }),
+    }, isShown ? (why) => `!${why}` : undefined),
 
     /** @param {number} ticket @param {number} from @param {number} to */
     patch: (ticket, from, to) => this.#write(ticket, [from, to], (before, after) => after.replica.patch(before, after) ?? ''),
@@ -327,6 +340,7 @@ class Realm {
     /** @param {number} node @param {number} number @param {number} index */
     state: (node, number, index) => {
       const moment = this.#moment(number)
+      this.#report(node, moment)
       if (!moment.isBroken) this.#nodes.get(node)?.committed(moment, index, (tell) => this.#news.push(tell))
     },
 

@@ -89,4 +89,10 @@ tables.perform('add', [1])
 // @ts-expect-error: this container has no rooms
 seats.room('t')
 
-void [name, all, action, sum, by, isMine, freed]
+const past: Promise<number> = tables.stateAt(1, { room: 't' }).then(({ state, history }) => state.n + history.first)
+const seat: Promise<number | undefined> = seats.dryRun('book', [1], { caller: 'anna' }).then((dry) => dry.action?.seat)
+seats.log({ rejected: true }).then(({ next }) => seats.log({ before: next }))
+// @ts-expect-error: a dry run needs a room
+tables.dryRun('add', [1])
+
+void [past, seat, name, all, action, sum, by, isMine, freed]

@@ -1,0 +1,126 @@
+// The questions about a node's history and their answers, for nodes inside Node and for `/client.js`.
+
+/** How far back a node's history reaches. */
+export interface History {
+  /** The generation to which all indexes belong. */
+  generation: number
+  /** The lowest index whose state is retained. */
+  first: number
+  /** The index of the committed state. */
+  last: number
+  /** The ranges after `first` whose states are not retained. */
+  gaps: [first: number, last: number][]
+  /** The index of the state before the oldest retained call. */
+  callsFirst: number
+  /** The leader's time at the oldest retained call, in milliseconds since 1970. */
+  firstTimeMs: number | null
+  onDisk: boolean
+  /** Whether the node records methods, arguments and callers while it leads. */
+  audit: boolean
+  /** Why the history on disk is incomplete, if it is. */
+  notice: string | null
+}
+
+/** Selects calls from the log. */
+export interface LogQuery {
+  /** Needs the audit option. */
+  method?: string
+  /** Needs the audit option. */
+  caller?: string
+  /** A call without an action has a room only with the audit option. */
+  room?: string
+  /** Only calls that were rejected or failed. */
+  rejected?: boolean
+  /** Only calls with this text in any of their fields, ignoring case. */
+  search?: string
+  /** Only calls after the one with this id. */
+  after?: string | null
+  /** Only calls before the one with this id. */
+  before?: string | null
+  /** Only calls up to this index. */
+  index?: number
+  /** Returns the oldest of the selected calls instead of the newest. */
+  oldest?: boolean
+  /** The maximum number of calls, up to 10,000. Default: 100. */
+  limit?: number
+}
+
+export interface CallResult<Action = any> {
+  /** `upgrade` is not a call, but a switch to other code. */
+  outcome: 'action' | 'nothing' | 'rejected' | 'failed' | 'upgrade'
+  /** The action, without its room. The removal of a room is `{ removed: true }`. */
+  action: Action | null
+  /** The reason for a rejection or failure, or the note of an upgrade. */
+  reason: string | null
+  /** For a container in JavaScript: `{ message, data }`. */
+  rejection: any
+}
+
+export interface LoggedCall<Action = any> extends CallResult<Action> {
+  /** Identifies the call on all nodes. */
+  id: string
+  /** The index of the action or, without one, of the state that the method ran on. */
+  index: number
+  /** The leader's time, in milliseconds since 1970. */
+  timeMs: number
+  /** The node on which the call was made. */
+  node: string
+  room: string | null
+  source: 'operator' | 'user' | 'leader' | null
+  /** `null` if the leader did not have the audit option. */
+  method: string | null
+  /** `null` if they were not recorded, were too large to record, or are hidden from the reader. */
+  args: any[] | null
+  caller: string | null
+  claims: Record<string, any> | null
+}
+
+export interface LogPage<Action = any> {
+  /** The selected calls, oldest first. */
+  calls: LoggedCall<Action>[]
+  /** Whether the search ended early, at a limit of count, size or time. `calls` may be empty even so. */
+  more: boolean
+  /** To continue, pass it as `before`, or as `after` together with `oldest`. */
+  next: string | null
+  /** To get only later calls, pass it as `after`. */
+  end: string
+  /** Whether the searched range had calls that are no longer retained. */
+  missed: boolean
+  /** The number of calls that a filter passed over because they were decided without the audit option. */
+  unrecorded: number
+  history: History
+}
+
+export interface PastState<State = any> {
+  index: number
+  state: State
+  history: History
+}
+
+/** One path at which two states differ. */
+export interface PathChange {
+  /** The path in JavaScript notation, such as `.jobs[3].owner`. Empty for the whole state. */
+  path: string
+  /** The first state's value as JSON text, or `null` if it has none. A long text is cut, and ends with `…`. */
+  before: string | null
+  after: string | null
+}
+
+export interface StateDiff {
+  from: number
+  to: number
+  /** The first 100 differences. */
+  differences: PathChange[]
+  /** Whether there may be more. */
+  more: boolean
+  history: History
+}
+
+/** What a method would answer. A real call draws other random numbers. */
+export interface DryRun<Action = any> extends CallResult<Action> {
+  /** The index of the state that the method ran on. */
+  index: number
+  /** The first 100 changes that the action would make. */
+  differences: PathChange[]
+  history: History
+}
