@@ -27,7 +27,8 @@ use crate::incident::args::ReplayOptions;
     after_help = "Examples:\n  conflux init words && cd words     an application to start from\n  conflux dev app.js  \
                        three nodes in this process, and a prompt\n  echo 'append \"foo\"' | conflux dev app.js\n  \
         conflux node app.js --id a --listen 127.0.0.1:7001 --cluster-size 1 --data a --http 127.0.0.1:8001\n  conflux \
-        perform append '\"foo\"'     perform at a running node"
+        perform append '\"foo\"'     perform at a running node\n  conflux log                        its recent \
+        calls"
 )]
 pub(crate) struct Program {
     #[command(subcommand)]
@@ -289,6 +290,9 @@ With a port for users, next to the options in conflux.toml:
 
 With a webhook for the effects of the kind `mail`:
   conflux node shop.js --effect mail=https://mail.example/hook --effect-secret-file webhook.secret
+
+With a week of history on disk, and the method, arguments and caller of each call, for `conflux log` and the devtools:
+  conflux node shop.js --history 7d --audit
 
 Exit status: 0 ended by a signal, 1 the node could not continue, 2 usage, file or address.";
 

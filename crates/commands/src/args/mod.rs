@@ -2,6 +2,7 @@
 
 pub(crate) mod disk;
 pub(crate) mod effects;
+pub(crate) mod history;
 pub(crate) mod paths;
 pub(crate) mod rooms;
 pub(crate) mod timing;

@@ -1,10 +1,11 @@
 //! A container wrapper that checks the invariant after each action.
 
+use std::collections::BTreeSet;
 use std::io::Read;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::container::holds;
-use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction};
+use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, RoomName};
 
 use crate::container::factory::{Factory, Made};
 use crate::ui::exit::Refusal;
@@ -16,6 +17,10 @@ pub(crate) struct Guarding<F: Factory> {
 }
 
 /// A container that records invariant violations after each applied action.
+///
+/// A node also reduces past actions again, between new ones, to rebuild earlier states. A finding therefore depends only
+/// on the states before and after its action, so that a repetition yields the same finding, which `Made` drops. Dry runs
+/// and edited actions bypass the check.
 pub(crate) struct Guarded<C> {
     container: C,
     seen: Mutex<Seen>,
@@ -23,8 +28,8 @@ pub(crate) struct Guarded<C> {
 
 #[derive(Default)]
 struct Seen {
-    /// The invariant's last error, kept so that it is reported only once.
-    said: Option<String>,
+    /// The errors of the invariant that have been recorded.
+    said: BTreeSet<String>,
     broken: Vec<Broken>,
 }
 
@@ -93,18 +98,26 @@ impl<C: Container> Guarded<C> {
     }
 
     pub(crate) fn take_broken(&self) -> Vec<Broken> {
-        std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner).broken)
+        std::mem::take(&mut self.seen().broken)
     }
 
-    /// Checks the invariant, if possible only in the room that has `changed`.
-    fn ask(&self, state: &C::State, changed: Option<&conflux_core::RoomName>, by: impl FnOnce() -> By) {
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the invariant's error. If possible, checks only the room that has `changed`.
+    fn violation(&self, state: &C::State, changed: Option<&RoomName>) -> Option<String> {
         let in_room = self.container.rooms().zip(changed).and_then(|(rooms, room)| rooms.invariant_in(state, room));
-        let said = in_room.unwrap_or_else(|| holds(&self.container, state)).err();
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(said) = said.clone().filter(|_| seen.said != said) {
-            seen.broken.push(Broken { by: by(), said });
+        in_room.unwrap_or_else(|| holds(&self.container, state)).err()
+    }
+
+    /// Checks a state that no action has produced here. A known violation is not recorded again.
+    fn check_loaded(&self, state: &C::State, by: By) {
+        let Some(said) = self.violation(state, None) else { return };
+        let mut seen = self.seen();
+        if seen.said.insert(said.clone()) {
+            seen.broken.push(Broken { by, said });
         }
-        seen.said = said;
     }
 }
 
@@ -113,13 +126,13 @@ impl<C: Container> Container for Guarded<C> {
 
     fn initial(&self) -> C::State {
         let state = self.container.initial();
-        self.ask(&state, None, || By::Nothing);
+        self.check_loaded(&state, By::Nothing);
         state
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<C::State, PayloadError> {
         let state = self.container.restore(input)?;
-        self.ask(&state, None, || By::Saving);
+        self.check_loaded(&state, By::Saving);
         Ok(state)
     }
 
@@ -130,16 +143,24 @@ impl<C: Container> Container for Guarded<C> {
         actions: &[Reduction<'_, C::Action>],
     ) -> Result<(), Failure> {
         for reduction in actions {
-            self.container.reduce_batch(state, batch, std::slice::from_ref(reduction))?;
             let room = self.container.rooms().and_then(|rooms| rooms.room_of_action(reduction.action));
-            self.ask(state, room, || By::Action {
+            // Until the first violation, every state is known to satisfy the invariant.
+            let is_sound = self.seen().said.is_empty();
+            let before = if is_sound { None } else { self.violation(state, room) };
+            self.container.reduce_batch(state, batch, std::slice::from_ref(reduction))?;
+            let after = self.violation(state, room);
+            let Some(said) = after.filter(|said| before.as_ref() != Some(said)) else { continue };
+            let by = By::Action {
                 index: reduction.index,
                 action: reduction
                     .action
                     .to_json()
                     .map_or_else(|_| format!("{:?}", reduction.action), |action| action.to_string()),
                 origin: reduction.session.node.clone(),
-            });
+            };
+            let mut seen = self.seen();
+            seen.said.insert(said.clone());
+            seen.broken.push(Broken { by, said });
         }
         Ok(())
     }
@@ -194,6 +215,19 @@ mod tests {
         let panicked = r#"{"type":"APPEND","word":"worse"} at 5 broke the invariant (words): the invariant panicked: "#;
         assert!(findings[1].contains(panicked) && findings[1].contains("nobody likes it"), "{findings:?}");
         assert!(factory.findings().is_empty());
+    }
+
+    #[test]
+    fn rebuilding_past_states_blames_no_other_action() {
+        let factory = Guarding::new(SharedFactory::new(Words::default(), "words".into()));
+        let node = factory.make().expect("it is made");
+        let mut state = node.initial();
+        take(&node, &mut state, &["good", "bad"]);
+        assert_eq!(factory.findings().len(), 1);
+        take(&node, &mut node.initial(), &["good", "bad"]);
+        take(&node, &mut node.initial(), &["good"]);
+        take(&node, &mut state, &["innocent"]);
+        assert_eq!(factory.findings(), Vec::<String>::new());
     }
 
     #[test]

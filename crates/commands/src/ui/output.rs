@@ -69,6 +69,11 @@ impl Drop for LogMode {
     }
 }
 
+/// Formats milliseconds since 1970 as RFC 3339, which ends with the year 9999.
+pub(crate) fn timestamp_of_ms(time_ms: u64) -> String {
+    timestamp((time_ms / 1000).min(253_402_300_799), (time_ms % 1000) as u32)
+}
+
 /// Formats a Unix time as RFC 3339.
 fn timestamp(seconds: u64, millis: u32) -> String {
     let (mut year, mut month, mut days) = (1970_u64, 1, seconds / 86_400);

@@ -90,6 +90,9 @@ async fn check<F: Factory>(factory: F, settings: &Settings, effects: &EffectOpti
         Some(data) => say!("keeps its data in {}", data.display()),
         None => say!("keeps no data: each start is a new node"),
     }?;
+    for description in settings.history.descriptions(settings.data.as_deref()) {
+        say!("{description}")?;
+    }
     match &http {
         Some((_, address, options)) => say!("serves http://{address}, {}", access(&options.access)),
         None => say!("serves no HTTP"),
@@ -147,12 +150,16 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     if settings.data.is_none() {
         tell!("{id}: keeps no data; each start is a new node (--data DIR keeps it)");
     }
+    for description in settings.history.descriptions(settings.data.as_deref()) {
+        tell!("{id}: {description}");
+    }
     if let Some(webhooks) = effects.description() {
         tell!("{id}: {webhooks}");
     }
     if let Some(http) = &http {
         http.opening.opened(Arc::new(node.clone()) as Arc<dyn JsonNode>);
         tell!("{id}: serves http://{}, {}", http.address, http.access);
+        tell!("{id}: devtools: http://{}/devtools/", http.address);
     }
     let users = users.map(|UserPort { listener, options, description }| {
         tell!("{id}: {description}");
@@ -268,6 +275,7 @@ fn describe<C: Container>(container: C, settings: &Settings, effects: &EffectOpt
     if let Some(data) = &settings.data {
         builder = builder.disk(disk(data, settings.moved, settings.machine.as_deref()));
     }
+    builder = settings.history.give(builder, settings.data.as_deref());
     effects.give(settings.rooms.give(settings.timing.give(builder)))
 }
 

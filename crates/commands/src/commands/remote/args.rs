@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use conflux_core::RoomName;
 
+use super::history::DiffOptions;
+use super::log::LogOptions;
 use super::perform::Call;
 use crate::args::values::{index, path};
 use crate::commands::remote::target::At;
@@ -25,10 +27,13 @@ Examples:
   conflux perform append '\"foo\"'
   conflux perform append '\"foo\"' --at 127.0.0.1:8001 --at 127.0.0.1:8002
   conflux perform pay '{{\"order\": 17}}' 9.50 --request-id order-17    safe to repeat within five minutes
+  conflux perform append '\"foo\"' --dry-run --as u1     what the method would answer to the user u1
 
 Prints {{\"index\": ..., \"action\": ...}}, or {{\"rejected\": ...}} with status 3. Nodes remember a request id for five minutes.
 If the result is unknown, this prints the command that retries the call, and for how long a retry takes effect only once:
 indefinitely, unless a proxy hides the nodes' time (GET /time).
+A dry run prints the same with \"dry_run\" and \"differences\", and the index of the state that the method ran on. Its exit
+status is that of a real call with the same outcome.
 {AT_HELP}
 {STATUS_HELP}"))]
     Perform(Call),
@@ -37,6 +42,7 @@ indefinitely, unless a proxy hides the nodes' time (GET /time).
 Examples:
   conflux state
   conflux state --linearizable | jq .state
+  conflux state --index 155       the state after action 155, if the node retains it
 
 {AT_HELP}
 {STATUS_HELP}"))]
@@ -44,12 +50,39 @@ Examples:
         /// Read a state that reflects every call that completed, for any client, before this command started
         #[arg(long)]
         linearizable: bool,
+        /// Show the state after the action with this index, as listed by `log`; 0 is the initial state
+        #[arg(long, value_name = "N", conflicts_with = "linearizable", allow_negative_numbers = true, value_parser = index)]
+        index: Option<u64>,
         /// Show only this room's state, which is the initial state if the room does not exist [default: all rooms]
         #[arg(long, value_name = "NAME")]
         room: Option<RoomName>,
         #[command(flatten)]
         at: At,
     },
+    /// List recent calls with their actions, and the reasons for rejections and failures
+    #[command(after_help = format!("\
+Examples:
+  conflux log
+  conflux log --rejected --caller u1
+  conflux log --follow --json | jq -c .action
+
+Prints a line per call, oldest first: index, time (UTC), node, room, caller, method with arguments, and after -> the result.
+A call without an action has the index of the state that it ran on. Methods, arguments and callers are recorded by nodes
+with --audit; arguments need the admin role. Standard error says how far back the history reaches: nodes with --history
+keep it on disk. --follow reconnects automatically and resumes where it left off.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Log(LogOptions),
+    /// Show how the states at two indexes differ
+    #[command(after_help = format!("\
+Examples:
+  conflux diff 154 155        what action 155 changed
+  conflux diff 0 155 --room table-7 --json
+
+Prints a line PATH: BEFORE -> AFTER for each of the first 100 differences. The exit status is 0 also if the states differ.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Diff(DiffOptions),
     /// Show the committed state plus the node's uncommitted actions, which may never be committed
     #[command(after_help = format!("Example:\n  conflux provisional --at 127.0.0.1:8002\n\n{AT_HELP}\n{STATUS_HELP}"))]
     Provisional {

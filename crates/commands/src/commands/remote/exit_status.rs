@@ -124,7 +124,7 @@ pub(super) fn exit_of(error: &ClientError) -> Exit {
             // The command line was wrong: the method, its arguments, an id or the token.
             (
                 "conflict" | "unauthorized" | "forbidden" | "peer_refused" | "host_refused" | "too_large"
-                | "no_such_path",
+                | "no_such_path" | "bad_query",
                 _,
             )
             | (_, 422) => Exit::Usage,

@@ -2,6 +2,8 @@
 
 mod args;
 mod exit_status;
+mod history;
+mod log;
 mod member;
 mod perform;
 mod status;
@@ -14,7 +16,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use conflux::{Backup, Incident, JsonEvent};
-use conflux_core::Index;
+use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
 use conflux_http::client::{Client, ClientError, State};
 use serde_json::{Value, json};
@@ -37,13 +39,13 @@ const ROOMS_PER_REQUEST: usize = 1000;
 
 /// Runs a command. `name` is the program's name.
 pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
-    use RemoteCommand::{Methods, Provisional, Rooms, State, Status, Watch};
+    use RemoteCommand::{Diff, Log, Methods, Provisional, Rooms, State, Status, Watch};
+    let is_endless = matches!(command, Watch { .. } | Status { watch: true, .. })
+        || matches!(&command, Log(options) if options.follow);
     // For read-only commands, a reader that stops early is a success. For others the whole output matters, as in `dev`.
-    let only_reads = matches!(
-        command,
-        State { .. } | Provisional { .. } | Watch { .. } | Methods { .. } | Rooms { .. } | Status { watch: true, .. }
-    );
-    if matches!(command, Watch { .. } | Status { watch: true, .. }) {
+    let only_reads = is_endless
+        || matches!(command, State { .. } | Provisional { .. } | Methods { .. } | Rooms { .. } | Log(_) | Diff(_));
+    if is_endless {
         end_with_the_reader();
     }
     let done = finish(name, ask(name, command));
@@ -54,9 +56,14 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
     match command {
         RemoteCommand::Perform(call) => call.perform(name),
         RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
-        RemoteCommand::State { linearizable, room, at } => {
-            show_state(&at.client_in(room.as_ref())?.state(linearizable)?)
+        RemoteCommand::State { index: Some(index), room, at, .. } => {
+            history::show_state_at(&at.client_in(room.as_ref())?, Index(index))
         }
+        RemoteCommand::State { index: None, linearizable, room, at } => {
+            current_state(name, &at, room.as_ref(), linearizable)
+        }
+        RemoteCommand::Log(options) => options.run(),
+        RemoteCommand::Diff(options) => options.run(),
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
         RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
         RemoteCommand::Rooms { prefix, at } => rooms(&at.client()?, &prefix.unwrap_or_default()),
@@ -72,6 +79,23 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
             at.client()?.methods()?.iter().try_for_each(print_line)?;
             Ok(Exit::Good)
         }
+    }
+}
+
+/// Shows the committed state. `--at 155` names a port, so the hint at `--index` appears only if no node is there.
+fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: bool) -> Result<Exit, End> {
+    let hint = match at.addresses.iter().find_map(|address| address.parse::<u64>().ok()) {
+        Some(number) => format!("--at names a node; for the state at index {number}, pass --index {number}"),
+        None => return show_state(&at.client_in(room)?.state(linearizable)?),
+    };
+    let client = at.client_in(room).map_err(|refusal| Refusal::new(format!("{refusal}. {hint}")))?;
+    match client.state(linearizable) {
+        Err(error @ (ClientError::Unreachable { .. } | ClientError::BadAnswer { .. })) => {
+            let exit = finish(name, Err(error.into()))?;
+            tell!("{name}: {hint}");
+            Ok(exit)
+        }
+        state => show_state(&state?),
     }
 }
 
@@ -199,6 +223,8 @@ mod tests {
             ("unauthorized", 401, 2),
             ("forbidden", 403, 2),
             ("no_such_path", 404, 2),
+            ("bad_query", 400, 2),
+            ("not_held", 404, 1),
             ("failed", 500, 1),
             ("never_proposed", 503, 1),
             ("busy", 503, 1),

@@ -4,16 +4,22 @@ use std::time::Duration;
 
 use clap::Args;
 use conflux::ClusterTime;
-use conflux_core::RoomName;
-use conflux_http::client::{ClientError, PerformOptions, random_request_id};
+use conflux::digits::too_long;
+use conflux::text::one_line;
+use conflux::timeline::{CallOutcome, DryRunQuery};
+use conflux_core::{Caller, RoomName};
+use conflux_http::client::{Client, ClientError, PerformOptions, random_request_id};
+use serde_json::{Map, Value, json};
 
 use crate::args::values::duration;
-use crate::commands::remote::exit_status::{End, finish, print_outcome};
+use crate::commands::remote::exit_status::{End, finish, print_line, print_outcome};
+use crate::commands::remote::history::tell_reach;
 use crate::commands::remote::target::At;
 use crate::input::parser;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 use crate::ui::quote::quoted;
+use crate::ui::text::shortened;
 
 /// The arguments of `perform`.
 #[derive(Debug, Args)]
@@ -27,6 +33,15 @@ pub(crate) struct Call {
     /// The room to call the method in; required if the container has rooms
     #[arg(long, value_name = "NAME")]
     room: Option<RoomName>,
+    /// Make the call as this user [default: as an operator]
+    #[arg(long = "as", value_name = "USER", value_parser = caller)]
+    caller: Option<Caller>,
+    /// That user's claims, as a JSON object
+    #[arg(long, value_name = "JSON", requires = "caller", value_parser = claims)]
+    claims: Option<Map<String, Value>>,
+    /// Only show what the method would answer now, and how the state would change
+    #[arg(long, conflicts_with_all = ["timeout", "request_id", "first_try"])]
+    dry_run: bool,
     /// How long to keep retrying the call [default: 10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = timeout)]
     timeout: Option<Duration>,
@@ -39,6 +54,17 @@ pub(crate) struct Call {
     first_try: Option<String>,
     #[command(flatten)]
     at: At,
+}
+
+fn caller(text: &str) -> Result<Caller, String> {
+    Caller::new(text).map_err(|error| error.to_string())
+}
+
+fn claims(text: &str) -> Result<Map<String, Value>, String> {
+    if let Some(number) = too_long(text) {
+        return Err(format!("JSON readers lose the last digits of {}: quote it", shortened(number, 60)));
+    }
+    serde_json::from_str(text).map_err(|_| r#"claims must be a JSON object, as in '{"role": "admin"}'"#.to_owned())
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
@@ -57,6 +83,19 @@ impl Call {
     pub(super) fn perform(self, name: &str) -> Result<Exit, End> {
         let values = parser::arguments(&self.arguments).map_err(Refusal::new)?;
         let client = self.at.client_in(self.room.as_ref())?;
+        let caller = match (self.caller.clone(), &self.claims) {
+            (Some(caller), Some(claims)) => {
+                Some(caller.with_claims(claims).map_err(|error| Refusal::new(format!("--claims: {error}")))?)
+            }
+            (caller, _) => caller,
+        };
+        if self.dry_run {
+            return self.run_dry(name, &client, values);
+        }
+        let client = match &caller {
+            Some(caller) => client.as_caller(caller),
+            None => client,
+        };
         let request_id = self.request_id.clone().unwrap_or_else(random_request_id);
         let options = PerformOptions { timeout: self.timeout, request_id: Some(request_id) };
         let mut first_try = self.first_try.clone();
@@ -84,11 +123,44 @@ impl Call {
         Ok(exit)
     }
 
+    /// Prints what the method would answer, and returns the exit status of a real call with that outcome.
+    fn run_dry(self, name: &str, client: &Client, args: Vec<Value>) -> Result<Exit, End> {
+        let mut query = DryRunQuery::default();
+        (query.method, query.args) = (self.method, args);
+        query.caller = self.caller.map(|caller| caller.id().to_owned());
+        query.claims = self.claims.unwrap_or_default();
+        let run = client.dry_run(&query)?;
+        let (index, result) = (run.index, &run.result);
+        let reason = result.reason.as_deref().unwrap_or_default();
+        let exit = match result.outcome {
+            CallOutcome::Rejected => {
+                let rejection = &result.rejection;
+                print_line(&json!({"rejected": reason, "rejection": rejection, "index": index, "dry_run": true}))?;
+                tell!("{name}: would be rejected: {}", one_line(reason));
+                Exit::Rejected
+            }
+            CallOutcome::Failed => {
+                tell!("{name}: would fail: {}", one_line(reason));
+                Exit::BadLines
+            }
+            _ => {
+                let (action, differences) = (&result.action, &run.differences);
+                print_line(&json!({"index": index, "action": action, "differences": differences, "dry_run": true}))?;
+                Exit::Good
+            }
+        };
+        tell!("dry run on the state at index {index}: nothing was committed");
+        tell_reach(&run.history);
+        Ok(exit)
+    }
+
     /// Returns the command line that retries this call.
     fn command_again(&self, name: &str, request_id: &str, first_try: Option<&str>) -> String {
         let mut words = vec![name.to_owned(), "perform".to_owned(), self.method.clone()];
         words.extend_from_slice(&self.arguments);
         words.extend(self.room.iter().map(|room| format!("--room={room}")));
+        words.extend(self.caller.iter().map(|caller| format!("--as={}", caller.id())));
+        words.extend(self.claims.iter().map(|claims| format!("--claims={}", json!(claims))));
         words.extend(["--request-id", request_id].map(str::to_owned));
         if let Some(first_try) = first_try {
             words.extend(["--first-try", first_try].map(str::to_owned));

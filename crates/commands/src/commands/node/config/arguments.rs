@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::args::effects::EffectArguments;
+use crate::args::history::HistoryOptions;
 use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::args::values::{Peers, peers};
@@ -42,7 +43,7 @@ pub(crate) struct NodeArguments {
     /// How many nodes form the initial cluster [default: this node plus the nodes in --peers]
     #[arg(long, value_name = "N")]
     pub(crate) cluster_size: Option<usize>,
-    /// The address at which to serve HTTP, for commands and browsers [default: no HTTP]
+    /// The address at which to serve HTTP, for commands, browsers and the devtools [default: no HTTP]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http: Option<String>,
     /// HTTP access tokens: a file of ROLE TOKEN lines
@@ -60,6 +61,8 @@ pub(crate) struct NodeArguments {
     pub(crate) rooms: RoomLimits,
     #[command(flatten)]
     pub(crate) effects: EffectArguments,
+    #[command(flatten)]
+    pub(crate) history: HistoryOptions,
     /// This node's TLS certificate, issued for its id
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,

@@ -5,10 +5,12 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use conflux::timeline::HistoryLimit;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::args::effects::EffectArguments;
+use crate::args::history::HistoryOptions;
 use crate::args::paths::path_from;
 use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
@@ -58,6 +60,8 @@ pub(super) struct File {
     effect_secret_file: Option<PathBuf>,
     effects_running: Option<NonZeroUsize>,
     release_effects: Option<u64>,
+    audit: Option<bool>,
+    history: Option<Limit>,
     pub(super) tls_cert: Option<PathBuf>,
     pub(super) tls_key: Option<PathBuf>,
     pub(super) tls_ca: Option<PathBuf>,
@@ -97,6 +101,19 @@ impl TryFrom<String> for Span {
 
     fn try_from(text: String) -> Result<Span, String> {
         duration(&text).map(Span).map_err(|allowed| format!("{text:?} is not a duration: {allowed}"))
+    }
+}
+
+/// The limit of the history, in the same syntax as on the command line.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct Limit(HistoryLimit);
+
+impl TryFrom<String> for Limit {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Limit, String> {
+        text.parse().map(Limit)
     }
 }
 
@@ -202,6 +219,10 @@ impl File {
             effects_running: self.effects_running,
             release_effects: self.release_effects,
         }
+    }
+
+    pub(super) fn history(&self) -> HistoryOptions {
+        HistoryOptions { audit: self.audit, history: self.history.map(|limit| limit.0) }
     }
 
     /// Returns the timing options, with those of `flags` in place of the file's.

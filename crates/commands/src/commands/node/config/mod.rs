@@ -18,6 +18,7 @@ pub(crate) use self::medium::Medium;
 use self::medium::medium_of;
 use super::users::UserSettings;
 use crate::args::effects::EffectArguments;
+use crate::args::history::HistoryOptions;
 use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::args::values::{meet, socket};
@@ -41,6 +42,7 @@ pub(crate) struct Settings {
     pub(crate) users: Option<UserSettings>,
     pub(crate) rooms: RoomLimits,
     pub(crate) effects: EffectArguments,
+    pub(crate) history: HistoryOptions,
     pub(crate) insecure: bool,
     pub(crate) moved: bool,
     pub(crate) check: bool,
@@ -116,7 +118,9 @@ fn merge(
     let users = arguments.for_users.or(file.for_users()).settings()?;
     let (rooms, timing) = (file.rooms(arguments.rooms), file.timing(&arguments.timing));
     let effects = arguments.effects.or(file.effects());
+    let history = arguments.history.or(file.history());
     let data = arguments.data.or(file.data);
+    history.check(data.as_deref())?;
     let http = arguments.http.or(file.http);
     let http = http.map(|address| socket("--http", &address, "http", true)).transpose()?;
     let token_file = arguments.token_file.or(file.token_file);
@@ -151,6 +155,7 @@ fn merge(
         users,
         rooms,
         effects,
+        history,
         insecure: arguments.insecure || file.insecure,
         moved: arguments.moved,
         check: arguments.check,

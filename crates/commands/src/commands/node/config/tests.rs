@@ -194,3 +194,15 @@ fn room_and_effect_options_are_equal_as_flags_and_keys() {
     assert_eq!(settings.private_files(), [PathBuf::from("s")]);
     assert_eq!(merged(&[], &format!("{alone}{keys}")), Ok(settings));
 }
+
+#[test]
+fn history_flags_override_the_keys() {
+    let alone = "id = 'a'\nlisten = 'h:1'\ncluster-size = 1\ndata = 'a'\n";
+    let file = format!("{alone}audit = true\nhistory = '7d'\n");
+    let history = |list: &[&str], file: &str| merged(list, file).expect("it is complete").history;
+    assert_eq!(history(&[], &file), history(&["--audit", "--history", "7d"], alone));
+    let overridden = HistoryOptions { audit: Some(false), history: "2GB".parse().ok() };
+    assert_eq!(history(&["--audit=false", "--history", "2GB"], &file), overridden);
+    let error = merged(&[], &format!("{alone}history = 'long'")).expect_err("it is not a limit");
+    assert!(error.starts_with("line 5: ") && error.contains("long"), "{error}");
+}

@@ -1,0 +1,148 @@
+//! Prints the calls of the log, as aligned text or as JSON.
+
+use std::fmt::Write as _;
+
+use conflux::text::one_line;
+use conflux::timeline::{CallOutcome, CallResult, CallSource, LogPage, LoggedCall};
+use serde_json::{Value, json};
+
+use crate::commands::remote::exit_status::print_line;
+use crate::ui::exit::Refusal;
+use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::text::shortened;
+
+/// The number of columns before the result: index, time, node, room, caller and call.
+const COLUMNS: usize = 6;
+
+/// A longer cell does not widen its column for the other lines.
+const WIDTH_MAX: usize = 40;
+
+/// The maximum number of characters shown of a call or a result.
+const SHOWN_CHARS: usize = 200;
+
+pub(super) struct Printer {
+    as_json: bool,
+    /// The widths of the columns. They only grow, so that the lines of `--follow` stay aligned.
+    widths: [usize; COLUMNS],
+    has_noted_audit: bool,
+    has_noted_arguments: bool,
+}
+
+impl Printer {
+    pub(super) fn new(as_json: bool) -> Printer {
+        Printer { as_json, widths: [0; COLUMNS], has_noted_audit: false, has_noted_arguments: false }
+    }
+
+    /// Prints the calls of a page. Explains on standard error, once, why details are missing.
+    pub(super) fn print(&mut self, page: &LogPage) -> Result<(), Refusal> {
+        if self.as_json {
+            page.calls.iter().try_for_each(|call| print_line(&json!(call)))?;
+        } else {
+            self.lines(&page.calls).iter().try_for_each(print_line)?;
+        }
+        let lacks_method = |call: &LoggedCall| {
+            call.method.is_none()
+                && call.result.outcome != CallOutcome::Upgrade
+                && call.source != Some(CallSource::Leader)
+        };
+        if !self.has_noted_audit && (page.unrecorded > 0 || page.calls.iter().any(lacks_method)) {
+            self.has_noted_audit = true;
+            let missing = match page.unrecorded {
+                0 => "some calls have no recorded method, arguments or caller".to_owned(),
+                count => {
+                    format!("calls that the filter skipped for lack of a recorded method, caller or room: {count}")
+                }
+            };
+            match page.history.audit {
+                true => tell!("{missing}; their leader ran without --audit"),
+                false => tell!("{missing}; to record them from now on, start all nodes with --audit"),
+            }
+        }
+        if !self.has_noted_arguments && page.calls.iter().any(|call| call.method.is_some() && call.args.is_none()) {
+            self.has_noted_arguments = true;
+            tell!("some arguments are not shown: they need a token of the role admin, and are recorded up to 4 KiB");
+        }
+        Ok(())
+    }
+
+    fn lines(&mut self, calls: &[LoggedCall]) -> Vec<String> {
+        let rows: Vec<[String; COLUMNS]> = calls.iter().map(cells).collect();
+        for row in &rows {
+            for (width, cell) in self.widths.iter_mut().zip(row) {
+                *width = cell.chars().count().min(WIDTH_MAX).max(*width);
+            }
+        }
+        let mut lines = Vec::with_capacity(rows.len());
+        for (row, call) in rows.iter().zip(calls) {
+            let mut line = String::new();
+            // A column that no call has filled is left out, such as the room in a container without rooms.
+            for (cell, &width) in row.iter().zip(&self.widths).filter(|(_, width)| **width > 0) {
+                let cell = if cell.is_empty() { "-" } else { cell.as_str() };
+                let _ = write!(line, "{cell:width$}  ");
+            }
+            lines.push(format!("{line}-> {}", shown(&result(&call.result))));
+        }
+        lines
+    }
+}
+
+fn shown(text: &str) -> String {
+    one_line(&shortened(text, SHOWN_CHARS)).into_owned()
+}
+
+/// Returns the cells of a call. An unknown value is an empty cell.
+fn cells(call: &LoggedCall) -> [String; COLUMNS] {
+    let caller = match (&call.caller, call.source) {
+        (Some(user), _) => user.as_str(),
+        (None, Some(CallSource::Operator)) => "(operator)",
+        (None, Some(CallSource::Leader)) => "(leader)",
+        (None, Some(CallSource::User)) => "(user)",
+        (None, _) => "",
+    };
+    let request = match (&call.method, &call.args) {
+        (None, _) => String::new(),
+        (Some(method), None) => format!("{method} …"),
+        (Some(method), Some(args)) => args.iter().fold(method.clone(), |text, value| format!("{text} {value}")),
+    };
+    let (index, time) = (call.index.to_string(), timestamp_of_ms(call.time_ms));
+    let room = call.room.as_deref().unwrap_or_default();
+    [index.as_str(), time.as_str(), call.node.as_str(), room, caller, request.as_str()].map(shown)
+}
+
+fn result(result: &CallResult) -> String {
+    let kind = match result.outcome {
+        CallOutcome::Rejected => "rejected",
+        CallOutcome::Failed => "failed",
+        CallOutcome::Upgrade => "upgrade",
+        CallOutcome::Nothing => "nothing",
+        _ => return result.action.as_ref().unwrap_or(&Value::Null).to_string(),
+    };
+    match result.reason.as_deref() {
+        None | Some("") => kind.to_owned(),
+        Some(reason) => format!("{kind}: {reason}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_aligned_and_escape_control_characters() {
+        let calls = json!([
+            {"id": "x", "index": 9, "time_ms": 0, "node": "a", "outcome": "action", "action": {"n": 1}},
+            {
+                "id": "y", "index": 10, "time_ms": 7, "node": "b", "source": "user", "caller": "u1",
+                "method": "add", "args": ["x", 2], "outcome": "rejected", "reason": "no\n\u{1b}[2J",
+            },
+        ]);
+        let calls: Vec<LoggedCall> = serde_json::from_value(calls).expect("they are calls");
+        let lines = Printer::new(false).lines(&calls);
+        assert_eq!(lines[0], r#"9   1970-01-01T00:00:00.000Z  a  -   -          -> {"n":1}"#);
+        assert!(
+            lines[1].starts_with(r#"10  1970-01-01T00:00:00.007Z  b  u1  add "x" 2  -> rejected: no"#),
+            "{lines:?}"
+        );
+        assert!(!lines[1].contains(char::is_control), "{lines:?}");
+    }
+}
