@@ -46,6 +46,8 @@ struct Answers {
     receives: Option<Instant>,
     /// The moving average of the heartbeat round-trip time.
     trip: Duration,
+    /// The round-trip time of the last heartbeat. Only metrics use it; the average starts at zero and lags.
+    last_trip: Option<Duration>,
     told: Option<Instant>,
 }
 
@@ -142,6 +144,7 @@ impl Pace {
     pub(super) fn took(&self, member: &Member, trip: Duration) {
         let mut members = self.members();
         let Some(answers) = members.get_mut(member) else { return };
+        answers.last_trip = Some(trip);
         answers.trip = (answers.trip * 15 + trip) / 16;
         let limit = self.timing.election_timeout_max;
         if answers.trip > limit && answers.told.is_none_or(|told| told.elapsed() > SAY_AGAIN) {
@@ -154,6 +157,14 @@ impl Pace {
                 answers.trip
             );
         }
+    }
+
+    /// Returns the round-trip time of a member's last heartbeat, if the member responded within `Timing::patience`.
+    pub(super) fn round_trip(&self, member: &Member) -> Option<Duration> {
+        let members = self.members();
+        let answers = members.get(member)?;
+        let is_recent = answers.last?.elapsed() < self.timing.patience();
+        answers.last_trip.filter(|_| is_recent)
     }
 
     /// Returns whether a majority of the voters responded within `Timing::patience`. `since` is when this node became

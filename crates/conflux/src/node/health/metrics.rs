@@ -10,8 +10,8 @@ pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;
 pub use crate::node::effect_call::EffectMetrics;
-pub use crate::raft::LogMetrics;
 use crate::raft::Role;
+pub use crate::raft::{FollowerMetrics, LogMetrics};
 use crate::wire::Stats;
 
 /// A node's counters, gauges and histograms since it was opened. Reading them resets nothing.
@@ -50,6 +50,8 @@ pub struct Metrics {
     pub effects: Vec<EffectMetrics>,
     /// The metrics of the Raft log.
     pub log: LogMetrics,
+    /// The lag and round-trip time of each other member. Empty unless this node leads.
+    pub followers: Vec<FollowerMetrics>,
     /// The calls made on this node, counted by outcome.
     pub answers: Answers,
     /// The number of calls made on this node that are still in flight.
@@ -108,6 +110,7 @@ impl Metrics {
             rooms: None,
             effects: Vec::new(),
             log: LogMetrics::default(),
+            followers: Vec::new(),
             answers: Answers::default(),
             calls_in_flight: 0,
             inbound_calls: 0,
