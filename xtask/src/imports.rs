@@ -30,7 +30,8 @@ const STACKS: [(&str, &str); 7] = [
     ("crates/core/src", "lib.rs after.rs rooms leader state log api value reflect base"),
     (
         "crates/http/src",
-        "lib.rs startup.rs router.rs embed.rs webhook users handlers socket auth context server config client protocol",
+        "lib.rs startup.rs router.rs devtools.rs embed.rs webhook users handlers socket auth context server config client \
+         protocol",
     ),
     (
         "crates/script/src",

@@ -3,7 +3,8 @@
 //! [`router`] builds an axum router for a node with any container (the application's state, methods and reducer). Its
 //! JSON API calls methods, reads the state and streams committed actions as server-sent events. An application can
 //! mount it next to its own routes, or run it standalone, with limits, through [`serve`]. [`client`] is the Rust
-//! client, and `/client.js` is the client for browsers and Node.
+//! client, and `/client.js` is the client for browsers and Node. `/devtools/` is a page that shows the node's calls and
+//! past states.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -79,6 +80,8 @@ mod auth;
 pub mod client;
 mod config;
 mod context;
+#[doc(hidden)]
+pub mod devtools;
 mod embed;
 mod handlers;
 mod protocol;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::middleware::from_fn_with_state;
-use axum::response::IntoResponse;
+use axum::middleware::{from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
 use conflux::JsonNode;
@@ -17,28 +18,38 @@ use crate::context::counters::Counters;
 use crate::context::patch_cache::Follows;
 use crate::context::permits::Places;
 use crate::context::state_cache::States;
+use crate::context::timeline_cache::Timelines;
+use crate::devtools;
 use crate::handlers::admin;
 use crate::handlers::editions;
 use crate::handlers::events::follow;
 use crate::handlers::events::subscribe;
+use crate::handlers::history;
 use crate::handlers::metrics;
 use crate::handlers::perform;
 use crate::handlers::read;
 use crate::handlers::socket::{self, Sockets};
 use crate::handlers::static_files::NoSuchPath;
+use crate::handlers::vitals;
 use crate::protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
 use crate::protocol::response::Refused;
 
+/// The routes that a static file of the same name replaces. Earlier releases lacked them, so sites may use these paths.
+const REPLACEABLE: [&str; 5] = ["/access", "/diff", "/history", "/log", "/vitals"];
+
 /// Builds an axum router for a node. Mount it with [`Router::nest`], or serve it alone with [`serve`](crate::serve).
 ///
-/// It implements the API in [`OPENAPI`](OPENAPI) and enforces [`Options::access`].
+/// It implements the API in [`OPENAPI`](OPENAPI) and enforces [`Options::access`]. Its fallback serves the
+/// devtools page at `/devtools/`, and redirects `/` there.
 pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     let sockets = Arc::new(Sockets::new(node.clone()));
+    let heavy = Arc::new(Semaphore::new(1));
     let front = Arc::new(Front {
+        timelines: Timelines::new(node.clone(), heavy.clone()),
         node,
         counters: Counters::default(),
         in_flight: Places::new(options.limits.in_flight_max),
-        heavy: Arc::new(Semaphore::new(1)),
+        heavy,
         states: States::new(&options.limits),
         follows: Follows::default(),
         subscribers: Arc::new(Semaphore::new(options.limits.subscribers_max)),
@@ -48,19 +59,31 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     for (path, need, handlers) in routes() {
         let gate_state = Gate { front: front.clone(), need, path };
         let handlers = if path == "/socket" { handlers.layer(Extension(sockets.clone())) } else { handlers };
-        router = router.route(path, handlers.layer(from_fn_with_state(gate_state, gate)));
+        let mut handlers: MethodRouter<Arc<Front>> = handlers.layer(from_fn_with_state(gate_state, gate));
+        if REPLACEABLE.contains(&path) {
+            handlers = handlers.layer(map_response(replaceable));
+        }
+        router = router.route(path, handlers);
     }
     router
-        .fallback(|| async {
-            let message = "no such path; /openapi.json lists all paths";
-            (Extension(NoSuchPath), Refused::new(StatusCode::NOT_FOUND, "no_such_path", message))
-        })
+        .fallback(fallback)
         .method_not_allowed_fallback(|| async {
             let message = "this path takes other methods: see the header Allow, or /openapi.json";
             Refused::new(StatusCode::METHOD_NOT_ALLOWED, "no_such_method", message)
         })
         .layer(from_fn_with_state(Door::new(options), door))
         .with_state(front)
+}
+
+/// Serves the devtools page. It has no routes, so that an application can merge the router with its own `/`.
+async fn fallback(request: Request) -> impl IntoResponse {
+    let message = "no such path; /openapi.json lists all paths";
+    let page = devtools::respond(&request).ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "no_such_path", message));
+    (Extension(NoSuchPath), page)
+}
+
+async fn replaceable(response: Response) -> Response {
+    (Extension(NoSuchPath), response).into_response()
 }
 
 type Route = (&'static str, Need, MethodRouter<Arc<Front>>);
@@ -76,6 +99,16 @@ fn routes() -> Vec<Route> {
         ("/rooms", Need::READ, get(read::rooms)),
         ("/time", Need::READ, get(read::time)),
         ("/digest", Need::READ, get(read::digest)),
+        ("/history", Need::READ, get(history::reach)),
+        ("/log", Need::READ, get(history::log)),
+        ("/diff", Need::READ, get(history::diff_indexes)),
+        ("/inspect/tree", Need::READ, post(history::tree)),
+        ("/inspect/search", Need::READ, post(history::search)),
+        ("/inspect/diff", Need::READ, post(history::diff)),
+        ("/inspect/watch", Need::READ, post(history::watch)),
+        ("/inspect/view", Need::READ, post(history::view)),
+        ("/inspect/agendas", Need::READ, post(history::agendas)),
+        ("/inspect/dry-run", Need::PERFORM, post(history::dry_run)),
         ("/members", Need::LOOK, get(admin::members)),
         ("/members", Need::ADMIN, post(admin::change)),
         ("/editions", Need::LOOK, get(editions::editions)),
@@ -91,6 +124,8 @@ fn routes() -> Vec<Route> {
         ("/socket", Need::NOTHING, get(socket::socket)),
         ("/status", Need::LOOK, get(read::status)),
         ("/metrics", Need::LOOK, get(metrics::metrics)),
+        ("/vitals", Need::LOOK, get(vitals::vitals)),
+        ("/access", Need::NOTHING, get(read::access)),
         ("/healthz", Need::NOTHING, get(read::health)),
         ("/readyz", Need::NOTHING, get(read::readiness)),
         ("/openapi.json", Need::NOTHING, get(|| text("application/json", OPENAPI))),
@@ -99,10 +134,10 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-/// Whether `path` is one of a node's routes.
+/// Whether `path` is one of a node's routes that no static file replaces.
 pub(crate) fn is_route(path: &str) -> bool {
     let has = |known: &str| known.split_once('{').map_or(known == path, |(begins, _)| path.starts_with(begins));
-    routes().iter().any(|(known, ..)| has(known))
+    !REPLACEABLE.contains(&path) && routes().iter().any(|(known, ..)| has(known))
 }
 
 async fn text(kind: &'static str, text: &'static str) -> impl IntoResponse {

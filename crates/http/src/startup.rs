@@ -15,8 +15,9 @@ use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tower_service::Service;
 
-use crate::auth::guard::{Door, door, may_read};
+use crate::auth::guard::{Door, access_report, door, may_read};
 use crate::config::options::Options;
+use crate::devtools;
 use crate::handlers::events::sse::{KEEP_ALIVE, NOT_READY, stream};
 use crate::handlers::static_files::NoSuchPath;
 use crate::protocol::response::{self, Refused};
@@ -27,8 +28,8 @@ use crate::server::Ending;
 ///
 /// Opening may be slow: the node reads its data, and the server that connects the nodes may be down. Meanwhile,
 /// [`Opening::router`] answers `/healthz` so that the process is not restarted. It keeps subscribers waiting, because a
-/// refused `EventSource` never reconnects. All other requests get a `not_ready` error with the reason. Once the node is
-/// open, it behaves like [`router`].
+/// refused `EventSource` never reconnects. It serves the devtools page and `/access`. All other requests get a
+/// `not_ready` error with the reason. Once the node is open, it behaves like [`router`].
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -113,6 +114,12 @@ impl Shared {
         let asks = request.method() == Method::GET || request.method() == Method::HEAD;
         if asks && request.uri().path() == "/healthz" {
             return response::value(StatusCode::OK, &json!({"status": "ok"}));
+        }
+        if asks && request.uri().path() == "/access" {
+            return (Extension(NoSuchPath), access_report(&self.options.access, request.headers())).into_response();
+        }
+        if let Some(page) = devtools::respond(&request) {
+            return (Extension(NoSuchPath), page).into_response();
         }
         if request.method() == Method::GET
             && matches!(request.uri().path(), "/subscribe" | "/follow")

@@ -13,13 +13,14 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Version};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::IntoResponse;
+use serde_json::json;
 use tokio::sync::SemaphorePermit;
 
 use crate::config::options::{Access, Cors, Options};
 use crate::config::tokens::Role;
 use crate::context::Front;
 use crate::context::permits::PermitKind;
-use crate::protocol::response::Refused;
+use crate::protocol::response::{self, Refused};
 
 /// The role and the concurrency permit that a request to a route needs.
 #[derive(Clone, Copy, Debug)]
@@ -278,6 +279,20 @@ async fn own_gate(
 /// Whether a request to a public path may see details of the node's status.
 pub(crate) fn may_read(options: &Options, headers: &HeaderMap) -> bool {
     check_role(&options.access, headers, Role::Read).is_ok()
+}
+
+/// Returns the role of a request: `None` for a missing or unknown token, and `Admin` if no tokens are configured.
+pub(crate) fn role_of(access: &Access, headers: &HeaderMap) -> Option<Role> {
+    match access {
+        Access::Tokens(tokens) => tokens.role_of(bearer(headers).ok()?),
+        Access::Loopback | Access::Application => Some(Role::Admin),
+    }
+}
+
+/// Builds the response of `GET /access`. It needs no node, so it is also available during startup.
+pub(crate) fn access_report(access: &Access, headers: &HeaderMap) -> Response<Body> {
+    let (tokens, role) = (matches!(access, Access::Tokens(_)), role_of(access, headers).map(|role| role.to_string()));
+    response::value(StatusCode::OK, &json!({"tokens": tokens, "role": role}))
 }
 
 fn bearer(headers: &HeaderMap) -> Result<&str, Refused> {

@@ -23,6 +23,7 @@ mod cluster_clock;
 mod error;
 mod events;
 mod first_try;
+mod history;
 mod perform;
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use conflux::ids::NumberedCall;
-use conflux::{Index, RoomName};
+use conflux::{Caller, Index, RoomName};
 use rand::RngExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,8 @@ pub struct Client {
     authorization: Option<String>,
     /// The room of calls, reads of the state and subscriptions.
     room: Option<RoomName>,
+    /// The user on whose behalf calls are made.
+    caller: Option<Caller>,
     /// The timeout for a read, across all addresses.
     read_time: Duration,
     /// The time limit for all attempts of a call without `first_try`: `UNDER_WAY_TIME`, except in tests.
@@ -229,6 +232,7 @@ impl Client {
             addresses,
             authorization: None,
             room: None,
+            caller: None,
             read_time: READ_TIME,
             under_way: UNDER_WAY_TIME,
             last_calls: Arc::default(),
@@ -250,7 +254,7 @@ impl Client {
         self
     }
 
-    /// Returns a client that performs, reads the state and subscribes in one room. All else is unchanged.
+    /// Returns a client that performs, reads the state and the history, and subscribes in one room.
     #[must_use]
     pub fn in_room(&self, room: &RoomName) -> Client {
         Client { room: Some(room.clone()), ..self.clone() }

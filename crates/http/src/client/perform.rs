@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use conflux::Index;
 use conflux::ids::NumberedCall;
+use conflux::{Caller, Index};
 use rand::RngExt;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -64,6 +64,12 @@ impl Try {
 }
 
 impl Client {
+    /// Returns a client whose calls and dry runs are made as this user. All else is unchanged.
+    #[must_use]
+    pub fn as_caller(&self, caller: &Caller) -> Client {
+        Client { caller: Some(caller.clone()), ..self.clone() }
+    }
+
     /// Calls a method through the cluster, and waits until the result is committed and applied on the responding node.
     ///
     /// Unreachable nodes are skipped. With several addresses, so is a node that exceeds its share of the timeout. If a
@@ -102,7 +108,7 @@ impl Client {
         args: Vec<Value>,
         options: &PerformOptions,
     ) -> Result<Performed, ClientError> {
-        let body = body_of(self.room.as_deref(), method, args, &request_id);
+        let body = self.body_of(method, args, &request_id);
         let mut fate = self.fate(request_id, options);
         let begun = self.first_try(fate.deadline())?;
         self.perform_from(begun, Run::Only, body, &mut fate).1
@@ -150,7 +156,7 @@ impl Client {
             let refusal = Box::new(Refusal { status: 422, code, message, details: Map::new() });
             return Err(ClientError::Refused { address: self.addresses[0].to_string(), refusal });
         };
-        let body = body_of(self.room.as_deref(), method, args, request_id);
+        let body = self.body_of(method, args, request_id);
         let mut fate = self.fate(request_id.clone(), options);
         if let Some(time) = first_try {
             let begun = FirstTry { time: Ok(time.clone()), turn: 0 };
@@ -169,6 +175,20 @@ impl Client {
         let took_no_effect = done.as_ref().is_err_and(|error| !fate.may_have_arrived() && !is_outcome(error));
         *first_try = if took_no_effect { None } else { begun.time.ok() };
         done
+    }
+
+    /// Builds the request body that all attempts of a call share.
+    fn body_of(&self, method: &str, args: Vec<Value>, request_id: &str) -> Value {
+        let mut body = json!({"method": method, "args": args, "request_id": request_id});
+        // Earlier releases refuse these fields, even if they are null.
+        if let Some(caller) = &self.caller {
+            body["caller"] = caller.id().into();
+            body["claims"] = caller.claims().clone().into();
+        }
+        if let Some(room) = self.room.as_deref() {
+            body["room"] = room.into();
+        }
+        body
     }
 
     fn fate(&self, request_id: String, options: &PerformOptions) -> Fate {
@@ -234,6 +254,9 @@ impl Client {
                         Some("forgotten") if run != Run::Later => {
                             refused = Some(error);
                             break;
+                        }
+                        Some("bad_body") if error.is_of_earlier_release() => {
+                            return (begun, Err(error.explain_release()));
                         }
                         // The node that returned the time was replaced by an older release that lacks this field.
                         Some("bad_body") if is_judged && run != Run::Later => {
@@ -306,16 +329,6 @@ impl Client {
             error => error,
         })
     }
-}
-
-/// Builds the request body that all attempts of a call share.
-fn body_of(room: Option<&str>, method: &str, args: Vec<Value>, request_id: &str) -> Value {
-    let mut body = json!({"method": method, "args": args, "request_id": request_id});
-    // Earlier releases refuse the field, even if it is null.
-    if let Some(room) = room {
-        body["room"] = room.into();
-    }
-    body
 }
 
 /// Returns a random, unique request id for [`PerformOptions::request_id`].

@@ -5,8 +5,10 @@ pub(crate) mod body;
 pub(crate) mod counters;
 pub(crate) mod patch_cache;
 pub(crate) mod permits;
+pub(crate) mod query;
 pub(crate) mod scope;
 pub(crate) mod state_cache;
+pub(crate) mod timeline_cache;
 
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use crate::context::counters::Counters;
 use crate::context::patch_cache::Follows;
 use crate::context::permits::Places;
 use crate::context::state_cache::States;
+use crate::context::timeline_cache::Timelines;
 
 /// The router's shared state.
 pub(crate) struct Front {
@@ -31,6 +34,7 @@ pub(crate) struct Front {
     pub(crate) heavy: Arc<Semaphore>,
     /// Serialized states for readers and subscribers.
     pub(crate) states: States,
+    pub(crate) timelines: Timelines,
     /// The latest state and its recent patches, shared by `/follow` clients.
     pub(crate) follows: Follows,
     /// A permit for each subscriber.

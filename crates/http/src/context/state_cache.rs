@@ -203,6 +203,11 @@ impl States {
         let _one = timeout(self.patience, self.unshared.lock()).await.map_err(|_| busy())?;
         let (index, state) = make.await?;
         let bytes = blocking(move || written(index, &*state)).await?;
+        self.counted(bytes).await
+    }
+
+    /// Waits until `bytes` fit into the limit of bytes in transit. They count against it until the result is dropped.
+    pub(crate) async fn counted(&self, bytes: Vec<u8>) -> Result<Bytes, Refused> {
         Ok(Bytes::from_owner(self.with_room(bytes).await?))
     }
 

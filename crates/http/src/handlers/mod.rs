@@ -3,8 +3,10 @@
 pub(crate) mod admin;
 pub(crate) mod editions;
 pub(crate) mod events;
+pub(crate) mod history;
 pub(crate) mod metrics;
 pub(crate) mod perform;
 pub(crate) mod read;
 pub(crate) mod socket;
 pub(crate) mod static_files;
+pub(crate) mod vitals;

@@ -8,9 +8,9 @@ use axum::extract::{Path, Request, State};
 use axum::http::Response;
 use axum::response::IntoResponse;
 use conflux::ids::{NODE_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
-use conflux::{ClusterTime, ClusterTimeError, JsonPerform, RequestId};
+use conflux::{Caller, ClusterTime, ClusterTimeError, JsonPerform, RequestId};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::context::Front;
 use crate::context::body;
@@ -41,11 +41,27 @@ struct PerformRequest {
     timeout_ms: Option<u64>,
     #[serde(default)]
     proposed: Option<bool>,
+    #[serde(default)]
+    caller: Option<String>,
+    #[serde(default)]
+    claims: Option<Map<String, Value>>,
 }
 
 impl PerformRequest {
     const FORM: &str = "method (a string), and optionally args (an array), request_id (a string), first_try (a \
-        string), timeout_ms (a number), proposed (true or false), room (a string)";
+        string), timeout_ms (a number), proposed (true or false), room (a string), caller (a string), claims (an \
+        object)";
+
+    /// Returns the user on whose behalf the call is made, if the request names one.
+    fn caller(&self) -> Result<Option<Caller>, Refused> {
+        let caller = match (&self.caller, &self.claims) {
+            (None, None) => return Ok(None),
+            (None, Some(_)) => return Err(Refused::bad("bad_caller", "claims requires caller: add the user's id")),
+            (Some(id), None) => Caller::new(id),
+            (Some(id), Some(claims)) => Caller::new(id).and_then(|caller| caller.with_claims(claims)),
+        };
+        caller.map(Some).map_err(|error| Refused::bad("bad_caller", error.to_string()))
+    }
 
     /// Returns the time of the call's first attempt, if the caller sent it.
     fn first_try(&self) -> Result<Option<ClusterTime>, Refused> {
@@ -116,8 +132,13 @@ async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, R
     let asked: PerformRequest = body::read(request, &front.options.limits, PerformRequest::FORM).await?;
     asked.check()?;
     let first_try = asked.first_try()?;
+    let caller = asked.caller()?;
     let PerformRequest { method, args, room, request_id, timeout_ms, proposed, .. } = asked;
-    let node = Scope::new(&front.node, room.as_deref())?.node;
+    let mut node = Scope::new(&front.node, room.as_deref())?.node;
+    if let Some(caller) = caller {
+        let unsupported = || Refused::bad("bad_caller", "this node cannot perform as a user: omit caller");
+        node = node.as_caller(&caller).ok_or_else(unsupported)?;
+    }
     let args = args.unwrap_or_default();
     await_edition(front, &method).await;
     let options = JsonPerform { timeout: timeout_ms.map(Duration::from_millis), request_id };

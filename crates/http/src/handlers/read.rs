@@ -4,39 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, Response, StatusCode, Uri};
 use axum::response::IntoResponse;
+use conflux::timeline::Moment;
 use conflux::{Index, Role, Status};
 use serde_json::json;
 
-use crate::auth::guard::may_read;
+use crate::auth::guard::{access_report, may_read};
 use crate::context::Front;
 use crate::context::blocking::blocking;
+use crate::context::query::{flag, number, parameters};
 use crate::context::scope::Scope;
+use crate::handlers::history::past_state;
 use crate::protocol::response::{self, Refused};
 use crate::protocol::status::{NodeReport, RoomList};
-
-/// Parses the query parameters. Rejects unknown and duplicate ones.
-pub(crate) fn parameters<const N: usize>(uri: &Uri, known: [&str; N]) -> Result<[Option<String>; N], Refused> {
-    let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri)
-        .map_err(|error| Refused::bad("bad_query", format!("the query cannot be read: {}", error.body_text())))?;
-    let mut found = [const { None }; N];
-    for (name, value) in pairs.0 {
-        let Some(place) = known.iter().position(|known| *known == name) else {
-            let known = if N == 0 {
-                "this path takes no parameters".into()
-            } else {
-                format!("this path takes {}", known.join(", "))
-            };
-            return Err(Refused::bad("bad_query", format!("there is no parameter {name:?}; {known}")));
-        };
-        if found[place].replace(value).is_some() {
-            return Err(Refused::bad("bad_query", format!("the parameter {name} was given twice")));
-        }
-    }
-    Ok(found)
-}
 
 /// `GET /methods`.
 pub(crate) async fn methods(State(front): State<Arc<Front>>) -> Response<Body> {
@@ -45,20 +27,18 @@ pub(crate) async fn methods(State(front): State<Arc<Front>>) -> Response<Body> {
 
 /// `GET /state`.
 pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
-    let [linearizable, room] = parameters(&uri, ["linearizable", "room"])?;
+    let [linearizable, room, index] = parameters(&uri, ["linearizable", "room", "index"])?;
     let scope = Scope::new(&front.node, room.as_deref())?;
-    let linearizable = match linearizable.as_deref() {
-        None | Some("false") => false,
-        Some("true") => true,
-        Some(other) => {
-            let message = format!("linearizable must be true or false, got {other:?}");
-            return Err(Refused::bad("bad_query", message));
+    let linearizable = flag("linearizable", linearizable)?;
+    if let Some(index) = number::<u64>("index", index)? {
+        if linearizable {
+            return Err(Refused::bad("bad_query", "index and linearizable cannot be combined"));
         }
-    };
+        return past_state(&front, Moment::new(Some(Index(index)), room.as_deref())).await;
+    }
     if linearizable {
         // After this, the node's state is at least as new as the linearizable index.
-        let read = front.node.linearizable_index().await;
-        read.map_err(|why| Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", why.to_string()))?;
+        front.node.linearizable_index().await?;
     }
     let shown = front.states.newest(&scope).await?;
     Ok(response::written(StatusCode::OK, shown.bytes()))
@@ -81,12 +61,7 @@ const ROOMS_MAX: usize = 10_000;
 /// `GET /rooms`: returns one part of the sorted list of rooms.
 pub(crate) async fn rooms(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [prefix, after, limit] = parameters(&uri, ["prefix", "after", "limit"])?;
-    let limit = match limit {
-        None => ROOMS_DEFAULT,
-        Some(text) => text
-            .parse::<usize>()
-            .map_err(|_| Refused::bad("bad_query", format!("limit must be a whole number, got {text:?}")))?,
-    };
+    let limit = number("limit", limit)?.unwrap_or(ROOMS_DEFAULT);
     let (node, prefix, after) = (front.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
     let list = move || {
         let (index, mut names) = node.rooms()?;
@@ -147,6 +122,11 @@ pub(crate) async fn status(State(front): State<Arc<Front>>) -> Response<Body> {
     let report = NodeReport::of(&*front.node);
     let value = serde_json::to_value(report).expect("it is made of texts and numbers");
     response::value(StatusCode::OK, &value)
+}
+
+/// `GET /access`: returns the role of the request's token.
+pub(crate) async fn access(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
+    access_report(&front.options.access, &headers)
 }
 
 /// `GET /healthz`: the liveness probe. Fails only if the node has stopped.

@@ -21,12 +21,13 @@ use crate::context::blocking::blocking;
 /// This many bytes of a file are searched for signs of a secret.
 const HEAD_BYTES: u64 = 16 << 10;
 
-/// Marks the response for a path that is not one of the node's routes.
+/// Marks a response that a static file replaces, such as that for a path that is not one of the node's routes.
 #[derive(Clone, Copy)]
 pub(crate) struct NoSuchPath;
 
 /// Serves the files of a directory at paths that [`router`](crate::router) does not handle, such as `index.html` at
 /// `/`. The same connection checks apply, but no token is required, because a browser has none when it opens a page.
+/// A file also takes precedence over the devtools page and over `/access`, `/diff`, `/history`, `/log` and `/vitals`.
 ///
 /// These are never served: links that lead out of the directory, names that start with a dot (except `.well-known`),
 /// `conflux.toml`, private keys in PEM, token files, and the data, backups and incident files of nodes.
@@ -83,6 +84,7 @@ impl Folder {
             file = file.join("index.html").canonicalize().ok()?;
         }
         let is_data = |directory: &Path| ["disk", "lock"].iter().all(|name| directory.join(name).is_file());
+        let is_history = |folder: &Path| folder.ends_with("history") && folder.parent().is_some_and(is_data);
         let is_private =
             |private: &PathBuf| private.canonicalize().is_ok_and(|it| file.starts_with(&it) && !is_above(&it, &root));
         // Kubernetes and pnpm link to files in hidden directories.
@@ -94,6 +96,7 @@ impl Folder {
                 && file.is_file()
                 && !self.private.iter().any(is_private)
                 && !file.parent().is_some_and(is_data)
+                && !file.ancestors().any(is_history)
                 && !self.is_secret(&file, named.starts_with(".well-known"))?,
         )
     }

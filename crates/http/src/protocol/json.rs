@@ -21,8 +21,17 @@ pub struct TooDeep;
 /// # Errors
 /// Fails if it is not JSON, nests too deeply or is not a `T`.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    if nesting(bytes) > NESTING_MAX {
-        return Err(format!("it nests deeper than {NESTING_MAX} levels"));
+    read_within(bytes, NESTING_MAX)
+}
+
+/// Like [`read`], for a response with call arguments. `around` is the number of levels that enclose each argument.
+pub(crate) fn read_with_arguments<T: DeserializeOwned>(bytes: &[u8], around: usize) -> Result<T, String> {
+    read_within(bytes, ARGUMENT_NESTING_MAX + around)
+}
+
+fn read_within<T: DeserializeOwned>(bytes: &[u8], nesting_max: usize) -> Result<T, String> {
+    if nesting(bytes) > nesting_max {
+        return Err(format!("it nests deeper than {nesting_max} levels"));
     }
     whole(Deserializer::from_slice(bytes)).map_err(|error| error.to_string())
 }

@@ -6,7 +6,8 @@ use axum::http::{HeaderValue, Response, StatusCode};
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use conflux::room_access::NEEDS_ROOM;
-use conflux::{CallError, JsonOutcome, JsonPrediction, JsonProposal};
+use conflux::timeline::TimelineError;
+use conflux::{CallError, JsonOutcome, JsonPrediction, JsonProposal, ReadError};
 use serde_json::{Map, Value, json};
 
 /// Builds a response from a JSON value.
@@ -90,6 +91,24 @@ impl From<CallError> for Refused {
                 Refused::bad("bad_room", format!("{NEEDS_ROOM}: add `room` to the request, or --room to the command"))
             }
             CallError::Arguments { .. } => Refused::bad("bad_arguments", message),
+        }
+    }
+}
+
+impl From<ReadError> for Refused {
+    fn from(error: ReadError) -> Refused {
+        Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", error.to_string())
+    }
+}
+
+impl From<TimelineError> for Refused {
+    fn from(error: TimelineError) -> Refused {
+        match error {
+            TimelineError::Invalid(message) => Refused::new(StatusCode::BAD_REQUEST, "bad_query", message),
+            TimelineError::NotHeld { message, history } => {
+                Refused::new(StatusCode::NOT_FOUND, "not_held", message).with("history", json!(history))
+            }
+            error => Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "history_failed", error.to_string()),
         }
     }
 }

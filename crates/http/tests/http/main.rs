@@ -3,8 +3,10 @@
 mod access;
 mod client;
 mod cluster;
+mod devtools;
 mod events;
 mod follow;
+mod history;
 mod hostile;
 mod javascript;
 mod openapi;

@@ -7,6 +7,7 @@ use conflux::{Role, UpgradeError};
 use conflux_http::{Limits, OPENAPI, Opening, Options};
 use serde_json::{Value, json};
 
+use crate::history::with_note;
 use crate::schema::check;
 use crate::scripted::Scripted;
 use crate::world::{READ, Response, Server, World, tight, with_tokens};
@@ -116,9 +117,15 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     let operations: BTreeSet<String> = promised.iter().map(|(path, method, ..)| format!("{method} {path}")).collect();
     let actual = |operation: &str| {
         let path = operation.split(' ').next_back().expect("it has a path");
-        path.replace("{request_id}", "committed").replace("/digest", "/digest?index=3")
+        match path {
+            "/digest" => "/digest?index=3".to_owned(),
+            "/diff" => "/diff?from=0&to=1".to_owned(),
+            _ => path.replace("{request_id}", "committed"),
+        }
     };
-    let posts = ["post /perform", "post /members", "post /transfer", "post /snapshot", "post /editions"];
+    let posts =
+        operations.iter().map(String::as_str).filter(|it| it.starts_with("post ") && *it != "post /format-level");
+    let posts: Vec<&str> = posts.collect();
     let headers = [("content-type", "application/json")];
 
     let world = World::one().await;
@@ -162,11 +169,12 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
         json!({"method": "committed", "request_id": "x", "first_try": "now"}),
         json!({"method": "committed", "more": 1}),
         json!({"method": "committed", "room": "r1"}),
+        json!({"method": "committed", "caller": ""}),
         json!({"args": []}),
     ] {
         walk.perform(&server, body).await;
     }
-    for path in posts {
+    for path in &posts {
         walk.ask(&server, path, &actual(path), &headers, "{").await;
         walk.ask(&server, path, &actual(path), &headers, "{\"x\": 1}").await;
         walk.ask(&server, path, &actual(path), &[("content-type", "text/plain")], "{}").await;
@@ -191,6 +199,41 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     walk.ask(&server, "/subscribe", "/subscribe?from=x", &[], "").await;
     walk.ask(&server, "/follow", "/follow?x=1", &[], "").await;
     walk.ask(&server, "/follow", "/follow", &[("last-event-id", "x")], "").await;
+
+    // The mock has no history, so these need a real node.
+    let (node, real) = with_note(Options::default()).await;
+    for (path, queries) in [
+        ("/history", &["", "x=1"][..]),
+        ("/log", &["", "x=1", "room=r1", "after=nonsense"]),
+        ("/state", &["index=1", "index=9"]),
+        ("/diff", &["from=0&to=1", "from=0&to=9", "from=0", "room=r1"]),
+    ] {
+        for query in queries {
+            walk.ask(&real, path, &format!("{path}?{query}"), &[], "").await;
+        }
+    }
+    walk.ask(&real, "/vitals", "/vitals", &[], "").await;
+    walk.ask(&server, "/state", "/state?index=1", &[], "").await;
+    walk.ask(&server, "post /inspect/dry-run", "/inspect/dry-run", &headers, r#"{"method": "note"}"#).await;
+    for at in [json!({"index": 1}), json!({"index": 9}), json!({"index": 1, "room": ""})] {
+        for (name, schema, body) in [
+            ("tree", "TreeQuery", json!({"at": at})),
+            ("search", "SearchQuery", json!({"at": at, "text": "hello"})),
+            ("diff", "DiffQuery", json!({"from": {"index": 0, "room": at["room"]}, "to": at})),
+            ("watch", "WatchQuery", json!({"room": at["room"], "path": ["anna"], "to": at["index"]})),
+            ("view", "ViewQuery", json!({"at": at, "view": "mine", "caller": "anna"})),
+            ("agendas", "AgendaQuery", json!({"at": at})),
+            ("dry-run", "DryRunQuery", json!({"at": at, "method": "note", "args": ["x"], "caller": "anna"})),
+        ] {
+            assert_eq!(check(&walk.document, &walk.document["components"]["schemas"][schema], &body), Ok(()));
+            let path = format!("post /inspect/{name}");
+            for asked in [&real, &server] {
+                walk.ask(asked, &path, &actual(&path), &headers, &body.to_string()).await;
+            }
+        }
+    }
+    real.end().await;
+    node.close().await;
     server.end().await;
 
     let server = Server::start(Scripted { broken: true, ..Scripted::default() }, Options::default()).await;
@@ -235,19 +278,23 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     }
     let authorization = format!("Bearer {READ}");
     let weak = [("authorization", &*authorization)];
-    for path in posts.into_iter().chain(["/backup", "/incident", "post /format-level"]) {
+    for path in posts.iter().copied().chain(["/backup", "/incident", "post /format-level"]) {
         walk.ask(&guarded, path, &actual(path), &weak, "{}").await;
     }
     full.end().await;
     guarded.end().await;
 
-    let narrow = Server::start(Scripted::default(), Options { limits: tight(), ..Options::default() }).await;
+    let limits = Limits { in_flight_max: 64, ..tight() };
+    let narrow = Server::start(Scripted::default(), Options { limits, ..Options::default() }).await;
+    let mut unfinished = Vec::new();
     for path in posts {
         // An edition may be long in any case.
         let length = if path == "post /editions" { 7 << 20 } else { 2_000 };
         walk.ask(&narrow, path, &actual(path), &headers, &" ".repeat(length)).await;
-        let response = Response::read(&mut narrow.post_in_part(&actual(path), "{}").await).await;
-        walk.check(&actual(path), "post", &response);
+        unfinished.push((actual(path), narrow.post_in_part(&actual(path), "{}").await));
+    }
+    for (path, mut connection) in unfinished {
+        walk.check(&path, "post", &Response::read(&mut connection).await);
     }
     narrow.end().await;
 

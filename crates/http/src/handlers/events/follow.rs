@@ -15,9 +15,9 @@ use tokio::sync::watch;
 
 use crate::context::Front;
 use crate::context::patch_cache::{FollowEvent, Followed};
+use crate::context::query::parameters;
 use crate::handlers::events::sse::{RETRY_MS, feed};
 use crate::handlers::events::subscribe::last_event_id;
-use crate::handlers::read::parameters;
 use crate::protocol::event_id::EventId;
 use crate::protocol::response::Refused;
 use crate::server::Ending;

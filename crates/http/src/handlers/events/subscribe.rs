@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 
 use crate::EventId;
 use crate::context::Front;
+use crate::context::query::parameters;
 use crate::context::scope::Scope;
 use crate::context::state_cache::Shown;
 use crate::handlers::events::sse::{RETRY_MS, feed};
-use crate::handlers::read::parameters;
 use crate::protocol::event_id::History;
 use crate::protocol::response::Refused;
 use crate::server::Ending;

@@ -4,7 +4,7 @@
 mod jwt;
 mod operators;
 mod rooms;
-mod support;
+pub(crate) mod support;
 
 use std::time::{Duration, Instant};
 
@@ -63,7 +63,20 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
     let all = anna.received.concat();
     assert!([SECRET, "index", "bob", "bank"].iter().all(|word| !all.contains(word)), "{all}");
 
-    for path in ["/state", "/status", "/subscribe", "/methods", "/metrics", "/backup", "/openapi.json", "/client.js"] {
+    for path in [
+        "/state",
+        "/status",
+        "/subscribe",
+        "/methods",
+        "/metrics",
+        "/backup",
+        "/openapi.json",
+        "/client.js",
+        "/",
+        "/devtools/",
+        "/log",
+        "/access",
+    ] {
         let (mut stream, mut response) = (TcpStream::connect(cluster.ports[1]).await.unwrap(), String::new());
         stream
             .write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes())

@@ -19,7 +19,7 @@ pub(super) const SECRET: &str = "hunter2";
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Method {
+pub(crate) enum Method {
     Note(String),
     Crash,
     /// Fails as a script does at its time limit.
@@ -29,7 +29,7 @@ pub(super) enum Method {
 }
 
 /// Each user's notes. The number is that of the edition.
-pub(super) struct Notes(pub(super) u8);
+pub(crate) struct Notes(pub(crate) u8);
 
 /// The edition that declares, as scripts do, that its methods may be slow.
 pub(super) const SLOW: u8 = 9;

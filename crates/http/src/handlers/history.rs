@@ -1,0 +1,137 @@
+//! Handlers that query the node's history: the log of calls, past states, and dry runs.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Response, Uri};
+use conflux::Index;
+use conflux::timeline::{DiffQuery, DryRunQuery, LogQuery, Moment, Timeline, TimelineError};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::auth::guard::role_of;
+use crate::config::tokens::Role;
+use crate::context::Front;
+use crate::context::body;
+use crate::context::query::{flag, number, parameters};
+use crate::context::scope::Scope;
+use crate::protocol::response::Refused;
+
+type Reply = Result<Response<Body>, Refused>;
+
+/// The fields of a [`Moment`], for error messages.
+const MOMENT: &str = "a state is named by an object with index, room and what_if, all optional";
+
+fn to_json(answer: impl Serialize) -> Result<Vec<u8>, TimelineError> {
+    serde_json::to_vec(&answer).map_err(|error| TimelineError::Failed(format!("the answer is not JSON: {error}")))
+}
+
+/// `GET /history`: returns how far back the history reaches.
+pub(crate) async fn reach(State(front): State<Arc<Front>>, uri: Uri) -> Reply {
+    let [] = parameters(&uri, [])?;
+    front.timelines.with_fresh(|timeline| to_json(timeline.reach())).await
+}
+
+/// `GET /log`: returns decided calls.
+pub(crate) async fn log(State(front): State<Arc<Front>>, uri: Uri, headers: HeaderMap) -> Reply {
+    let names = ["method", "caller", "room", "rejected", "search", "after", "before", "index", "oldest", "limit"];
+    let [method, caller, room, rejected, search, after, before, index, oldest, limit] = parameters(&uri, names)?;
+    Scope::new(&front.node, room.as_deref())?;
+    let mut query = LogQuery::default();
+    (query.method, query.caller, query.room) = (method, caller, room);
+    (query.search, query.after, query.before) = (search, after, before);
+    query.rejected = flag("rejected", rejected)?;
+    query.oldest = flag("oldest", oldest)?;
+    query.index = number("index", index)?.map(Index);
+    query.limit = number("limit", limit)?;
+    // Arguments and claims may hold secrets that never reach the state.
+    query.hides_arguments = role_of(&front.options.access, &headers) != Some(Role::Admin);
+    front.timelines.with_fresh(move |timeline| to_json(timeline.log(&query)?)).await
+}
+
+/// `GET /state?index=N`: returns a past state.
+pub(crate) async fn past_state(front: &Front, at: Moment) -> Reply {
+    let write = move |timeline: &mut Timeline| -> Result<Vec<u8>, TimelineError> {
+        let past = timeline.state(&at)?;
+        // The state is JSON text already, and may be large.
+        let head = format!("{{\"index\":{},\"state\":", past.index);
+        let tail = format!(",\"history\":{}}}", json!(past.history));
+        Ok([head.as_bytes(), past.json.as_bytes(), tail.as_bytes()].concat())
+    };
+    front.timelines.with_shared(&front.states, write).await
+}
+
+/// `GET /diff`: compares the states at two indexes.
+pub(crate) async fn diff_indexes(State(front): State<Arc<Front>>, uri: Uri) -> Reply {
+    let [from, to, room] = parameters(&uri, ["from", "to", "room"])?;
+    Scope::new(&front.node, room.as_deref())?;
+    let (Some(from), Some(to)) = (number::<u64>("from", from)?, number::<u64>("to", to)?) else {
+        return Err(Refused::bad("bad_query", "from or to is missing: pass the indexes of both states"));
+    };
+    let mut query = DiffQuery::default();
+    query.from = Moment::new(Some(Index(from)), room.as_deref());
+    query.to = Moment::new(Some(Index(to)), room.as_deref());
+    front.timelines.with_shared(&front.states, move |timeline| to_json(timeline.diff(&query)?)).await
+}
+
+/// Answers the query in the request's body. `form` lists its fields for error messages.
+async fn inspect<Q: DeserializeOwned + Send + 'static, A: Serialize + 'static>(
+    front: &Front,
+    request: Request,
+    form: &str,
+    answer: fn(&mut Timeline, &Q) -> Result<A, TimelineError>,
+) -> Reply {
+    let query: Q = body::read(request, &front.options.limits, form).await?;
+    front.timelines.with_shared(&front.states, move |timeline| to_json(answer(timeline, &query)?)).await
+}
+
+/// `POST /inspect/tree`.
+pub(crate) async fn tree(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form = format!("at (a state), path (an array of strings), offset, limit; {MOMENT}");
+    inspect(&front, request, &form, Timeline::tree).await
+}
+
+/// `POST /inspect/search`.
+pub(crate) async fn search(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form = format!("at (a state), text (a string); {MOMENT}");
+    inspect(&front, request, &form, Timeline::search).await
+}
+
+/// `POST /inspect/diff`.
+pub(crate) async fn diff(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form = format!("from (a state), to (a state); {MOMENT}");
+    inspect(&front, request, &form, Timeline::diff).await
+}
+
+/// `POST /inspect/watch`.
+pub(crate) async fn watch(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form = "room (a string), path (an array of strings), from (an index), to (an index)";
+    inspect(&front, request, form, Timeline::watch).await
+}
+
+/// `POST /inspect/view`.
+pub(crate) async fn view(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form =
+        format!("at (a state), view (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
+    inspect(&front, request, &form, Timeline::view).await
+}
+
+/// `POST /inspect/agendas`.
+pub(crate) async fn agendas(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form = format!("at (a state), prefix (a string), after (a string), limit; {MOMENT}");
+    inspect(&front, request, &form, Timeline::agendas).await
+}
+
+/// `POST /inspect/dry-run`: runs a method without committing its action.
+pub(crate) async fn dry_run(State(front): State<Arc<Front>>, request: Request) -> Reply {
+    let form =
+        format!("at (a state), method (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
+    let query: DryRunQuery = body::read(request, &front.options.limits, &form).await?;
+    if query.at.index.is_none() {
+        // A real call runs on the leader's state, so a follower must catch up first.
+        front.node.linearizable_index().await?;
+    }
+    front.timelines.with_shared(&front.states, move |timeline| to_json(timeline.dry_run(&query)?)).await
+}

@@ -1,0 +1,55 @@
+//! The figures with which the devtools page draws a node.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{Response, StatusCode};
+use conflux::{MemberStatus, Metrics};
+use serde_json::{Value, json};
+
+use crate::context::Front;
+use crate::protocol::response;
+use crate::protocol::status::{MemberReport, NodeReport};
+
+/// `GET /vitals`. The counters are cumulative, so any number of clients can derive rates from them.
+pub(crate) async fn vitals(State(front): State<Arc<Front>>) -> Response<Body> {
+    let metrics = front.node.metrics();
+    let members: Vec<Value> = front.node.members().into_iter().map(|it| member(it, &metrics)).collect();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let syncs = metrics.disk.as_ref().map(|disk| &disk.sync_us);
+    let body = json!({
+        "node": front.node.id(),
+        "time_ms": u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+        "status": NodeReport::of(&*front.node),
+        "calls_in_flight": metrics.calls_in_flight,
+        "log": {"last": metrics.log.last, "committed": metrics.log.committed, "applied": metrics.log.applied},
+        "members": members,
+        "counters": {
+            "actions": metrics.index,
+            "commits": metrics.batch_commit_us.count(),
+            "commit_us": metrics.batch_commit_us.sum,
+            "syncs": syncs.map(|syncs| syncs.count()),
+            "sync_us": syncs.map(|syncs| syncs.sum),
+        },
+    });
+    response::value(StatusCode::OK, &body)
+}
+
+fn member(member: MemberStatus, metrics: &Metrics) -> Value {
+    let follower =
+        metrics.followers.iter().find(|it| it.name == member.name && Some(it.incarnation) == member.incarnation);
+    let behind = if member.leads && member.name == metrics.node { Some(0) } else { follower.and_then(|it| it.behind) };
+    let round_trip_ms = follower.and_then(|it| it.round_trip).map(|time| time.as_secs_f64() * 1_000.0);
+    let MemberReport { name, votes, leads, caught_up, silent_ms, .. } = MemberReport::from(member);
+    json!({
+        "name": name,
+        "votes": votes,
+        "leads": leads,
+        "caught_up": caught_up,
+        "silent_ms": silent_ms,
+        "behind": behind,
+        "round_trip_ms": round_trip_ms,
+    })
+}
