@@ -1,0 +1,223 @@
+// The drawer Perform: a form for dry runs and real calls, and the recent calls of this page.
+
+import { poll, post } from './api.js'
+import { MOMENT, app, hasRooms, isLive, may, moment, subscribe } from './app.js'
+import { TONES, askAgain, draftLine, isOpen, perform, performs, sendAgain, stageList, stageOf, watchPerforms } from './calls.js'
+import { badge, button, code, count, differences, empty, failure, field, fill, h, input, jsonBlock, notice, oneLine, parseField, parseJson, render } from './dom.js'
+import { patch } from './patch.js'
+
+/** @typedef {import('./calls.js').Draft} Draft */
+
+/** Matches a string in either kind of quotes, a key without quotes, or a trailing comma. */
+const LOOSE = /"(?:[^"\\]|\\.)*"|'((?:[^'\\]|\\.)*)'|([A-Za-z_$][\w$]*)(?=\s*:)|,(?=\s*(?:[\]}]|$))/g
+
+/** Rewrites a JavaScript literal as JSON. @param {string} text */
+const strict = (text) =>
+  text.replace(LOOSE, (token, single, key) =>
+    single !== undefined ? `"${single.replace(/\\.|"/g, (/** @type {string} */ part) => (part === "\\'" ? "'" : part === '"' ? '\\"' : part))}"` : key ? `"${key}"` : token === ',' ? '' : token)
+
+/** Returns the first result that is not an error, or throws the first error. @param {(() => any)[]} parsers */
+function firstOf(...parsers) {
+  const errors = []
+  for (const parse of parsers) {
+    try {
+      return parse()
+    } catch (error) {
+      errors.push(error)
+    }
+  }
+  throw errors[0]
+}
+
+/** Accepts JSON, JavaScript literals, and plain words between commas. @param {string} text @returns {unknown[]} */
+function parseArguments(text) {
+  const words = () => text.split(',').map((word) => firstOf(() => parseJson(word), () => word.trim()))
+  const isPlain = !/["[\]{}]|(^|,)\s*'/.test(text)
+  return firstOf(() => parseField('Arguments', text, 'array'), () => parseField('', strict(text), 'array'), () => parseJson(`[${strict(text)}]`), ...(isPlain ? [words] : []))
+}
+
+/** @param {Draft} draft @param {any} answer @param {boolean} whatIf */
+function dryResult(draft, { index, outcome, action, reason, rejection, differences: changes }, whatIf) {
+  const refused = outcome === 'rejected' || outcome === 'failed'
+  const verdict = { action: 'would be accepted', nothing: 'would do nothing', rejected: 'would be rejected' }[String(outcome)] ?? 'would fail'
+  return h('section', { class: 'card dry-run' },
+    h('h3', { class: 'row' }, 'Dry run', badge(verdict, refused ? 'bad' : 'ok')),
+    draftLine(draft),
+    refused && notice('bad', reason),
+    typeof rejection === 'object' && rejection !== null && jsonBlock(rejection),
+    outcome === 'action' && [jsonBlock(action), differences(changes, changes.length >= 100)],
+    h('p', { class: 'muted' }, `On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`))
+}
+
+/** Replaces the options, and keeps the choice if it remains. @param {HTMLSelectElement} select @param {string[]} names */
+function offer(select, names) {
+  const { value } = select
+  render(select, names, () => names.map((name) => h('option', { value: name }, name)))
+  if (names.includes(value)) select.value = value
+}
+
+/** @param {HTMLElement} root */
+export function mount(root) {
+  const [method, node] = [h('select', { class: 'mono' }), h('select')]
+  const args = h('textarea', { rows: 2, spellcheck: 'false', autocapitalize: 'off', placeholder: '"text", 1, { key: true }' })
+  const [room, caller, claims] = [input(), input({ placeholder: 'none: an operator' }), input({ class: 'mono', placeholder: '{ role: "admin" }' })]
+  const [roomField, nodeField, claimsField] = [field('Room', room), field('Send to node', node), field('Claims', claims)]
+  const [errors, when, denied] = [h('div'), h('div'), h('div')]
+  const preview = h('div', { class: 'block preview' })
+  const result = h('div', { 'aria-live': 'polite' })
+  const latest = h('div', { 'aria-live': 'polite' })
+  const recent = h('div', { class: 'stack' })
+  const target = () => (app.cluster ? node.value : null)
+  /** Counts submissions, so that a slow dry run cannot replace a later result. */
+  let turn = 0
+
+  /** @returns {Draft} @throws an error whose `cause` is the field at fault */
+  function read() {
+    /** @template T @param {HTMLElement} control @param {() => T} parse */
+    const checked = (control, parse) => {
+      try {
+        return parse()
+      } catch (error) {
+        throw Object.assign(/** @type {Error} */ (error), { cause: control })
+      }
+    }
+    if (method.value === '') throw new Error('Method: the container has no methods to choose from.', { cause: method })
+    return {
+      method: method.value,
+      args: checked(args, () => parseArguments(args.value)),
+      room: hasRooms() && room.value !== '' ? room.value : null,
+      caller: caller.value.trim() || null,
+      claims: checked(claims, () => firstOf(() => parseField('Claims', claims.value, 'object'), () => parseField('', strict(claims.value), 'object'))),
+    }
+  }
+
+  function showPreview() {
+    for (const control of [method, args, room, caller, claims]) control.ariaInvalid = null
+    try {
+      fill(preview, draftLine(read()))
+    } catch (error) {
+      fill(preview, h('span', { class: 'muted' }, method.value === '' ? 'No method' : /** @type {Error} */ (error).message))
+    }
+  }
+
+  /** @param {boolean} isReal */
+  async function submit(isReal) {
+    const own = ++turn
+    try {
+      const draft = read()
+      if (hasRooms() && draft.room === null) throw new Error('Room: this container has rooms, so a call needs the name of one. Any new name creates a room.', { cause: room })
+      if (draft.caller === null && Object.keys(draft.claims).length > 0) throw new Error('Caller: claims belong to a user. Enter a caller, or clear the claims.', { cause: caller })
+      if (isReal) {
+        fill(result)
+        return await perform(draft, target())
+      }
+      const { room: name, ...call } = draft
+      const at = moment({ room: name })
+      fill(result, h('p', { class: 'muted' }, 'Running…'))
+      const answer = await post('/inspect/dry-run', { ...call, at }, { node: target() })
+      if (own === turn) fill(result, dryResult(draft, answer, at.what_if.length > 0))
+    } catch (error) {
+      if (own === turn) fill(result, failure(error))
+      if (error instanceof Error && error.cause instanceof HTMLElement) {
+        error.cause.ariaInvalid = 'true'
+        error.cause.focus()
+      }
+    }
+  }
+
+  /** @param {Draft} draft */
+  function load(draft) {
+    method.value = draft.method
+    args.value = Array.isArray(draft.args[0]) ? oneLine(draft.args) : oneLine(draft.args).slice(1, -1)
+    room.value = draft.room ?? ''
+    caller.value = draft.caller ?? ''
+    claims.value = Object.keys(draft.claims).length > 0 ? oneLine(draft.claims) : ''
+    showPreview()
+    args.focus()
+  }
+
+  /** @param {import('./calls.js').Perform} call */
+  function progress(call) {
+    /** @param {string} label @param {() => unknown} run */
+    const tool = (label, run, disabled = false) => button(label, run, { class: 'small', 'data-key': `${label} ${call.id}`, 'aria-disabled': disabled })
+    const wasOpen = call.stages.some((stage) => stage.kind === 'unknown')
+    const isIdle = call.busy || !isOpen(call)
+    return [
+      stageList(call),
+      h('div', { class: 'row' },
+        wasOpen && [tool('Ask again', () => askAgain(call, target()), isIdle), tool('Send again', () => sendAgain(call, target()), isIdle)],
+        tool('Copy to the form', () => load(call.draft))),
+      h('p', { class: 'muted' }, 'Request id ', code(call.id), isOpen(call) && '. The cluster performs a call with this id at most once, so it is safe to send again.'),
+    ]
+  }
+
+  /** The request id of the earlier call whose stages are shown. */
+  let expanded = ''
+  function showPerforms() {
+    const [last, ...earlier] = performs
+    const outcome = (/** @type {import('./calls.js').Perform} */ call) => badge(stageOf(call), TONES[stageOf(call)])
+    patch(latest, last && h('section', { class: 'card last-perform' }, h('h3', { class: 'row' }, 'Last perform', outcome(last)), draftLine(last.draft), ...progress(last)))
+    patch(recent, earlier.length > 0 && [h('h3', null, 'Earlier performs'), h('ul', { class: 'recent' }, earlier.map((call) =>
+      h('li', null,
+        button([draftLine(call.draft, 60), outcome(call)], () => {
+          expanded = expanded === call.id ? '' : call.id
+          showPerforms()
+        }, { class: 'quiet', 'aria-expanded': expanded === call.id, 'data-key': call.id }),
+        expanded === call.id && h('div', { class: 'stack' }, ...progress(call)))))])
+  }
+
+  const real = button('Perform', () => submit(true), { class: 'primary', title: 'Ctrl+Enter', 'aria-keyshortcuts': 'Control+Enter' })
+  const form = h('form', {
+    class: 'stack',
+    'aria-label': 'Call',
+    oninput: showPreview,
+    onsubmit: (event) => {
+      event.preventDefault()
+      submit(false)
+    },
+    onkeydown: (event) => {
+      if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return
+      event.preventDefault()
+      submit(true)
+    },
+  },
+    h('div', { class: 'pair' }, field('Method', method), nodeField),
+    field('Arguments', args, 'Separated by commas. Plain words need no quotes.'),
+    roomField,
+    h('div', { class: 'pair' }, field('Caller', caller), claimsField),
+    preview,
+    when,
+    h('div', { class: 'pair' }, h('button', { type: 'submit' }, 'Dry run'), real))
+  root.append(h('div', { class: 'stack perform' }, denied, errors, form, result, latest, recent))
+
+  subscribe(['role'], () => {
+    form.hidden = !may('perform')
+    fill(denied, form.hidden && empty('This token may only read', 'Performs and dry runs need a token with the role ', code('perform'), ' or ', code('admin'), '.'))
+  })
+  subscribe(['cluster'], () => {
+    nodeField.hidden = !app.cluster
+    offer(node, app.cluster?.nodes.map(({ name }) => name) ?? [])
+  })
+  subscribe(['node'], () => (node.value = app.node ?? ''))
+  subscribe(['vitals'], () => (roomField.hidden = !hasRooms()))
+  subscribe(['room'], () => {
+    room.value = app.room ?? room.value
+    showPreview()
+  })
+  subscribe(MOMENT, () => {
+    const shown = `${app.edits.length > 0 ? 'the what-if' : 'the state'}${app.index === null ? '' : ` at index ${count(app.index)}`}`
+    real.textContent = isLive() ? 'Perform' : 'Perform in the present'
+    fill(when, !isLive() && notice(app.edits.length > 0 ? 'what-if' : 'warn', `A dry run uses ${shown}. `, h('strong', null, 'A real perform acts on the present.')))
+  })
+  watchPerforms(showPerforms)
+  subscribe(['epoch'], showPerforms)
+  poll(root, async (api) => {
+    /** @type {string[]} */
+    const present = (await api.get('/methods')).methods
+    // A dry run in the past can call a method that an upgrade has since removed. It reports its own errors.
+    const past = app.index === null ? null : await api.post('/inspect/agendas', { at: { index: app.index }, limit: 0 }).catch(() => null)
+    const before = method.value
+    offer(method, Array.from(new Set([...present, ...(past?.methods ?? [])])))
+    if (method.value !== before) showPreview()
+  }, { every: 3000, on: ['index'], errors })
+}
