@@ -1,0 +1,159 @@
+// Starts the program and Chromium for the tests of the devtools page.
+//
+// With CONFLUX_DEVTOOLS_FILES=1 the browser gets the page from crates/http/devtools, so a change needs no build.
+
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { extname, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import axe from 'axe-core'
+import puppeteer from 'puppeteer-core'
+
+/** @typedef {import('puppeteer-core').Page} Page */
+/** @typedef {import('node:test').TestContext} TestContext */
+
+export const PAGE_FILES = fileURLToPath(new URL('../../../crates/http/devtools', import.meta.url))
+const PROGRAM = fileURLToPath(new URL('../bin/conflux.js', import.meta.url))
+
+/**
+ * Returns the first truthy result of `check`.
+ *
+ * @template T @param {string | (() => Promise<string> | string)} what @param {() => T | Promise<T>} check
+ */
+export async function until(what, check) {
+  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await sleep(20)) {
+    const result = await check()
+    if (result) return result
+  }
+  throw new Error(`timed out waiting for ${typeof what === 'string' ? what : await what()}`)
+}
+
+/**
+ * Runs the program in a new directory with `files`, until the test ends.
+ *
+ * @param {TestContext} t @param {Record<string, string>} files @param {string[]} args
+ */
+export function startProgram(t, files, args) {
+  const cwd = mkdtempSync(join(tmpdir(), 'conflux-devtools-'))
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o600 })
+  const child = spawn(process.execPath, [PROGRAM, ...args], { cwd })
+  const exited = once(child, 'exit')
+  let output = ''
+  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', (text) => (output += text))
+  t.after(async () => {
+    child.kill()
+    await exited
+    rmSync(cwd, { recursive: true, force: true })
+  })
+  /** Waits for output that matches. @param {RegExp} pattern */
+  const prints = (pattern) => until(() => `${pattern} in:\n${output}`, () => pattern.exec(output) ?? assert.equal(child.exitCode, null, output))
+  return { cwd, prints }
+}
+
+/** Runs `conflux dev` on a container's source. @param {TestContext} t @param {string} source @param {string[]} [args] */
+export async function startDev(t, source, args = []) {
+  const program = startProgram(t, { 'app.js': source }, ['dev', 'app.js', '--devtools', '127.0.0.1:0', ...args])
+  const [, url] = await program.prints(/devtools: (http:\S+\/devtools\/)/)
+  /** Performs a call over HTTP, and returns the response's body. @param {object} body */
+  const perform = (body, node = 'a') => post(new URL(`../nodes/${node}/perform`, url), body)
+  return { ...program, url, perform }
+}
+
+/** Repeats the request while the node answers 503. @param {URL | string} url @param {object} body @param {Record<string, string>} [headers] */
+export const post = (url, body, headers) => until(`an answer from ${url}`, async () => {
+  const response = await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(body) })
+  const answer = await response.json()
+  return response.status !== 503 && answer
+})
+
+export const launch = () => puppeteer.launch({
+  executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
+  args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
+})
+
+/**
+ * Opens a window until the test ends. `errors` collects exceptions and the console's errors, which include every
+ * response with a status of 400 or more.
+ *
+ * @param {TestContext} t @param {import('puppeteer-core').Browser} browser @param {string} url
+ */
+export async function openPage(t, browser, url) {
+  // A tab in the background is hidden, and a hidden page does not poll.
+  const page = await browser.newPage({ type: 'window' })
+  t.after(() => browser.connected && page.close())
+  /** @type {string[]} */
+  const errors = []
+  page.on('pageerror', (error) => errors.push(String(error)))
+  page.on('console', (message) => message.type() === 'error' && errors.push(`${message.text()} (${message.location().url})`))
+  if (process.env.CONFLUX_DEVTOOLS_FILES) await serveFiles(page)
+  await page.setViewport({ width: 1280, height: 800 })
+  await page.goto(url)
+  return { page, errors }
+}
+
+/** @param {Page} page */
+async function serveFiles(page) {
+  const types = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' }
+  await page.setRequestInterception(true)
+  page.on('request', (request) => {
+    const match = /^\/devtools\/([\w.-]*)$/.exec(new URL(request.url()).pathname)
+    const file = match && join(PAGE_FILES, match[1] || 'index.html')
+    if (file && existsSync(file)) return request.respond({ contentType: types[extname(file)], body: readFileSync(file) })
+    return request.continue()
+  })
+}
+
+/** Returns the visible text of all elements that match. @param {Page} page @param {string} selector */
+export const textOf = (page, selector) =>
+  page.$$eval(selector, (all) => all.filter((one) => one.checkVisibility()).map((one) => one.innerText ?? one.textContent).join('\n'))
+
+/** Waits until the elements show a text. @param {Page} page @param {string} selector @param {string | RegExp} text */
+export const shows = (page, selector, text) => until(async () => `${text} in ${selector}, which shows:\n${await textOf(page, selector)}`, async () => {
+  const shown = await textOf(page, selector)
+  return typeof text === 'string' ? shown.includes(text) : text.test(shown)
+})
+
+/**
+ * Waits for a visible, enabled element whose label or text contains `text`, and prefers an exact match.
+ *
+ * @param {Page} page @param {string} text
+ */
+export const find = (page, text, selector = 'button, a, summary') => until(`${selector} with "${text}"`, async () => {
+  const handle = await page.evaluateHandle((wanted, among) => {
+    const all = [...document.querySelectorAll(among)].filter((one) => one.checkVisibility() && !one.disabled)
+    const names = all.map((one) => (one.ariaLabel ?? one.labels?.[0]?.innerText ?? one.innerText ?? one.textContent).trim())
+    return all[names.includes(wanted) ? names.indexOf(wanted) : names.findIndex((name) => name.includes(wanted))] ?? null
+  }, text, selector)
+  return handle.asElement()
+})
+
+/** Clicks with the mouse. @param {Page} page @param {string} text @param {string} [selector] */
+export const click = (page, text, selector) => until(`a click on "${text}"`, async () => {
+  const element = await find(page, text, selector)
+  // A refresh may replace the element before the click.
+  return element.click().then(() => true, (error) => (/detached|not clickable/.test(error.message) ? false : Promise.reject(error)))
+})
+
+/** Replaces the text of the field with this label. @param {Page} page @param {string} label @param {string} text */
+export async function type(page, label, text) {
+  const element = await find(page, label, 'input, textarea')
+  await element.focus()
+  await element.evaluate((one) => one.select())
+  await (text === '' ? page.keyboard.press('Backspace') : page.keyboard.sendCharacter(text))
+}
+
+/** Asserts that axe-core finds nothing, in light and in dark. @param {Page} page */
+export async function assertAccessible(page) {
+  if (!await page.evaluate(() => 'axe' in window)) await page.evaluate(axe.source)
+  for (const scheme of ['dark', 'light']) {
+    await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: scheme }, { name: 'prefers-reduced-motion', value: 'reduce' }])
+    // Only the colours differ between the schemes.
+    const options = { resultTypes: ['violations'], preload: false, ...(scheme === 'dark' && { runOnly: ['color-contrast'] }) }
+    const violations = await page.evaluate(async (given) => (await window.axe.run(given)).violations, options)
+    assert.deepEqual(violations.flatMap(({ id, nodes }) => nodes.map((node) => `${scheme}: ${id}: ${node.html}: ${node.failureSummary}`)), [])
+  }
+}
