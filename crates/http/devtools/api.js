@@ -6,8 +6,14 @@ import { failure, parseJson, render } from './dom.js'
 const ROOT = new URL('../', import.meta.url)
 const TOKEN_KEY = `conflux token ${ROOT.pathname}`
 
-/** A poll waits this many times as long as the node worked for it, so a tab and the drawer together cost under 5 %. */
-const REST_FACTOR = 40
+/** The roots of the polls whose last run made the node work. @type {Map<unknown, HTMLElement>} */
+const working = new Map()
+
+/** @param {HTMLElement} root */
+const isShown = (root) => root.isConnected && !root.closest('[hidden]')
+
+/** A poll waits this many times as long as the node worked for it, so that all polls together cost under 5 %. */
+const restFactor = () => Math.max(40, 20 * [...working.values()].filter(isShown).length)
 
 /** An error response. `status` is 0 and `code` is `unreachable` if there was no response. */
 export class ApiError extends Error {
@@ -109,7 +115,7 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
   }
 
   async function run() {
-    if (document.hidden || app.role === null || !root.isConnected || root.closest('[hidden]')) return
+    if (document.hidden || app.role === null || !isShown(root)) return
     const { signal } = (running = new AbortController())
     let work = 0
     const own = { signal, onWork: (/** @type {number} */ ms) => void (work += ms) }
@@ -126,7 +132,9 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
     const shown = transient && app.offline ? null : problem
     if (errors) render(errors, String(shown), () => shown !== null && failure(shown))
     running = null
-    due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, REST_FACTOR * work))
+    if (work > 0) working.set(task, root)
+    else working.delete(task)
+    due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, restFactor() * work))
     schedule()
   }
 

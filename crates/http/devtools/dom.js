@@ -60,6 +60,29 @@ export function render(parent, data, children) {
   fill(parent, children())
 }
 
+/** Makes `elements` the children. Those that remain in order do not move, so they keep the focus. @param {Element} parent @param {Element[]} elements */
+export function arrange(parent, elements) {
+  const kept = new Set(elements)
+  for (const child of Array.from(parent.children)) if (!kept.has(child)) child.remove()
+  let next = parent.firstElementChild
+  for (const element of elements) {
+    if (element === next) next = element.nextElementSibling
+    else parent.insertBefore(element, next)
+  }
+}
+
+/** Returns a function that calls `action` once it has not been called for `ms`. @param {() => void} action @param {number} ms */
+export function debounce(action, ms) {
+  let timer = 0
+  return () => {
+    clearTimeout(timer)
+    timer = window.setTimeout(action, ms)
+  }
+}
+
+/** A form that stays on the page. @param {Attributes} attributes @param {() => unknown} submit @param {Child[]} children */
+export const form = (attributes, submit, ...children) => h('form', { ...attributes, onsubmit: (event) => (event.preventDefault(), submit()) }, ...children)
+
 const ICONS = {
   back: 'M10 3.5 5.5 8 10 12.5',
   forward: 'M6 3.5 10.5 8 6 12.5',

@@ -1,0 +1,153 @@
+// The details of one call: its difference, its action, and the states around it.
+
+import { poll } from './api.js'
+import { app, editAction, may, subscribe, travel } from './app.js'
+import { advances, callerOf, outcomeBadge } from './log-entry.js'
+import { button, clip, code, dateTime, differences, facts, failure, field, fill, form, h, icon, iconButton, json, jsonBlock, notice, parseField, pretty, render } from './dom.js'
+import { createTree } from './tree.js'
+
+/** @typedef {import('./app.js').Call} Call */
+
+/** @param {string} title @param {import('./dom.js').Child[]} children */
+const part = (title, ...children) => h('div', { class: 'part' }, h('h3', null, title), ...children)
+
+/** Any number of calls without an action may follow the action at an index. @param {import('./api.js').Api} api @param {number} index @returns {Promise<Call>} */
+async function findCall(api, index) {
+  for (let before, limit = 20; ; limit = 1000) {
+    /** @type {{calls: Call[], more: boolean, next: string}} */
+    const page = await api.get('/log', { query: { index, before, limit } })
+    const call = page.calls.find((one) => one.index === index && advances(one))
+    if (call) return call
+    if (!page.more || page.calls[0]?.index < index) throw new Error(`This node does not retain the call at index ${index}. --history keeps more calls.`)
+    before = page.next
+  }
+}
+
+/** @param {Call} call */
+function argumentsOf(call) {
+  if (call.args) return call.args.length > 0 && part('Arguments', jsonBlock(call.args))
+  if (call.outcome === 'upgrade') return null
+  const reason = call.method === null ? ['Methods and arguments are recorded only with ', code('--audit'), '.']
+    : may('admin') ? 'The arguments were too large to record.' : ['Only the role ', code('admin'), ' sees arguments and claims.']
+  return part('Arguments', h('p', { class: 'muted' }, reason))
+}
+
+/** Returns the buttons and the editor of the what-if, and a function that updates them. @param {Call} call */
+function editor(call) {
+  const { index } = call
+  const edit = () => app.edits.find((one) => one.index === index)
+  const text = h('textarea', { rows: 6, spellcheck: 'false' })
+  const [problem, state] = [h('div'), h('div')]
+  /** @param {boolean} isOpen */
+  function setOpen(isOpen) {
+    editing.hidden = !isOpen
+    opener.ariaExpanded = String(isOpen)
+    text.value = pretty(edit()?.action ?? call.action)
+    fill(problem)
+    ;(isOpen ? text : opener).focus()
+  }
+  function apply() {
+    try {
+      editAction(index, parseField('Action', text.value, 'any'))
+      setOpen(false)
+    } catch (error) {
+      fill(problem, failure(error))
+    }
+  }
+  const there = button([icon('clock'), 'Travel here'], () => travel(app.index === index ? null : index))
+  const skip = button([icon('skip'), 'Leave out'], () => editAction(index, edit()?.action === null ? undefined : null))
+  const opener = button([icon('edit'), 'Edit'], () => setOpen(Boolean(editing.hidden)), { 'aria-expanded': false })
+  const editing = form({ class: 'stack', hidden: true }, apply, field('Action to apply instead', text), problem,
+    h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Apply to a copy'), button('Cancel', () => setOpen(false))))
+  function show() {
+    const instead = edit()?.action
+    there.ariaPressed = String(app.index === index)
+    skip.ariaPressed = String(instead === null)
+    render(state, [instead, app.edits.length > 0], () => app.edits.length > 0 && notice('what-if',
+      instead === undefined ? null : instead === null ? 'The what-if leaves this action out. ' : ['The what-if applies ', json(instead), ' instead. '],
+      'These details show what really happened.'))
+  }
+  return { show, elements: [h('div', { class: 'row' }, there, call.outcome === 'action' && [skip, opener]), editing, state] }
+}
+
+/**
+ * Returns a function that shows a call, the action at an index, or nothing.
+ *
+ * @param {HTMLElement} root @param {() => void} close
+ */
+export function mountDetails(root, close) {
+  /** @type {Call | number | null} */
+  let shown = null
+  /** @type {ReturnType<typeof editor> | null} */
+  let controls = null
+  let compared = ''
+
+  const title = h('h2', { class: 'row grow' })
+  const [errors, top, diff, rest] = [h('div'), h('div', { class: 'stack' }), h('div'), h('div', { class: 'stack' })]
+  const trees = ['State before', 'State after'].map((label) => createTree(label, () => refresh()))
+  const states = h('div', { class: 'stack' }, part('State before', trees[0].element), part('State after', trees[1].element))
+  root.append(
+    h('div', { class: 'row pane-title' }, title, iconButton('close', 'Close the details', close)),
+    h('div', { class: 'pane-body stack', tabindex: 0, role: 'group', 'aria-label': 'Details' }, top, errors, diff, rest, states))
+  root.addEventListener('keydown', (event) => event.key === 'Escape' && !(event.target instanceof HTMLTextAreaElement) && close())
+
+  /** @param {Call} call */
+  function describe(call) {
+    controls = advances(call) ? editor(call) : null
+    controls?.show()
+    const hasClaims = Object.keys(call.claims ?? {}).length > 0
+    fill(title, advances(call) && h('span', { class: 'muted' }, call.index), call.method !== null && code(clip(call.method, 60)), outcomeBadge(call))
+    fill(top,
+      controls?.elements,
+      facts([
+        ['Time', dateTime(call.time_ms)],
+        ['Room', call.room],
+        ['Caller', callerOf(call) || null],
+        [call.outcome === 'upgrade' ? 'By' : 'Node', call.node],
+        ['Ran on', !advances(call) && button(`the state at index ${call.index}`, () => travel(call.index), { class: 'link' })],
+      ]),
+      call.reason ? notice(call.outcome === 'failed' ? 'bad' : call.outcome === 'rejected' ? 'warn' : 'info', clip(call.reason, 20_000)) : null,
+      call.outcome === 'nothing' && h('p', { class: 'muted' }, 'The method accepted the call, and returned no action. The state did not change.'))
+    fill(rest,
+      call.outcome === 'action' && part('Action', jsonBlock(call.action)),
+      typeof call.rejection === 'object' && call.rejection !== null && part('Rejection', jsonBlock(call.rejection)),
+      argumentsOf(call),
+      hasClaims && part('Claims', jsonBlock(call.claims)))
+  }
+
+  const refresh = poll(root, async (api) => {
+    if (typeof shown === 'number') {
+      const found = await findCall(api, shown)
+      if (shown === found.index) show(found)
+      return
+    }
+    const call = shown
+    if (!call || !advances(call)) return
+    const [from, to] = [call.index - 1, call.index].map((index) => ({ index, room: call.room ?? app.room, what_if: [] }))
+    const stamp = JSON.stringify([app.node, app.epoch, to])
+    if (compared !== stamp) {
+      const answer = await api.post('/inspect/diff', { from, to })
+      if (shown !== call) return
+      fill(diff, part('Difference', differences(answer.differences, answer.more)))
+      compared = stamp
+    }
+    await trees[0].load(api, from)
+    await trees[1].load(api, to)
+    if (shown === call) states.hidden = false
+  }, { every: Infinity, on: ['room'], errors })
+  subscribe(['index', 'edits'], () => controls?.show())
+
+  /** @param {Call | number | null} next */
+  function show(next) {
+    if (next === shown) return
+    shown = next
+    compared = ''
+    root.hidden = next === null
+    states.hidden = true
+    for (const element of [top, diff, rest]) fill(element)
+    if (typeof next === 'number') fill(title, `Action ${next}`)
+    else if (next) describe(next)
+    refresh()
+  }
+  return show
+}

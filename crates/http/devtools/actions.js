@@ -1,0 +1,252 @@
+// The Actions tab: one page of the log, newest first, beside the details of one call.
+
+import { mountDetails } from './action-details.js'
+import { poll } from './api.js'
+import { app, hasRooms, subscribe, update } from './app.js'
+import { advances, callerOf, result, signature } from './log-entry.js'
+import { arrange, button, clock, code, count, dateTime, debounce, empty, fill, h, icon, input, plural, render } from './dom.js'
+
+/** @typedef {import('./app.js').Call} Call */
+
+const PAGE = 100
+
+/** In the past, the list also has this many later actions, dimmed. */
+const LOOKAHEAD = 8
+
+const COLUMNS = ['Index', 'Time', 'Room', 'Call', 'Result', 'Caller', 'Node']
+
+/** @param {string} role @param {import('./dom.js').Child[]} contents */
+const cells = (role, contents) => contents.map((content, column) => h('div', { role, class: `c-${COLUMNS[column].toLowerCase()}` }, content))
+
+/** @param {Call} call */
+const rowOf = (call) => h('div', { role: 'row', class: `call ${call.outcome}`, tabindex: -1 }, cells('gridcell', [
+  advances(call) ? call.index : h('span', { title: `Ran on the state at index ${call.index}` }, '–'),
+  h('span', { title: dateTime(call.time_ms) }, clock(call.time_ms)),
+  call.room,
+  signature(call),
+  result(call),
+  h('span', { class: call.caller === null ? 'muted' : null }, callerOf(call)),
+  call.node,
+]))
+
+/** @param {HTMLElement} root */
+export function mount(root) {
+  /** The page, newest first. @type {Call[]} */
+  let calls = []
+  /** @type {Map<string, HTMLElement>} */
+  let rows = new Map()
+  /** The `before` of each page that the user has turned to. @type {string[]} */
+  let turned = []
+  /** The id after which new calls follow; `null` if the page must be loaded. @type {string | null} */
+  let end = null
+  /** The id before which the next page lies, if there is one. @type {string | null} */
+  let older = null
+  /** The highest index of the list; `null` if it follows the log. @type {number | null} */
+  let ceiling = null
+  /** @type {string | null} */
+  let chosen = null
+  let [version, unrecorded, sampledAt, rate] = [0, 0, -Infinity, 0]
+  let [isPaused, isLoaded] = [false, false]
+  let counted = { index: 0, ms: 0 }
+
+  const typed = debounce(reload, 200)
+  const search = input({ type: 'search', class: 'grow', placeholder: 'Search calls', 'aria-label': 'Search calls', oninput: typed })
+  const method = input({ type: 'search', placeholder: 'Method', 'aria-label': 'Only this method', oninput: typed })
+  const caller = input({ type: 'search', placeholder: 'Caller', 'aria-label': 'Only this caller', oninput: typed })
+  const rejected = h('input', { type: 'checkbox', onchange: reload })
+  const pause = button(null, () => setPaused(!isPaused), { class: 'pause' })
+  const body = h('div', { role: 'rowgroup', onclick: (event) => choose(callAt(event.target)), onkeydown, onfocusin: (event) => setTabStop(event.target) })
+  const grid = h('div', { role: 'grid', class: 'calls', 'aria-label': 'Calls, newest first' },
+    h('div', { role: 'rowgroup', class: 'head' }, h('div', { role: 'row' }, cells('columnheader', COLUMNS))), body)
+  const [errors, nothing, status] = [h('div', { class: 'errors' }), h('div'), h('div', { class: 'grow' })]
+  const scroller = h('div', { class: 'scroll grow' }, grid, nothing)
+  const pager = [
+    button('Newest', () => turn([]), { class: 'small' }),
+    button('Newer', () => turn(turned.slice(0, -1)), { class: 'small' }),
+    button('Older', () => older !== null && turn([...turned, older]), { class: 'small' }),
+  ]
+  const pane = h('section', { class: 'pane', id: 'details', 'aria-label': 'Details of the call', hidden: true })
+
+  root.classList.add('split')
+  root.append(
+    h('div', { class: 'primary-pane' },
+      h('div', { class: 'row toolbar' }, search, method, caller, h('label', { class: 'row' }, rejected, 'Rejected or failed'), pause),
+      errors, scroller, h('div', { class: 'row footer' }, status, pager)),
+    pane)
+
+  const showDetails = mountDetails(pane, () => {
+    const row = rows.get(chosen ?? '') ?? rows.values().next().value ?? search
+    chosen = null
+    update({ selected: null })
+    showDetails(null)
+    show()
+    row.focus()
+  })
+
+  /** @param {Node} target */
+  const callAt = (target) => calls.find(({ id }) => rows.get(id)?.contains(target))
+  const isSampling = () => !isPaused && turned.length === 0 && performance.now() - sampledAt < 3000
+
+  /** @param {Element | undefined} row */
+  function setTabStop(row) {
+    for (const one of rows.values()) one.tabIndex = one === row ? 0 : -1
+  }
+
+  /** @param {Call | undefined} call */
+  function choose(call) {
+    if (!call) return
+    if (isSampling()) setPaused(true)
+    chosen = call.id
+    update({ selected: advances(call) ? call.index : null })
+    showDetails(call)
+    show()
+    // On a narrow screen the details replace the list.
+    if (grid.offsetParent === null) pane.querySelector('button')?.focus()
+  }
+
+  /** @param {KeyboardEvent & {target: Node}} event */
+  function onkeydown(event) {
+    const call = callAt(event.target)
+    if (!call || event.altKey) return
+    const at = calls.indexOf(call)
+    const to = { ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + 10, PageUp: at - 10, Home: 0, End: Infinity, Enter: at, ' ': at }[event.key]
+    if (to === undefined) return
+    event.preventDefault()
+    const next = calls[Math.max(0, Math.min(calls.length - 1, to))]
+    rows.get(next.id)?.focus()
+    if (event.key === 'Enter' || event.key === ' ' || !pane.hidden) choose(next)
+  }
+
+  /** @param {boolean} paused */
+  function setPaused(paused) {
+    isPaused = paused
+    fill(pause, icon(paused ? 'play' : 'pause'), paused ? 'Resume' : 'Pause')
+    if (!paused && isLoaded) refresh()
+    show()
+  }
+
+  /** @param {string[]} pages */
+  function turn(pages) {
+    turned = pages
+    end = older = null
+    version += 1
+    scroller.scrollTop = 0
+    refresh()
+  }
+
+  function reload() {
+    ceiling = app.index === null ? null : app.index + LOOKAHEAD
+    turn([])
+  }
+
+  const filters = () => ({ search: search.value.trim(), method: method.value.trim(), caller: caller.value.trim(), rejected: rejected.checked, room: app.room })
+
+  /** @param {import('./api.js').Api} api */
+  async function load(api) {
+    if (end !== null && (isPaused || turned.length > 0)) return
+    const [started, after] = [version, end]
+    const query = { ...filters(), index: ceiling, after, before: turned.at(-1), limit: PAGE }
+    let page = await api.get('/log', { query })
+    const newEnd = page.end
+    let [found, skipped] = [page.calls, page.unrecorded]
+    // A search ends early at the node's time limit. The user has just asked for it, so continue a few times.
+    for (let round = 0; after === null && page.more && found.length < PAGE && round < 20 && started === version; round += 1) {
+      page = await api.get('/log', { query: { ...query, before: page.next, limit: PAGE - found.length } })
+      found = [...page.calls, ...found]
+      skipped += page.unrecorded
+    }
+    if (started !== version || (after !== null && isPaused)) return
+    // The list never has a hole: if calls lie between the new ones and the old ones, the old ones go.
+    const replaces = after === null || page.more || page.missed
+    if (replaces) older = page.more ? page.next : null
+    if (replaces && after !== null) sampledAt = performance.now()
+    unrecorded = skipped + (replaces ? 0 : unrecorded)
+    calls = [...found.toReversed(), ...(replaces ? [] : calls)]
+    if (calls.length > PAGE) older = calls[PAGE - 1].id
+    calls = calls.slice(0, PAGE)
+    end = newEnd
+    isLoaded = true
+    show()
+    follow()
+  }
+
+  /** Reloads the list if it lacks the index that the page shows. */
+  function follow() {
+    const { index } = app
+    const isListed = index === null ? ceiling === null
+      : ceiling === index + LOOKAHEAD || ((ceiling ?? Infinity) >= index && (older === null || (calls.at(-1)?.index ?? Infinity) <= index))
+    if (!isListed && turned.length === 0) reload()
+  }
+
+  function show() {
+    const hadFocus = body.contains(document.activeElement)
+    rows = new Map(calls.map((call) => [call.id, rows.get(call.id) ?? rowOf(call)]))
+    arrange(body, [...rows.values()])
+    for (const call of calls) {
+      const row = /** @type {HTMLElement} */ (rows.get(call.id))
+      const edit = advances(call) ? app.edits.find(({ index }) => index === call.index) : undefined
+      row.ariaSelected = String(advances(call) ? call.index === app.selected : call.id === chosen)
+      row.ariaCurrent = advances(call) && call.index === app.index ? 'step' : null
+      row.classList.toggle('later', app.index !== null && call.index >= app.index + Number(advances(call)))
+      row.classList.toggle('left-out', edit?.action === null)
+      row.classList.toggle('edited', edit !== undefined)
+    }
+    const first = rows.values().next().value
+    if (!body.querySelector('[tabindex="0"]')) setTabStop(first)
+    if (hadFocus && !body.contains(document.activeElement)) first?.focus({ preventScroll: true })
+    grid.hidden = calls.length === 0
+    for (const [position, control] of pager.entries()) control.ariaDisabled = String(position < 2 ? turned.length === 0 : older === null)
+    const isFiltered = Object.values(filters()).some(Boolean)
+    render(nothing, [isLoaded && calls.length === 0, isFiltered, older !== null, turned.length], () => isLoaded && calls.length === 0 && (
+      older !== null ? empty('No match so far', 'The search has not reached the oldest call. Continue it with Older.')
+      : turned.length > 0 ? empty('No older calls')
+      : isFiltered ? empty('No call matches', 'Change the search, the filters or the room.')
+      : empty('No calls yet', 'Calls appear here as the cluster decides them. Make one with Perform, or with ', code('conflux perform'), '.')))
+    showStatus()
+  }
+
+  function showStatus() {
+    const speed = rate >= 2 ? `${count(rate)} actions/s` : null
+    const amount = turned.length > 0 ? `Page ${turned.length + 1}` : older === null ? plural(calls.length, 'call') : `The newest ${plural(calls.length, 'call')}`
+    const summary = isSampling() ? `Sampling: only the newest ${PAGE} calls of each refresh` : `${isPaused ? 'Paused · ' : ''}${amount}${ceiling !== null && ceiling < (app.reach?.last ?? 0) ? ` up to index ${ceiling}` : ''}`
+    const audit = unrecorded > 0 ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
+      : app.reach?.audit === false || calls.some((call) => call.method === null && call.outcome !== 'upgrade') ? 'Methods, arguments and callers are recorded only with ' : null
+    render(status, [summary, speed, audit], () => [
+      h('span', { class: isSampling() ? 'warn toned' : null }, summary, speed && ` · ${speed}`),
+      audit && h('span', { class: unrecorded > 0 ? 'warn toned' : null }, ' · ', audit, code('--audit')),
+    ])
+  }
+
+  const refresh = poll(root, load, { every: 400, errors })
+  setPaused(false)
+  subscribe(['node', 'epoch', 'room', 'role'], () => {
+    calls = []
+    isLoaded = false
+    counted = { index: 0, ms: 0 }
+    reload()
+    show()
+  })
+  subscribe(['epoch'], () => showDetails(null))
+  subscribe(['edits'], show)
+  subscribe(['index'], () => {
+    if (turned.length > 0 && !calls.some(({ index }) => index === app.index)) reload()
+    follow()
+    show()
+    body.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest' })
+  })
+  subscribe(['selected'], () => {
+    const call = calls.find((one) => advances(one) && one.index === app.selected)
+    if (app.selected !== null) chosen = call?.id ?? null
+    if (app.selected !== null || !calls.some((one) => one.id === chosen && !advances(one))) showDetails(call ?? app.selected)
+    show()
+  })
+  subscribe(['vitals'], () => {
+    const now = { index: app.vitals?.counters.actions ?? 0, ms: app.vitals?.time_ms ?? 0 }
+    if (now.ms - counted.ms >= 1000) {
+      rate = counted.ms === 0 ? 0 : (1000 * (now.index - counted.index)) / (now.ms - counted.ms)
+      counted = now
+    }
+    grid.classList.toggle('with-rooms', hasRooms())
+    showStatus()
+  })
+}

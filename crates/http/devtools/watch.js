@@ -1,0 +1,117 @@
+// Watched paths, and the actions that changed them.
+
+import { ApiError } from './api.js'
+import { app, showAction, subscribe, travel } from './app.js'
+import { beforeAfter, button, code, failure, h, iconButton, plural, render } from './dom.js'
+import { pathText } from './tree.js'
+
+/**
+ * @typedef {object} Watch
+ * @property {string[]} path
+ * @property {string | null} room
+ * @property {number} from The index after which the search started.
+ * @property {number} until The last examined index.
+ * @property {{index: number, before: string | null, after: string | null}[]} changes The newest ones, newest first.
+ * @property {number} total
+ * @property {boolean} skipped Whether part of the range was not retained.
+ * @property {boolean} isNew Whether the user is waiting for the first result.
+ * @property {string | null} error
+ */
+
+const CHANGES_MAX = 50
+
+/** A new watch first examines this many actions. */
+const LOOKBACK = 2000
+
+/** @param {string[]} path @param {string | null} room @returns {Watch} */
+function watchOf(path, room, lookback = LOOKBACK) {
+  const from = Math.max(app.reach?.first ?? 0, (app.reach?.last ?? 0) - lookback)
+  return { path, room, from, until: from, changes: [], total: 0, skipped: false, isNew: true, error: null }
+}
+
+/** Examines the next range of retained actions. Returns false if there is none. @param {import('./api.js').Api} api @param {Watch} watch */
+async function advance(api, watch) {
+  if (!app.reach) return false
+  const { first, last, gaps } = app.reach
+  let from = Math.max(watch.until, first)
+  for (const [start, end] of gaps) if (from >= start - 1 && from <= end) from = end + 1
+  watch.skipped ||= from > watch.until
+  watch.until = from
+  if (from >= last) return false
+  const to = (gaps.find(([start]) => start > from)?.[0] ?? last + 1) - 1
+  const { changes, until } = await api.post('/inspect/watch', { room: watch.room, path: watch.path, from, to })
+  watch.changes = [...changes.toReversed(), ...watch.changes].slice(0, CHANGES_MAX)
+  watch.total += changes.length
+  watch.until = until
+  return true
+}
+
+/** @param {HTMLElement} root @param {() => void} reload Must cause a call of `load`. */
+export function mountWatches(root, reload) {
+  /** @type {Watch[]} */
+  let watches = []
+
+  /** @param {Watch[]} next */
+  function set(next) {
+    watches = next
+    show()
+    reload()
+  }
+
+  /** @param {Watch} watch */
+  function view(watch) {
+    const { path, room, from, until, changes, total } = watch
+    const name = pathText(path) + (room === null ? '' : ` in ${room}`)
+    return h('div', { class: 'watch' },
+      h('div', { class: 'row' }, h('h3', { class: 'grow' }, code(name)), iconButton('close', `Stop watching ${name}`, () => {
+        set(watches.filter((one) => one !== watch))
+        const next = root.parentElement?.querySelector('button')
+        next?.focus()
+      }, { 'data-key': name })),
+      h('p', { class: 'muted' },
+        watch.isNew ? 'Searching…' : `${plural(total, 'change')} between index ${from} and ${until}${total > changes.length ? `; these are the last ${changes.length}` : ''}. `,
+        watch.skipped && 'Some actions in that range were no longer retained. ',
+        app.edits.length > 0 && 'A watch ignores the what-if. ',
+        !watch.skipped && from > (app.reach?.first ?? 0) && button('Search the whole history', () => {
+          set(watches.map((one) => (one === watch ? watchOf(path, room, Infinity) : one)))
+        }, { class: 'link', 'data-key': `${name} all` })),
+      watch.error !== null && failure(watch.error),
+      changes.length > 0 && h('ul', { class: 'diff' }, changes.map((change) => h('li', null,
+        h('div', { class: 'row path' },
+          button(`Action ${change.index}`, () => showAction(change.index), { class: 'link', 'data-key': `${name} ${change.index}` }),
+          h('span', { class: 'grow muted' }, app.index !== null && change.index > app.index && 'later'),
+          iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), { 'data-key': `${name} to ${change.index}` })),
+        beforeAfter(change)))))
+  }
+
+  const show = () => render(root, [watches, app.index, app.edits.length], () => [
+    h('h2', { class: 'ruled' }, 'Watches'),
+    watches.length === 0 && h('p', { class: 'muted' }, 'Select a value and choose Watch to see which actions changed it.'),
+    watches.map(view),
+  ])
+  subscribe(['index', 'edits'], show)
+  subscribe(['epoch'], () => {
+    watches = watches.map(({ path, room }) => watchOf(path, room))
+    show()
+  })
+
+  return {
+    /** @param {string[]} path */
+    add: (path) => set([watchOf(path, app.room), ...watches.filter((one) => one.room !== app.room || pathText(one.path) !== pathText(path))]),
+
+    /** @param {import('./api.js').Api} api */
+    async load(api) {
+      for (const watch of watches) {
+        try {
+          for (let rounds = watch.isNew ? 8 : 1; rounds > 0 && await advance(api, watch);) rounds -= 1
+          watch.error = null
+        } catch (error) {
+          if (!(error instanceof ApiError)) throw error
+          watch.error = error.message
+        }
+        watch.isNew = false
+      }
+      show()
+    },
+  }
+}
