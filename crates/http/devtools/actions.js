@@ -148,11 +148,13 @@ export function mount(root) {
     const query = { ...filters(), index: ceiling, after, before: turned.at(-1), limit: PAGE }
     let page = await api.get('/log', { query })
     const newEnd = page.end
-    let [found, skipped] = [page.calls, page.unrecorded]
+    const found = page.calls.toReversed()
+    let skipped = page.unrecorded
     // A search ends early at the node's time limit. The user has just asked for it, so continue a few times.
-    for (let round = 0; after === null && page.more && found.length < PAGE && round < 20 && started === version; round += 1) {
+    for (let rounds = after === null ? 8 : 0; rounds > 0 && page.more && found.length < PAGE; rounds -= 1) {
+      if (started !== version) return
       page = await api.get('/log', { query: { ...query, before: page.next, limit: PAGE - found.length } })
-      found = [...page.calls, ...found]
+      found.push(...page.calls.toReversed())
       skipped += page.unrecorded
     }
     if (started !== version || (after !== null && isPaused)) return
@@ -161,7 +163,7 @@ export function mount(root) {
     if (replaces) older = page.more ? page.next : null
     if (replaces && after !== null) sampledAt = performance.now()
     unrecorded = skipped + (replaces ? 0 : unrecorded)
-    calls = [...found.toReversed(), ...(replaces ? [] : calls)]
+    calls = [...found, ...(replaces ? [] : calls)]
     if (calls.length > PAGE) older = calls[PAGE - 1].id
     calls = calls.slice(0, PAGE)
     end = newEnd

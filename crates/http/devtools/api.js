@@ -121,6 +121,8 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
     const own = { signal, onWork: (/** @type {number} */ ms) => void (work += ms) }
     /** @type {unknown} */
     let problem = null
+    // The work that a user asked for does not repeat, so it delays the next run only briefly.
+    const restMax = due === 0 ? 2000 : Infinity
     due = Infinity
     try {
       await task({ get: (path, options) => get(path, { ...options, ...own }), post: (path, body, options) => post(path, body, { ...options, ...own }) })
@@ -134,7 +136,7 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
     running = null
     if (work > 0) working.set(task, root)
     else working.delete(task)
-    due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, restFactor() * work))
+    due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, Math.min(restMax, restFactor() * work)))
     schedule()
   }
 

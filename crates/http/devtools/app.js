@@ -62,9 +62,10 @@ const subscribers = new Set()
 
 /** Changes the state, and notifies the subscribers of the keys whose JSON changed. @param {Partial<App>} changes */
 export function update(changes) {
-  const changed = /** @type {(keyof App)[]} */ (Object.keys(changes)).filter((key) => JSON.stringify(changes[key]) !== JSON.stringify(app[key]))
+  const given = /** @type {(keyof App)[]} */ (Object.keys(changes))
+  const changed = new Set(given.filter((key) => JSON.stringify(changes[key]) !== JSON.stringify(app[key])))
   Object.assign(app, changes)
-  for (const { keys, listener } of Array.from(subscribers)) if (keys.some((key) => changed.includes(key))) listener()
+  for (const { keys, listener } of Array.from(subscribers)) if (keys.some((key) => changed.has(key))) listener()
 }
 
 /**

@@ -87,6 +87,7 @@ function mountDrawer() {
 }
 
 function nodeChooser() {
+  /** @type {HTMLSelectElement} */
   const select = h('select', { onchange: () => update({ node: select.value }) })
   subscribe(['cluster', 'node'], () => {
     const all = app.cluster?.nodes ?? []

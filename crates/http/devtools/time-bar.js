@@ -38,6 +38,7 @@ export function mount(root) {
   const back = iconButton('back', 'One action back', () => seek(Math.min(shownIndex(), app.reach?.last ?? 0) - 1, -1))
   const forward = iconButton('forward', 'One action forward', () => seek(shownIndex() + 1, 1))
   const live = button('Back to live', () => travel(null), { id: 'back-to-live' })
+  /** @type {HTMLInputElement} */
   const slider = h('input', {
     type: 'range',
     'aria-label': 'Index in the history',

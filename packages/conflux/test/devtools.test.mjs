@@ -1,0 +1,208 @@
+// Uses the devtools page in Chromium as a person does. devtools-cluster.test.mjs covers the nodes and the tour.
+
+import assert from 'node:assert/strict'
+import { readFileSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, before, test } from 'node:test'
+import { PAGE_FILES, assertAccessible, click, launch, openPage, post, shows, startDev, startProgram, textOf, type, until } from './devtools.mjs'
+import { freePort } from './port.js'
+
+const BANK = `
+export const initialState = { accounts: {}, serials: Array.from({ length: 250 }, (_, n) => 'serial ' + n) }
+export const methods = {
+  open: (context, name) => ({ type: 'OPENED', name }),
+  pay: ({ state, reject }, name, amount) => (name in state.accounts ? { type: 'PAID', name, amount } : reject('no account ' + name)),
+}
+export const views = { mine: ({ state, caller, claims }) => (claims.auditor ? state.accounts : { balance: state.accounts[caller]?.balance }) }
+export function reduce(state, { type, name, amount }) {
+  if (type === 'OPENED') state.accounts[name] = { balance: 0 }
+  else state.accounts[name].balance += amount
+}`
+
+const [ROW, ITEM, TAB] = ['.call', '#panel-state [role=treeitem]', '[role=tab]']
+
+let browser
+before(async () => (browser = await launch()))
+after(() => browser.close())
+
+/** Starts a cluster in which anna has an account with 12, at index 3. */
+async function openBank(t) {
+  const dev = await startDev(t, BANK)
+  await dev.perform({ method: 'open', args: ['anna'], caller: 'anna' })
+  for (const amount of [5, 7]) await dev.perform({ method: 'pay', args: ['anna', amount], caller: 'ben' })
+  await dev.perform({ method: 'pay', args: ['cleo', 1] })
+  return { ...dev, ...await openPage(t, browser, dev.url) }
+}
+
+test('the source has no way to turn text into markup', () => {
+  const sinks = /innerHTML|outerHTML|insertAdjacentHTML|setHTML|parseHTML|DOMParser|createContextualFragment|srcdoc|document\.write|\beval\(|new Function/
+  for (const name of readdirSync(PAGE_FILES)) assert.doesNotMatch(readFileSync(join(PAGE_FILES, name), 'utf8'), sinks, name)
+})
+
+test('a person inspects, travels, edits, watches and sees as a user', async (t) => {
+  const { page, errors, perform } = await openBank(t)
+  await shows(page, ROW, /rejected\s+no account cleo/)
+  await click(page, 'pay("anna", 5)', ROW)
+  await shows(page, '#details .diff', /state\.accounts\.anna\.balance\s+before:\s+0\s+after:\s+5/)
+  await shows(page, '#details', /State before[^]*"balance": 0[^]*State after[^]*"balance": 5/)
+
+  await click(page, 'Edit')
+  await type(page, 'Action to apply instead', '{"type": "PAID", "name": "anna", "amount": 100')
+  await click(page, 'Apply to a copy')
+  await shows(page, '#details [role=alert]', 'is not JSON')
+  await type(page, 'Action to apply instead', '{"type": "PAID", "name": "anna", "amount": 100}')
+  await click(page, 'Apply to a copy')
+  await shows(page, '#what-if', /before:\s+12\s+after:\s+107/)
+  await click(page, 'open("anna")', ROW)
+  await click(page, 'Leave out')
+  await shows(page, '#what-if', '2 later actions failed')
+  await assertAccessible(page)
+  await click(page, 'Clear what-if')
+
+  await click(page, 'pay("anna", 5)', ROW)
+  await click(page, 'Travel here')
+  await click(page, 'State', TAB)
+  await until('the link', () => page.url().includes('tab=state'))
+  await page.reload()
+  await shows(page, '#time', /Past[^]*1 action ago/)
+  await shows(page, ITEM, '"balance": 5')
+  await click(page, 'See as', TAB)
+  await type(page, 'Caller', 'anna')
+  await shows(page, '#viewed', '{"balance": 5}')
+  await assertAccessible(page)
+  await click(page, 'Back to live')
+  await type(page, 'Caller', 'ben')
+  await type(page, 'Claims', '{"auditor": true}')
+  await shows(page, '#viewed', '{"anna": {"balance": 12}}')
+
+  await click(page, 'State', TAB)
+  await type(page, 'Search the state', 'serial 249')
+  await click(page, 'state.serials[249]')
+  await shows(page, `${ITEM}:focus`, 'serial 249')
+  await click(page, 'Next 100', ITEM)
+  await shows(page, ITEM, 'serial 199')
+  await type(page, 'Search the state', 'balance')
+  await click(page, 'state.accounts.anna.balance')
+  await shows(page, '#panel-state h2', 'state.accounts.anna.balance')
+  await click(page, 'Watch')
+  await perform({ method: 'pay', args: ['anna', 30] })
+  await shows(page, '.watch', /4 changes[^]*Action 4\s+before:\s+12\s+after:\s+42/)
+  await assertAccessible(page)
+  await click(page, 'Action 4')
+  await shows(page, '#details', '"amount": 30')
+
+  await Promise.all(Array.from({ length: 110 }, () => perform({ method: 'pay', args: ['anna', 1] })))
+  await shows(page, `${ROW}:first-child .c-index`, '114')
+  assert.equal((await page.$$(ROW)).length, 100)
+  await click(page, 'Older')
+  await shows(page, ROW, 'open("anna")')
+  await type(page, 'Only this caller', 'ben')
+  await shows(page, '.footer', /^2 calls/)
+
+  for (const tab of ['Rooms', 'Nodes', 'Editions']) {
+    await click(page, tab, TAB)
+    await shows(page, '[role=tabpanel]', /\w/)
+    await assertAccessible(page)
+  }
+  assert.deepEqual(errors, [])
+})
+
+test('the keyboard alone performs, inspects and travels', async (t) => {
+  const { page, errors } = await openBank(t)
+  const press = async (...keys) => {
+    for (const key of keys) await page.keyboard.press(key)
+  }
+  const tabTo = (selector) => until(`the focus on ${selector}`, async () => {
+    await press('Tab')
+    return page.evaluate((one) => document.activeElement.matches(one), selector)
+  })
+  await shows(page, ROW, 'no account cleo')
+  await tabTo(ROW)
+  await press('ArrowDown', 'Enter')
+  await shows(page, '#details .diff', /5\s+after:\s+12/)
+
+  await tabTo('#open-perform')
+  await press('Enter')
+  await shows(page, '#drawer select', 'pay')
+  await tabTo('#drawer textarea')
+  await page.keyboard.type('"dora"')
+  await tabTo('#drawer .primary')
+  await press('Enter')
+  await shows(page, ROW, 'open("dora")')
+  await assertAccessible(page)
+  await press('Escape')
+
+  await tabTo(TAB)
+  await press('ArrowRight')
+  await shows(page, ITEM, 'accounts')
+  await tabTo('[type=range]')
+  await press('Home', 'ArrowRight', 'ArrowRight')
+  await shows(page, ITEM, '"balance": 5')
+  await tabTo(ITEM)
+  await press('ArrowDown', 'ArrowRight')
+  await shows(page, `${ITEM}[aria-level="3"]`, 'anna')
+  await press('ArrowRight')
+  // The open nodes and the focus survive a change of the state.
+  await page.evaluate(() => (location.hash = 'tab=state'))
+  await shows(page, `${ITEM}:focus`, /anna\s+\{"balance": 12\}/)
+  assert.deepEqual(errors, [])
+})
+
+test('markup in any text stays text', async (t) => {
+  const dev = await startDev(t, `
+    export const rooms = true
+    export const initialState = {}
+    export const methods = { put: (context, text) => ({ type: text, text }), refuse: ({ reject }, text) => reject(text) }
+    export const views = { all: ({ state }) => state }
+    export const reduce = (state, { text }) => ({ [text]: text })`, ['--nodes', '1'])
+  const text = '<img src=x onerror=alert(1)><marquee>'
+  for (const method of ['put', 'refuse']) await dev.perform({ method, args: [text], room: text, caller: text, claims: { [text]: text } })
+  const { page, errors } = await openPage(t, browser, `${dev.url}#${new URLSearchParams({ room: text })}`)
+  async function showsAsText(...selectors) {
+    for (const selector of selectors) await shows(page, selector, text)
+    assert.equal(await page.$('main img, marquee'), null)
+  }
+  await click(page, 'refuse', ROW)
+  await showsAsText('.c-room', '.c-call', '.c-caller', '.rejected .c-result', '.type', '#details .notice')
+  await click(page, 'put', ROW)
+  await showsAsText('#details .diff', '#details .tree')
+  await click(page, 'State', TAB)
+  await click(page, text, ITEM)
+  await shows(page, '#panel-state h2', text)
+  await click(page, 'Watch')
+  await showsAsText('.tree .key', '.watch .diff')
+  await click(page, 'See as', TAB)
+  await type(page, 'Caller', text)
+  await showsAsText('#viewed h2', '#viewed pre')
+  await click(page, 'Rooms', TAB)
+  await showsAsText('#panel-rooms')
+
+  const exact = await page.evaluate(async () => {
+    const { parseJson, pretty } = await import(new URL('dom.js', location.href))
+    return pretty(parseJson('{"id":18446744073709551615}'))
+  })
+  assert.equal(exact, '{"id": 18446744073709551615}')
+  assert.deepEqual(errors, [])
+})
+
+test('the role read sees neither arguments nor Perform', async (t) => {
+  const [reader, admin] = ['reader-0123456789abcdef', 'admin-0123456789abcdef']
+  const [listen, http] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
+  startProgram(t, { 'app.js': BANK, tokens: `read ${reader}\nadmin ${admin}\n` },
+    ['node', 'app.js', '--id', 'a', '--listen', listen, '--cluster-size', '1', '--http', http, '--token-file', 'tokens', '--audit'])
+  await until('the node', () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false))
+  await post(`http://${http}/perform`, { method: 'open', args: ['anna'] }, { authorization: `Bearer ${admin}` })
+
+  const { page, errors } = await openPage(t, browser, `http://${http}/`)
+  await type(page, 'Token', 'wrong')
+  await click(page, 'Sign in')
+  await shows(page, '[role=alert]', 'does not accept this token')
+  await assertAccessible(page)
+  await type(page, 'Token', reader)
+  await click(page, 'Sign in')
+  await click(page, 'open(…)', ROW)
+  await shows(page, '#details', 'Only the role admin sees arguments')
+  assert.doesNotMatch(await textOf(page, 'button'), /Perform|Tour/)
+  assert.deepEqual(await page.evaluate(() => [localStorage.length, document.cookie, location.href.includes('reader')]), [0, '', false])
+  assert.deepEqual(errors, [])
+})
