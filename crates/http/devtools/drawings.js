@@ -95,7 +95,7 @@ export function plots(peers) {
   const where = app.cluster ? '' : ' on this node'
   return [
     plot('Actions a second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, in all rooms.', 'Measuring…'),
-    plot('Commit time', 'commit', duration, `The mean wait for a majority${where}.`, 'No commit measured yet'),
+    plot('Commit time', 'commit', duration, 'The leader’s mean wait for a majority.', app.cluster || leader() === app.vitals?.node ? 'No commit measured yet' : 'Only the leader knows'),
     plot('Sync time', 'sync', duration, `The mean wait for the disk${where}.`, diskless ? 'No disk: the log is in memory' : 'No sync measured yet'),
     plot('Lag', 'lag', count, 'Log entries that the slowest follower lacks.', 'Only the leader knows'),
   ]

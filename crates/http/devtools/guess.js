@@ -2,9 +2,9 @@
 
 import { get, post } from './api.js'
 import { app, hasRooms } from './app.js'
-import { performs } from './calls.js'
+import { performs } from './performs.js'
 
-/** @typedef {import('./calls.js').Draft} Draft */
+/** @typedef {import('./performs.js').Draft} Draft */
 
 /** The tour must not choose a method with such a name on its own. */
 const DESTRUCTIVE = /clear|reset|delete|remove|drop|wipe|purge|destroy/i

@@ -9,6 +9,9 @@ import { patch } from './patch.js'
 
 /** @typedef {import('./cluster.js').Peer} Peer */
 
+/** @param {number | null | undefined} value @param {(value: number) => string} format */
+const known = (value, format) => (typeof value === 'number' ? format(value) : '–')
+
 /** States the health of the cluster. @param {Peer[]} all @returns {{tone: import('./dom.js').Tone, title: string, text: string}} */
 function summary(all) {
   const leading = leader()
@@ -103,8 +106,6 @@ export function mount(root) {
     const status = vitals?.status
     const follows = role !== 'leader' && !isSilent(member) && role !== 'down' && !peer.cut
     const uncommitted = vitals ? vitals.log.last - vitals.log.committed : 0
-    /** @param {number | null | undefined} value @param {(value: number) => string} format */
-    const known = (value, format) => (typeof value === 'number' ? format(value) : '–')
     const notices = [
       status?.stopped && `Stopped: ${status.stopped}`,
       status?.mending && 'Its state diverged from that of the majority, and is being replaced.',

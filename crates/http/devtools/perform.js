@@ -1,12 +1,13 @@
 // The drawer Perform: a form for dry runs and real calls, and the recent calls of this page.
+// main.js shows it only if the role may perform.
 
 import { poll, post } from './api.js'
-import { MOMENT, app, hasRooms, isLive, may, moment, subscribe } from './app.js'
-import { TONES, askAgain, draftLine, isOpen, perform, performs, sendAgain, stageList, stageOf, watchPerforms } from './calls.js'
-import { badge, button, code, count, differences, empty, failure, field, fill, h, input, jsonBlock, notice, oneLine, parseField, parseJson, render } from './dom.js'
+import { MOMENT, app, hasRooms, isLive, moment, subscribe } from './app.js'
+import { TONES, askAgain, draftLine, isOpen, perform, performs, sendAgain, stageList, stageOf, watchPerforms } from './performs.js'
+import { badge, button, code, count, differences, failure, field, fill, h, input, jsonBlock, notice, oneLine, parseField, parseJson, render } from './dom.js'
 import { patch } from './patch.js'
 
-/** @typedef {import('./calls.js').Draft} Draft */
+/** @typedef {import('./performs.js').Draft} Draft */
 
 /** Matches a string in either kind of quotes, a key without quotes, or a trailing comma. */
 const LOOSE = /"(?:[^"\\]|\\.)*"|'((?:[^'\\]|\\.)*)'|([A-Za-z_$][\w$]*)(?=\s*:)|,(?=\s*(?:[\]}]|$))/g
@@ -36,14 +37,26 @@ function parseArguments(text) {
   return firstOf(() => parseField('Arguments', text, 'array'), () => parseField('', strict(text), 'array'), () => parseJson(`[${strict(text)}]`), ...(isPlain ? [words] : []))
 }
 
+/** Marks an error of `parse` as caused by a field. @template T @param {HTMLElement} control @param {() => T} parse */
+function checked(control, parse) {
+  try {
+    return parse()
+  } catch (error) {
+    throw Object.assign(/** @type {Error} */ (error), { cause: control })
+  }
+}
+
+/** @param {import('./performs.js').Perform} call */
+const stageBadge = (call) => badge(stageOf(call), TONES[stageOf(call)])
+
 /** @param {Draft} draft @param {any} answer @param {boolean} whatIf */
 function dryResult(draft, { index, outcome, action, reason, rejection, differences: changes }, whatIf) {
-  const refused = outcome === 'rejected' || outcome === 'failed'
+  const tone = outcome === 'rejected' ? 'warn' : outcome === 'failed' ? 'bad' : 'ok'
   const verdict = { action: 'would be accepted', nothing: 'would do nothing', rejected: 'would be rejected' }[String(outcome)] ?? 'would fail'
   return h('section', { class: 'card dry-run' },
-    h('h3', { class: 'row' }, 'Dry run', badge(verdict, refused ? 'bad' : 'ok')),
+    h('h3', { class: 'row' }, 'Dry run', badge(verdict, tone)),
     draftLine(draft),
-    refused && notice('bad', reason),
+    tone !== 'ok' && notice(tone, reason),
     typeof rejection === 'object' && rejection !== null && jsonBlock(rejection),
     outcome === 'action' && [jsonBlock(action), differences(changes, changes.length >= 100)],
     h('p', { class: 'muted' }, `On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`))
@@ -62,7 +75,7 @@ export function mount(root) {
   const args = h('textarea', { rows: 2, spellcheck: 'false', autocapitalize: 'off', placeholder: '"text", 1, { key: true }' })
   const [room, caller, claims] = [input(), input({ placeholder: 'none: an operator' }), input({ class: 'mono', placeholder: '{ role: "admin" }' })]
   const [roomField, nodeField, claimsField] = [field('Room', room), field('Send to node', node), field('Claims', claims)]
-  const [errors, when, denied] = [h('div'), h('div'), h('div')]
+  const [errors, when] = [h('div'), h('div')]
   const preview = h('div', { class: 'block preview' })
   const result = h('div', { 'aria-live': 'polite' })
   const latest = h('div', { 'aria-live': 'polite' })
@@ -73,14 +86,6 @@ export function mount(root) {
 
   /** @returns {Draft} @throws an error whose `cause` is the field at fault */
   function read() {
-    /** @template T @param {HTMLElement} control @param {() => T} parse */
-    const checked = (control, parse) => {
-      try {
-        return parse()
-      } catch (error) {
-        throw Object.assign(/** @type {Error} */ (error), { cause: control })
-      }
-    }
     if (method.value === '') throw new Error('Method: the container has no methods to choose from.', { cause: method })
     return {
       method: method.value,
@@ -136,7 +141,7 @@ export function mount(root) {
     args.focus()
   }
 
-  /** @param {import('./calls.js').Perform} call */
+  /** @param {import('./performs.js').Perform} call */
   function progress(call) {
     /** @param {string} label @param {() => unknown} run */
     const tool = (label, run, disabled = false) => button(label, run, { class: 'small', 'data-key': `${label} ${call.id}`, 'aria-disabled': disabled })
@@ -155,11 +160,10 @@ export function mount(root) {
   let expanded = ''
   function showPerforms() {
     const [last, ...earlier] = performs
-    const outcome = (/** @type {import('./calls.js').Perform} */ call) => badge(stageOf(call), TONES[stageOf(call)])
-    patch(latest, last && h('section', { class: 'card last-perform' }, h('h3', { class: 'row' }, 'Last perform', outcome(last)), draftLine(last.draft), ...progress(last)))
+    patch(latest, last && h('section', { class: 'card last-perform' }, h('h3', { class: 'row' }, 'Last perform', stageBadge(last)), draftLine(last.draft), ...progress(last)))
     patch(recent, earlier.length > 0 && [h('h3', null, 'Earlier performs'), h('ul', { class: 'recent' }, earlier.map((call) =>
       h('li', null,
-        button([draftLine(call.draft, 60), outcome(call)], () => {
+        button([draftLine(call.draft, 60), stageBadge(call)], () => {
           expanded = expanded === call.id ? '' : call.id
           showPerforms()
         }, { class: 'quiet', 'aria-expanded': expanded === call.id, 'data-key': call.id }),
@@ -188,12 +192,8 @@ export function mount(root) {
     preview,
     when,
     h('div', { class: 'pair' }, h('button', { type: 'submit' }, 'Dry run'), real))
-  root.append(h('div', { class: 'stack perform' }, denied, errors, form, result, latest, recent))
+  root.append(h('div', { class: 'stack perform' }, errors, form, result, latest, recent))
 
-  subscribe(['role'], () => {
-    form.hidden = !may('perform')
-    fill(denied, form.hidden && empty('This token may only read', 'Performs and dry runs need a token with the role ', code('perform'), ' or ', code('admin'), '.'))
-  })
   subscribe(['cluster'], () => {
     nodeField.hidden = !app.cluster
     offer(node, app.cluster?.nodes.map(({ name }) => name) ?? [])

@@ -2,7 +2,7 @@
 
 import { poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
-import { callCode } from './calls.js'
+import { callCode } from './performs.js'
 import { leader, watchCluster } from './cluster.js'
 import { badge, button, card, clip, code, count, duration, empty, h, icon, input, json, notice, plural, table } from './dom.js'
 import { patch } from './patch.js'
@@ -20,6 +20,8 @@ const PAGE_ROOMS = 50
 /** @param {import('./dom.js').Child[]} text */
 const muted = (...text) => h('p', { class: 'muted' }, ...text)
 
+const none = () => h('span', { class: 'muted' }, '–')
+
 /** @param {number} ms */
 const due = (ms) => (ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`overdue by ${duration(-ms)}`, 'warn'))
 
@@ -29,7 +31,6 @@ const users = (names, all) => h('div', { class: 'row users' }, names.map((name) 
 /** @param {Agenda} agenda */
 function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, failure }) {
   const stuck = effects.filter((effect) => effect.problem !== null)
-  const none = () => h('span', { class: 'muted' }, '–')
   return [
     [button(room, () => update({ room }), { class: 'link', 'data-key': `room ${room}` }), ' ', ended && badge('ended'), failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160))],
     present?.length ? users(present.slice(0, 3), here) : none(),
@@ -108,7 +109,6 @@ export function mount(root) {
     const { room } = asked.at
     const lists = rooms !== null && room === null
     const leads = status?.role === 'leader'
-    const first = trail.length * PAGE_ROOMS + 1
     next = more ? (agendas.at(-1)?.room ?? null) : null
     tools.hidden = !lists
     previous.hidden = following.hidden = !more && trail.length === 0
@@ -119,7 +119,7 @@ export function mount(root) {
       room !== null && button([icon('back'), 'All rooms'], () => update({ room: null }), { 'data-key': 'all rooms' }),
       h('h2', { class: 'headline' }, room !== null ? `Room ${room}` : lists ? plural(rooms, 'room') : 'Timer, effects and presence'),
       h('span', { class: 'muted' },
-        lists && !previous.hidden && `page ${count(Math.ceil(first / PAGE_ROOMS))}, `,
+        lists && !previous.hidden && `page ${count(trail.length + 1)}, `,
         `at index ${count(index)}`, asked.at.what_if.length > 0 && ' of the what-if', rooms === null && '. This container has no rooms.'))
     patch(content,
       lists && leads && totals(status.effects ?? []),

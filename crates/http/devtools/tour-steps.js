@@ -2,15 +2,15 @@
 
 import { control } from './api.js'
 import { app, travel } from './app.js'
-import { askAgain, isOpen, perform, performs, sendAgain, stageOf } from './calls.js'
+import { askAgain, isOpen, perform, performs, sendAgain, stageOf } from './performs.js'
 import { leader, peers } from './cluster.js'
 import { code, h } from './dom.js'
 
-/** @typedef {import('./calls.js').Perform} Perform */
+/** @typedef {import('./performs.js').Perform} Perform */
 
 /**
  * @typedef {object} Visit The facts of one visit to a step.
- * @property {import('./calls.js').Draft | null} draft The call that the button performs.
+ * @property {import('./performs.js').Draft | null} draft The call that the button performs.
  * @property {() => Perform[]} calls The performs since the current task began, newest first.
  * @property {Perform} [call] The perform whose stages the step shows.
  * @property {string} [node] The node that was cut off or killed.
@@ -40,7 +40,7 @@ import { code, h } from './dom.js'
 /** @param {string} word */
 const term = (word) => h('strong', null, word)
 
-/** @param {Perform} call @param {import('./calls.js').Kind} kind */
+/** @param {Perform} call @param {import('./performs.js').Kind} kind */
 const passed = (call, kind) => call.stages.some((stage) => stage.kind === kind)
 
 /** @param {Perform} call */

@@ -2,7 +2,7 @@
 
 import { control } from './api.js'
 import { app, subscribe, update } from './app.js'
-import { draftLine, performs, stageList, watchPerforms } from './calls.js'
+import { draftLine, performs, stageList, watchPerforms } from './performs.js'
 import { leader, watchCluster } from './cluster.js'
 import { announce, button, code, failure, fill, h, iconButton, notice } from './dom.js'
 import { guess } from './guess.js'
@@ -100,6 +100,12 @@ function enter(position) {
   })
 }
 
+/** @param {number} position */
+function go(position) {
+  enter(position)
+  focusButton()
+}
+
 /** @param {Progress} own */
 async function search(own) {
   own.searchedAfter = performs[0]?.id
@@ -112,7 +118,8 @@ function refresh() {
   const { tasks, wants, obstacle } = STEPS[own.position]
   if (own.ready && !obstacle?.()) {
     own.leader ??= leader() ?? undefined
-    while (tasks[own.done]?.isDone(own)) {
+    for (const task of tasks.slice(own.done)) {
+      if (!task.isDone(own)) break
       own.done += 1
       own.seen = new Set(performs)
     }
@@ -164,11 +171,6 @@ function draw() {
   const { title, text, tasks, lesson } = STEPS[position]
   const [label, effect] = mainButton(own)
   const isComplete = done === tasks.length
-  /** @param {number} to */
-  const go = (to) => {
-    enter(to)
-    focusButton()
-  }
   patch(panel,
     h('div', { class: 'tour-head' },
       h('h2', { 'aria-live': 'polite', 'aria-atomic': true }, h('span', { class: 'muted' }, `Step ${position + 1} of ${STEPS.length} `), title),

@@ -21,12 +21,12 @@ import { button, clip, code, count, duration, h, json, jsonText, oneLine } from 
 
 /** @type {Record<Kind, import('./dom.js').Tone>} */
 export const TONES = {
-  sent: 'plain', provisional: 'info', committed: 'ok', rejected: 'bad', failed: 'bad',
-  unknown: 'warn', undecided: 'warn', forgotten: 'warn', 'not performed': 'bad',
+  sent: 'plain', provisional: 'info', committed: 'ok', rejected: 'warn', failed: 'bad',
+  unknown: 'what-if', undecided: 'what-if', forgotten: 'what-if', 'not performed': 'bad',
 }
 
 /** The errors which guarantee that a try took no effect, besides those with a status of 4xx. */
-const REFUSALS = new Set(['never_proposed', 'closed', 'busy', 'not_ready', 'node_down'])
+const REFUSALS = new Set(['never_proposed', 'closed', 'busy', 'not_ready'])
 
 /** The last performs of this page, newest first. @type {Perform[]} */
 export const performs = []
@@ -117,7 +117,7 @@ export async function sendAgain(call, node) {
 
 /** Shows a call as in source code. @param {{method: string, args: unknown[]}} call */
 export const callCode = ({ method, args }, length = 200) =>
-  h('span', { class: 'call-code' }, code([h('strong', null, method), '(']), jsonText(clip(oneLine(args).slice(1, -1), length)), code(')'))
+  code([h('strong', null, method), '(', jsonText(clip(oneLine(args).slice(1, -1), length)), ')'])
 
 /** Shows a call with its room and caller. @param {Draft} draft */
 export const draftLine = (draft, length = 200) =>
@@ -127,7 +127,7 @@ export const draftLine = (draft, length = 200) =>
 export const stageList = (call) =>
   h('ol', { class: 'stages' },
     call.stages.map(({ kind, text, ms, value, index }) =>
-      h('li', { class: `${TONES[kind]} is-${kind.replace(' ', '-')}` },
+      h('li', { class: TONES[kind] },
         h('strong', null, kind[0].toUpperCase() + kind.slice(1)), ' ',
         h('span', null, text, ' ', value !== undefined && json(value, 120), ' ',
           index !== undefined && call.epoch === app.epoch && button(`Index ${count(index)}`, () => showAction(index), { class: 'link', 'data-key': `show ${index}` })),
