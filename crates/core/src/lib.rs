@@ -65,9 +65,13 @@ pub use base::digest;
 pub use base::digits;
 pub use base::ids;
 pub use base::long;
+#[doc(hidden)]
+pub use base::on_copy;
 pub use base::panics;
 pub use base::text;
 pub use leader::fork;
+#[doc(hidden)]
+pub use log::audit;
 pub use log::batch;
 pub use log::edition;
 pub use log::level;
@@ -125,6 +129,8 @@ pub use log::shared_action::SharedAction;
 pub use reflect::call::CallError;
 pub use reflect::shape::Shape;
 pub use rooms::{InRoom, RoomStates, Rooms};
+#[doc(hidden)]
+pub use state::changes::DecidedCall;
 pub use state::history::{History, Owed};
 pub use state::outcome::Outcome;
 pub use state::session::{Corrupt, Found, Session, Sessions};

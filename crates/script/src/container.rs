@@ -249,6 +249,11 @@ impl ScriptContainer {
         self.engine.advice()
     }
 
+    /// Returns the development check, unless the work is on a copy of the state.
+    fn live_check(&self) -> Option<&Check> {
+        self.check.as_ref().filter(|_| !conflux_core::on_copy::is_active())
+    }
+
     /// Takes the problems that the development check (`Options::check`) has found since the last call.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
@@ -484,7 +489,7 @@ impl Container for ScriptContainer {
         if calls.is_empty() {
             return Decided::with_capacity(0);
         }
-        let decisions = state.change(|state| match &self.check {
+        let decisions = state.change(|state| match self.live_check() {
             Some(check) => check.decide(&self.engine, state, batch, &calls),
             None => self.engine.decide(state, batch, (batch.base, 0), &calls, Pace::of(&self.options)).decisions,
         });
@@ -501,7 +506,7 @@ impl Container for ScriptContainer {
             return Ok(());
         }
         let streams = Streams::Batch(*batch);
-        let (checked, rest) = actions.split_at(self.check.as_ref().map_or(0, |check| check.part(actions.len())));
+        let (checked, rest) = actions.split_at(self.live_check().map_or(0, |check| check.part(actions.len())));
         state.change(|state| {
             if let Some(check) = self.check.as_ref().filter(|_| !checked.is_empty()) {
                 let before = state.clone();

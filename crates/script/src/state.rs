@@ -9,7 +9,7 @@ use conflux_core::{CallError, Digest, Payload, PayloadError};
 use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::tree::Tree;
+use crate::tree::{Name, Tree};
 
 /// The state of a script. Cloning takes constant time, and clones share their unchanged parts.
 #[derive(Clone, Default)]
@@ -120,6 +120,14 @@ impl Payload for ScriptState {
 
     fn patch_from(&self, earlier: &Self) -> Option<Vec<u8>> {
         patch_between(&earlier.tree, &self.tree)
+    }
+
+    fn json_at(&self, path: &[String]) -> Option<Option<Vec<u8>>> {
+        let value = path.iter().try_fold(&self.tree, |tree, key| match tree.is_list() {
+            true => tree.item(key.parse().ok()?),
+            false => tree.get(Name::new(key.as_bytes())),
+        });
+        Some(value.map(Tree::to_json))
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

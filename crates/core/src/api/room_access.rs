@@ -15,6 +15,9 @@ pub const HAS_NO_ROOMS: &str = "the container has no rooms, so leave the room ou
 pub const ROOMS_CHANGED: &str =
     "new code cannot add or remove rooms: start a new cluster with the new code, and import the data by calls";
 
+/// The name under which the log lists the call that removes a room.
+pub const REMOVAL: &str = "(remove room)";
+
 /// Starts a saved state. A state with rooms gets a mark, so that no container mistakes top-level keys for rooms, or the
 /// other way round.
 ///

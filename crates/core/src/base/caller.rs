@@ -17,8 +17,8 @@ const CLAIMS_BYTES_MAX: usize = 16 << 10;
 
 /// An authenticated user. A call without one comes from an operator or from the application itself.
 ///
-/// The caller is never written to the log, so reducers do not see it. A method copies into its action what the reducer
-/// needs.
+/// Reducers do not see the caller, and only the audit option writes it to the log. A method copies into its action what
+/// the reducer needs.
 #[derive(Clone)]
 pub struct Caller(Arc<Identity>);
 
@@ -178,7 +178,7 @@ impl UserCall {
     }
 }
 
-fn decode_caller(reader: &mut Reader<'_>) -> Result<Caller, CodecError> {
+pub(crate) fn decode_caller(reader: &mut Reader<'_>) -> Result<Caller, CodecError> {
     let id = reader.text("a caller", ID_BYTES_MAX)?;
     let claims = reader.text("a caller's claims", CLAIMS_BYTES_MAX)?;
     if id.is_empty() || !claims.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(claims).is_err() {

@@ -10,6 +10,7 @@ pub mod digits;
 pub(crate) mod failure;
 pub mod ids;
 pub mod long;
+pub mod on_copy;
 pub mod panics;
 pub(crate) mod payload_error;
 pub(crate) mod random;

@@ -317,7 +317,7 @@ impl<C: Container> Fork<C> {
         }
 
         let batch = self.complete(self.header(counter, stamps, seed, compare), records);
-        self.store.advance(&batch, |_, _, _, _| {})?;
+        self.store.advance(&batch, |_, _, _| {})?;
         Ok(Some(batch))
     }
 

@@ -124,7 +124,7 @@ impl<C: Container> Fork<C> {
         // Repeating the previous sweep is a no-op.
         let sweep = Record::Sweep { sessions_before: self.store.sessions.swept_before(), ids_before: Duration::ZERO };
         let batch = self.complete(header, vec![sweep]);
-        self.store.advance(&batch, |_, _, _, _| {})?;
+        self.store.advance(&batch, |_, _, _| {})?;
         Ok(batch)
     }
 }

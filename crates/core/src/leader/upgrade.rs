@@ -18,18 +18,6 @@ use crate::log::edition::{self, Edition, Editions, Upgrade};
 use crate::log::roster::Roster;
 use crate::state::store::{Changes, Halt, Store};
 
-impl<C: Container> Batch<C> {
-    /// Returns the upgrade in this batch, if it is an upgrade batch.
-    #[must_use]
-    pub fn upgrade(&self) -> Option<&Upgrade> {
-        match &**self.records {
-            [Record::Roster(roster)] => roster.upgrade(),
-            [Record::Roster(roster), last] if last.addendum().is_some() => roster.upgrade(),
-            _ => None,
-        }
-    }
-}
-
 impl<C: Container> Store<C> {
     /// Returns the code versions that the cluster has run, with the current one last. Only the latest 1,024 are kept.
     #[must_use]
@@ -154,7 +142,7 @@ impl<C: Container> Store<C> {
             Some(made) => made,
             None => self.taken_up_by(&container, is_trial).map_err(failed)?,
         };
-        self.advance(batch, |_, _, _, _| {})?;
+        self.advance(batch, |_, _, _| {})?;
         if self.editions.ran.is_empty() {
             self.editions.add(self.first_edition(), None);
         }
@@ -175,7 +163,7 @@ impl<C: Container> Store<C> {
         (self.container, self.state) = (container, state);
         // The new edition may encode the same call differently.
         self.sessions.chosen.trust_ids();
-        Ok(Changes::of_upgrade(batch.records.clone(), base, self.index))
+        Ok(Changes::new(batch, base).ending_at(self.index))
     }
 
     /// Appends the running `code` and the record of past upgrades to a snapshot's metadata.

@@ -93,7 +93,7 @@ pub struct ChosenId {
     pub call: Digest,
 }
 
-/// A call's encoded method, kept in the log if the audit option is enabled.
+/// A call's encoded method and caller, kept in the log if the audit option is enabled.
 pub type Audit = Arc<[u8]>;
 
 /// One operation in a batch. Every change to replicated state is a record.
@@ -111,7 +111,7 @@ pub enum Record<C: Container> {
         floor: CallNumber,
         /// The request id, if the user chose one.
         chosen: Option<Box<ChosenId>>,
-        /// The encoded method and arguments, if the audit option is enabled.
+        /// The encoded method, arguments and caller, if the audit option is enabled.
         audit: Option<Audit>,
         /// The result of the call.
         verdict: Verdict<C>,
@@ -278,6 +278,16 @@ impl<C: Container> Batch<C> {
     #[must_use]
     pub fn addendum(&self) -> Option<&Addendum> {
         self.records.last()?.addendum()
+    }
+
+    /// Returns the upgrade in this batch, if it is an upgrade batch.
+    #[must_use]
+    pub fn upgrade(&self) -> Option<&Upgrade> {
+        match &**self.records {
+            [Record::Roster(roster)] => roster.upgrade(),
+            [Record::Roster(roster), last] if last.addendum().is_some() => roster.upgrade(),
+            _ => None,
+        }
     }
 
     pub(crate) fn key(&self) -> Option<RandomKey> {

@@ -55,11 +55,15 @@ impl Upgrade {
         &self.code
     }
 
-    pub(crate) fn by(&self) -> &Arc<str> {
+    /// Returns the name of the upgrade's author.
+    #[must_use]
+    pub fn by(&self) -> &Arc<str> {
         &self.by
     }
 
-    pub(crate) fn note(&self) -> &Arc<str> {
+    /// Returns the author's note, which may be empty.
+    #[must_use]
+    pub fn note(&self) -> &Arc<str> {
         &self.note
     }
 

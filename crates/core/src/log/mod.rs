@@ -1,5 +1,6 @@
 //! The contents of log entries.
 
+pub mod audit;
 pub mod batch;
 pub mod edition;
 pub mod level;

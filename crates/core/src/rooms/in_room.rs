@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use crate::api::room_access::REMOVAL;
 use crate::base::digest::Digest;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::RoomName;
@@ -98,6 +99,16 @@ impl<T: Payload> Payload for InRoom<T> {
 
     fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {
         self.value.as_ref()?.extent(levels_max)
+    }
+
+    fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        let value =
+            self.value.as_ref().ok_or_else(|| PayloadError::new("the removal of a room can only be left out"))?;
+        Ok(InRoom { room: self.room.clone(), value: Some(value.with_json(json)?) })
+    }
+
+    fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {
+        self.value.as_ref().map_or_else(|| Ok((REMOVAL.into(), Vec::new())), T::to_call)
     }
 
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {

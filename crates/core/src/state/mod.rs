@@ -1,5 +1,6 @@
 //! The committed state, with its sessions, history and snapshots.
 
+pub(crate) mod changes;
 pub mod history;
 pub mod outcome;
 pub(crate) mod request_ids;

@@ -1,21 +1,19 @@
 //! The committed state that every node holds, and the application of batches to it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::api::container::{BatchContext, Container, Reduction};
+use crate::api::container::Container;
 use crate::base::bugs::{self, Bug};
-use crate::base::context::{Origin, Stamps};
+use crate::base::context::Stamps;
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
-use crate::base::ids::{BatchId, CallNumber, Index, NodeName, SessionId, SessionKey};
+use crate::base::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::base::payload_error::PayloadError;
-use crate::base::random::{self, RandomKey};
-use crate::log::batch::{Batch, Record, Verdict};
+use crate::log::batch::{Batch, Record};
 use crate::log::edition::Editions;
 use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, SettledFiles};
 use crate::log::roster::Roster;
-use crate::log::shared_action::SharedAction;
+pub use crate::state::changes::{Changes, Committed};
 use crate::state::outcome::{Outcome, Run};
 use crate::state::session::{Corrupt, Sessions};
 use crate::value::payload::Payload;
@@ -74,79 +72,6 @@ impl<C: Container> Clone for Store<C> {
             settled: self.settled.clone(),
             ..*self
         }
-    }
-}
-
-/// A committed action, with everything needed to reduce it again.
-#[derive(Debug)]
-pub struct Committed<C: Container> {
-    /// The action's index.
-    pub index: Index,
-    /// The action.
-    pub action: SharedAction<C::Action>,
-    number: CallNumber,
-    nth: usize,
-    shared: Arc<Shared>,
-}
-
-/// Data shared by one session's actions in a batch.
-#[derive(Debug)]
-struct Shared {
-    session: SessionId,
-    batch: BatchContext,
-    key: Option<RandomKey>,
-}
-
-impl Shared {
-    fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
-        random::scope(self.batch.seed, self.key, || work(&self.batch))
-    }
-}
-
-impl<C: Container> Clone for Committed<C> {
-    fn clone(&self) -> Self {
-        Committed { action: self.action.clone(), shared: self.shared.clone(), ..*self }
-    }
-}
-
-impl<C: Container> Committed<C> {
-    /// Returns the identity of the call that produced the action: its session, and its sequence number in it.
-    #[must_use]
-    pub fn origin(&self) -> Origin {
-        Origin { session: self.shared.session.clone(), number: self.number }
-    }
-
-    /// Returns the name of the node at which the action's call was made.
-    #[must_use]
-    pub fn node(&self) -> &NodeName {
-        &self.shared.session.node
-    }
-
-    /// Returns the timestamps of the action's batch.
-    #[must_use]
-    pub fn stamps(&self) -> Stamps {
-        self.shared.batch.stamps
-    }
-
-    /// Applies the action to a state, as the store did.
-    ///
-    /// # Errors
-    /// Fails if the reducer fails. It succeeded in the store, so it is not deterministic.
-    pub fn reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
-        self.shared.with_context(|batch| container.reduce_batch(state, batch, &[self.reduction()]))
-    }
-
-    /// Applies the action with the reducer of `container`, a candidate for an upgrade: see [`Container::try_reduce`].
-    ///
-    /// # Errors
-    /// Fails if that reducer fails or reaches a limit.
-    pub fn try_reduce(&self, container: &C, state: &mut C::State) -> Result<(), Failure> {
-        self.shared.with_context(|batch| container.try_reduce(state, batch, &self.reduction()))
-    }
-
-    fn reduction(&self) -> Reduction<'_, C::Action> {
-        let Committed { index, action, number, nth, shared } = self;
-        Reduction { action: &**action, index: *index, nth: *nth, session: &shared.session, number: *number }
     }
 }
 
@@ -263,101 +188,6 @@ impl Halt {
             Some(other) => Ok(Some(other)),
             None => Halt::check_code(container, version, code).map(|()| None),
         }
-    }
-}
-
-/// The actions of an applied batch. They are extracted lazily from its records, because usually no subscriber needs
-/// them.
-#[derive(Debug)]
-pub struct Changes<C: Container> {
-    records: Arc<Vec<Record<C>>>,
-    /// The index before the first action.
-    base: Index,
-    /// The index of the last action.
-    last: Index,
-    /// The session id and batch context for each session that has an action in the batch.
-    shared: BTreeMap<SessionKey, Arc<Shared>>,
-}
-
-/// An action borrowed from its record.
-struct Change<'a, C: Container> {
-    action: &'a SharedAction<C::Action>,
-    index: Index,
-    nth: usize,
-    number: CallNumber,
-    shared: &'a Arc<Shared>,
-}
-
-impl<'a, C: Container> Change<'a, C> {
-    fn reduction(self) -> Reduction<'a, C::Action> {
-        let Change { action, index, nth, number, shared } = self;
-        Reduction { action, index, nth, session: &shared.session, number }
-    }
-
-    fn committed(self) -> Committed<C> {
-        let Change { action, index, nth, number, shared } = self;
-        Committed { index, action: action.clone(), number, nth, shared: shared.clone() }
-    }
-}
-
-impl<C: Container> Changes<C> {
-    pub(crate) fn of_upgrade(records: Arc<Vec<Record<C>>>, base: Index, last: Index) -> Self {
-        Changes { records, base, last, shared: BTreeMap::new() }
-    }
-
-    /// Returns whether the batch was a code upgrade. It then takes one index, but has no action that leads to the new
-    /// state.
-    #[must_use]
-    pub fn is_upgrade(&self) -> bool {
-        self.shared.is_empty() && !self.is_empty()
-    }
-
-    /// Returns the number of actions.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        (self.last.0 - self.base.0) as usize
-    }
-
-    /// Returns whether there are no actions.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.last == self.base
-    }
-
-    /// Returns the index of the last action, or the index before the batch if there are none.
-    #[must_use]
-    pub fn last(&self) -> Index {
-        self.last
-    }
-
-    /// Iterates over the actions in order.
-    pub fn iter(&self) -> impl Iterator<Item = Committed<C>> {
-        self.after(self.base)
-    }
-
-    /// Iterates over the actions with an index greater than `last`.
-    pub fn after(&self, last: Index) -> impl Iterator<Item = Committed<C>> {
-        let skipped = last.0.saturating_sub(self.base.0) as usize;
-        self.changes().skip(skipped).map(Change::committed)
-    }
-
-    fn changes(&self) -> impl Iterator<Item = Change<'_, C>> {
-        let (mut index, mut nth) = (self.base, 0);
-        // Cache the lookup: consecutive actions usually belong to the same session.
-        let mut of: Option<(SessionKey, &Arc<Shared>)> = None;
-        self.records.iter().filter_map(move |record| {
-            let Record::Call { session, number, verdict, .. } = record else { return None };
-            let this = nth;
-            nth += usize::from(!matches!(verdict, Verdict::Repeated | Verdict::Conflict));
-            let Verdict::Action(action) = verdict else { return None };
-            index = index.next();
-            let shared = match of {
-                Some((last, shared)) if last == *session => shared,
-                _ => &self.shared[session],
-            };
-            of = Some((*session, shared));
-            Some(Change { action, index, nth: this, number: *number, shared })
-        })
     }
 }
 
@@ -606,8 +436,7 @@ impl<C: Container> Store<C> {
         }
         let changes = self.changes(batch, decided)?;
         if made.is_none() || header.id.counter.is_multiple_of(REDUCED_AGAIN) {
-            let mut reductions = Vec::with_capacity(changes.len());
-            reductions.extend(changes.changes().map(Change::reduction));
+            let reductions = changes.reductions();
             if !reductions.is_empty() {
                 let state = Arc::make_mut(&mut self.state);
                 batch
@@ -648,23 +477,20 @@ impl<C: Container> Store<C> {
         batch: &Batch<C>,
         mut decided: impl FnMut(SessionKey, &Run<C>),
     ) -> Result<Changes<C>, Corrupt> {
-        let (base, mut shared) = (self.index, BTreeMap::new());
-        self.advance(batch, |session, run, by, actions| {
+        let mut changes = Changes::new(batch, self.index);
+        self.advance(batch, |session, run, by| {
             decided(session, run);
-            if actions > 0 {
-                let of = || Arc::new(Shared { session: by.clone(), batch: batch.header.context(), key: batch.key() });
-                shared.entry(session).or_insert_with(of);
-            }
+            changes.name_session(session, by);
         })?;
-        Ok(Changes { records: batch.records.clone(), base, last: self.index, shared })
+        Ok(changes.ending_at(self.index))
     }
 
     /// Applies a batch to everything but the state; the leader also does this when it builds the batch. `decided`
-    /// receives each group of consecutive calls, with its session and its number of actions.
+    /// receives each group of consecutive calls, with its session.
     pub(crate) fn advance(
         &mut self,
         batch: &Batch<C>,
-        mut decided: impl FnMut(SessionKey, &Run<C>, &SessionId, u64),
+        mut decided: impl FnMut(SessionKey, &Run<C>, &SessionId),
     ) -> Result<(), Corrupt> {
         let Batch { header, records } = batch;
         if header.id == header.prev {
@@ -695,7 +521,7 @@ impl<C: Container> Store<C> {
             let (run, by) = self.sessions.decide(records, at, now, self.index)?;
             let calls = run.len();
             let actions = records[at..at + calls].iter().filter(|record| record.is_action()).count() as u64;
-            decided(*session, run, by, actions);
+            decided(*session, run, by);
             self.index = Index(self.index.0 + actions);
             at += calls;
         }

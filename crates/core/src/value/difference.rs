@@ -13,7 +13,8 @@ use crate::base::text::shortened;
 use crate::value::stack::deep;
 
 /// The maximum number of differences listed. Completely diverged states would otherwise flood the output.
-const LISTED_MAX: usize = 100;
+#[doc(hidden)]
+pub const LISTED_MAX: usize = 100;
 
 /// The number of characters shown of a value.
 const SHOWN_CHARS: usize = 120;
@@ -66,12 +67,30 @@ pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
 /// start of their text.
 #[must_use]
 pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
+    let value = |text: Cow<'_, str>| {
+        let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| serde_json::from_str(&text).ok()).flatten();
+        parsed.unwrap_or_else(|| shortened(&text, SHOWN_CHARS).into())
+    };
+    let parse =
+        |(path, left, right): TextDifference<'_>| Difference { path, left: left.map(value), right: right.map(value) };
+    texts_that_differ(a, b).into_iter().map(parse).collect()
+}
+
+/// A path as in [`Difference`], and the JSON texts of both values.
+#[doc(hidden)]
+pub type TextDifference<'a> = (String, Option<Cow<'a, str>>, Option<Cow<'a, str>>);
+
+/// Like [`paths_in_texts`], without parsing the values.
+#[doc(hidden)]
+#[must_use]
+pub fn texts_that_differ<'a>(a: &'a str, b: &'a str) -> Vec<TextDifference<'a>> {
     let mut found = Vec::new();
     deep(|| compare_texts("", Some(a), Some(b), &mut found));
+    found.truncate(LISTED_MAX);
     found
 }
 
-fn compare_texts(path: &str, a: Option<&str>, b: Option<&str>, found: &mut Vec<Difference>) {
+fn compare_texts<'a>(path: &str, a: Option<&'a str>, b: Option<&'a str>, found: &mut Vec<TextDifference<'a>>) {
     if a == b || found.len() >= LISTED_MAX {
         return;
     }
@@ -88,9 +107,10 @@ fn compare_texts(path: &str, a: Option<&str>, b: Option<&str>, found: &mut Vec<D
             compare_texts(&format!("{path}{}", member(key)), None, Some(text), found);
         }
         if others.is_empty() && left.len() == right.len() && common < left.len() {
-            let keys =
-                |all: &[(Cow<'_, str>, &str)]| Some(all.iter().take(LISTED_MAX).map(|(key, _)| &**key).collect());
-            add(format!("{path} (order of keys)"), keys(&left), keys(&right), found);
+            let keys = |all: &[(Cow<'_, str>, &str)]| {
+                Some(Value::from_iter(all.iter().take(LISTED_MAX).map(|(key, _)| &**key)).to_string().into())
+            };
+            found.push((format!("{path} (order of keys)"), keys(&left), keys(&right)));
         }
     } else if let (Some(left), Some(right)) = (a.and_then(items), b.and_then(items)) {
         let pairs = (0..left.len().max(right.len())).map(|nth| (nth, left.get(nth).copied(), right.get(nth).copied()));
@@ -98,11 +118,7 @@ fn compare_texts(path: &str, a: Option<&str>, b: Option<&str>, found: &mut Vec<D
             compare_texts(&format!("{path}[{nth}]"), a, b, found);
         }
     } else {
-        let value = |text: &str| {
-            let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| serde_json::from_str(text).ok()).flatten();
-            parsed.unwrap_or_else(|| shortened(text, SHOWN_CHARS).into())
-        };
-        add(path.to_owned(), a.map(value), b.map(value), found);
+        found.push((path.to_owned(), a.map(Cow::from), b.map(Cow::from)));
     }
 }
 
@@ -133,12 +149,16 @@ fn find_missing(path: &str, earlier: &Value, initial: &Value, state: &str, found
 }
 
 /// Splits a JSON array into the texts of its items.
-pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
+#[doc(hidden)]
+#[must_use]
+pub fn items(text: &str) -> Option<Vec<&str>> {
     Some(serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().map(RawValue::get).collect())
 }
 
 /// Splits the text of an object into its keys and the texts of their values.
-pub(crate) fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+#[doc(hidden)]
+#[must_use]
+pub fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
     #[derive(Deserialize)]
     struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
     struct Entries;

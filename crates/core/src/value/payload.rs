@@ -150,6 +150,46 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
+    /// Returns the JSON text of the value at a path of keys, or `Some(None)` if there is none. Returns `None` if this
+    /// type cannot find it without writing all its JSON.
+    #[doc(hidden)]
+    fn json_at(&self, path: &[String]) -> Option<Option<Vec<u8>>> {
+        let _ = path;
+        None
+    }
+
+    /// Returns a value that has the given JSON, and belongs to the same room as this one.
+    ///
+    /// # Errors
+    /// Fails if the JSON is not a value of this type.
+    #[doc(hidden)]
+    fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        let _ = json;
+        Err(PayloadError::new("a value of this type cannot be built from JSON"))
+    }
+
+    /// Returns the name and arguments from which [`from_call`](Self::from_call) builds this value. The name is empty if
+    /// the type is not an enum.
+    ///
+    /// # Errors
+    /// Fails if JSON cannot represent the value.
+    #[doc(hidden)]
+    fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {
+        let is_variant = |name: &String| Self::variants().contains(name);
+        let (name, value) = match self.to_json()? {
+            Value::String(name) if is_variant(&name) => return Ok((name, Vec::new())),
+            Value::Object(one) if one.len() == 1 && one.keys().all(is_variant) => {
+                one.into_iter().next().expect("it has one entry")
+            }
+            other => return Ok((String::new(), vec![other])),
+        };
+        Ok(match value {
+            // An array holds the fields of a tuple variant, unless it is the only argument.
+            Value::Array(items) if Self::from_call(&name, vec![items.clone().into()]).is_err() => (name, items),
+            value => (name, vec![value]),
+        })
+    }
+
     /// Builds a value from a name and positional arguments, the form in which the CLI and HTTP receive calls.
     ///
     /// # Errors
@@ -262,6 +302,10 @@ where
 
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
         call::from_call(name, arguments)
+    }
+
+    fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        serde_json::from_value(json).map_err(PayloadError::new)
     }
 
     fn sample(random: &mut Random) -> Result<Self, PayloadError> {

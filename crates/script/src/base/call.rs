@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use conflux_core::room_access::REMOVAL;
 use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName};
 use serde_json::Value;
 
@@ -149,6 +150,14 @@ impl Payload for Method {
         Ok(Digest::of_bytes(&bytes))
     }
 
+    fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {
+        if self.is_removal() {
+            return Ok((REMOVAL.into(), Vec::new()));
+        }
+        let arguments = serde_json::from_value(json::value(self.arguments.as_bytes())?).map_err(PayloadError::new)?;
+        Ok((self.name.to_string(), arguments))
+    }
+
     /// Rejects numbers that JavaScript would change, and values that nest too deeply.
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
         argument::check(name, &arguments)?;
@@ -246,6 +255,11 @@ impl Payload for Action {
         let mut bytes = Vec::new();
         self.encode(&mut bytes)?;
         Ok(Digest::of_bytes(&bytes))
+    }
+
+    fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        argument::check("the action", std::slice::from_ref(&json)).map_err(PayloadError::new)?;
+        Ok(Action { room: self.room.clone(), ..Action::decode(json.to_string().as_bytes())? })
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

@@ -276,6 +276,10 @@ fn log(level: u8, text: String, stack: String) {
     if stack.is_empty() {
         return tracing::warn!("{text}");
     }
+    // Rebuilding a past state would repeat the output of thousands of actions.
+    if conflux_core::on_copy::is_active() {
+        return;
+    }
     let at = source_location::of_stack(&stack).unwrap_or_default();
     match level {
         0 => tracing::error!(target: "conflux_script::console", at, "{text}"),
