@@ -83,7 +83,7 @@
 //! in one process need none of them.
 //!
 //! # Observing a node
-//! [`Node::metrics`] returns counters and timings, and needs no set-up. [`Node::incident`] records everything that a
+//! [`Node::timeline`] lists past calls and rebuilds past states. [`Node::metrics`] returns counters and timings, and needs no set-up. [`Node::incident`] records everything that a
 //! node holds. With a `tracing` subscriber for the target `conflux::perform` at `DEBUG`, you can follow each call by
 //! its request id:
 //!
@@ -111,6 +111,7 @@ pub mod pages;
 mod raft;
 mod replica;
 pub mod stop;
+pub mod timeline;
 pub mod wire;
 
 pub use api::{json, regression};
@@ -185,4 +186,6 @@ mod documents {
     struct Rooms;
     #[doc = include_str!("../../../docs/guide/effects.md")]
     struct Effects;
+    #[doc = include_str!("../../../docs/guide/devtools.md")]
+    struct Devtools;
 }

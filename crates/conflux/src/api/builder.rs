@@ -1,6 +1,7 @@
 //! Configuring and opening a node.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::api::room_effect;
 use crate::base::clock::WallClock;
 use crate::base::options::{BadOption, Timing, written};
 use crate::channel::{Channel, ChannelError};
+use crate::disk::history::limit::HistoryLimit;
 use crate::disk::{Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
@@ -74,6 +76,8 @@ impl<C: Container> Node<C> {
             deadline: Duration::from_secs(10),
             in_flight_max: 65_536,
             history_max: 16_384,
+            kept_history: None,
+            audit: false,
             retention: Retention::default(),
             compaction: Compaction { batches_max: 8_192, bytes_max: 16 * 1024 * 1024 },
             digest_every: 1000,
@@ -155,6 +159,25 @@ impl<C: Container> NodeBuilder<C> {
     /// small value, nearly every batch causes a copy.
     pub fn history(mut self, actions: usize) -> Self {
         self.options.history_max = actions;
+        self
+    }
+
+    /// Also keeps past calls and states in `directory`, so that the [timeline](Node::timeline) outlives restarts and
+    /// upgrades. Each node needs its own directory; by convention it is `history` inside that of its
+    /// [`FileDisk`](crate::FileDisk).
+    ///
+    /// The files are written in the background. If that fails, the history gets a gap and the node continues.
+    pub fn keep_history(mut self, directory: impl Into<PathBuf>, limit: HistoryLimit) -> Self {
+        self.options.kept_history = Some((directory.into(), limit));
+        self
+    }
+
+    /// Records the method, arguments, caller and claims of each call in the log. Off by default, because arguments can
+    /// be secret. The leader's setting applies, so give all voters the same one.
+    ///
+    /// Arguments and claims are left out if together they exceed 4 KiB.
+    pub fn audit(mut self, is_on: bool) -> Self {
+        self.options.audit = is_on;
         self
     }
 

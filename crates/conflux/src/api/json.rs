@@ -22,6 +22,7 @@ use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
+use crate::timeline::Timeline;
 
 /// Options for a method call through the JSON interface.
 #[derive(Clone, Debug, Default)]
@@ -277,6 +278,19 @@ pub trait JsonNode: Send + Sync {
     /// Its `log` and `subscribe` omit the actions of other rooms, so indexes have gaps. All else is unchanged.
     fn in_room(&self, room: &RoomName) -> Option<Arc<dyn JsonNode>> {
         let _ = room;
+        None
+    }
+
+    /// Returns this node with `perform`, `perform_again` and `propose` made on behalf of the user `caller`, or `None` if
+    /// this implementation cannot do that.
+    fn as_caller(&self, caller: &Caller) -> Option<Arc<dyn JsonNode>> {
+        let _ = caller;
+        None
+    }
+
+    /// Returns access to past calls and states, or `None` if this implementation has none. See
+    /// [`Node::timeline`](crate::Node::timeline).
+    fn timeline(&self) -> Option<Timeline> {
         None
     }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
-use conflux_core::{CallError, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId, RoomName};
+use conflux_core::{
+    CallError, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId, RoomName,
+};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
@@ -17,11 +19,11 @@ use crate::api::json::{
 };
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
-use crate::api::rooms::method_in;
 use crate::api::snapshot::Snapshot;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
+use crate::base::json::{json, write_json};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Done, Forgotten, Heard, PerformError, Performed, Prediction};
 use crate::node::export::{CompactError, Compacted, TakeError};
@@ -31,21 +33,9 @@ use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
+use crate::replica::rooms::{method_in, room_text};
 use crate::replica::subscription::Next;
-
-/// Converts a value to JSON, or to a placeholder if JSON cannot represent it.
-fn json(value: &impl Payload) -> Value {
-    value.to_json().unwrap_or_else(|error| serde_json::json!({ "unprintable": error.to_string() }))
-}
-
-/// Appends `value` to `text` as JSON, with the same placeholder as [`json`] if that fails.
-fn write_json(value: &impl Payload, text: &mut Vec<u8>) {
-    let start = text.len();
-    if value.write_json(text).is_err() {
-        text.truncate(start);
-        JsonState::write(&json(value), text);
-    }
-}
+use crate::timeline::Timeline;
 
 /// An action or rejection that JSON cannot represent becomes `{"unprintable": why}`.
 impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError<R>>> for JsonOutcome {
@@ -123,16 +113,6 @@ impl JsonState for StateText {
     }
 }
 
-/// Returns the JSON text of one room's state, or `None` if no room is named.
-fn room_text<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Option<String> {
-    let (rooms, room) = container.rooms().zip(room)?;
-    let mut text = Vec::new();
-    if let Err(error) = rooms.write_room(state, room, &mut text) {
-        return Some(serde_json::json!({ "unprintable": error.to_string() }).to_string());
-    }
-    Some(String::from_utf8(text).expect("JSON is UTF-8"))
-}
-
 /// Returns a state, or one room of it, in a form from which JSON patches can be computed.
 pub(super) fn comparable<C: Container>(
     container: &C,
@@ -178,6 +158,9 @@ fn described<C: Container>(
     options: JsonPerform,
 ) -> Result<Perform<C>, CallError> {
     let mut perform = Node::perform(node, method_in(&*node.container(), node.room.as_ref(), method, arguments)?);
+    if let Some(caller) = &node.caller {
+        perform = perform.caller(caller.clone());
+    }
     if let Some(timeout) = options.timeout {
         perform = perform.timeout(timeout);
     }
@@ -212,6 +195,16 @@ impl<C: Container> JsonNode for Node<C> {
         let mut node = self.clone();
         node.room = Some(room.clone());
         Some(Arc::new(node))
+    }
+
+    fn as_caller(&self, caller: &Caller) -> Option<Arc<dyn JsonNode>> {
+        let mut node = self.clone();
+        node.caller = Some(caller.clone());
+        Some(Arc::new(node))
+    }
+
+    fn timeline(&self) -> Option<Timeline> {
+        Some(Node::timeline(self))
     }
 
     fn perform(

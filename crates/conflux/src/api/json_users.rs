@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
 use crate::api::json_node::{comparable, heard};
 use crate::api::node::Node;
-use crate::api::rooms::{check_room, method_in};
+use crate::replica::rooms::{check_room, method_in};
 
 struct Views<C: Container> {
     container: Arc<C>,

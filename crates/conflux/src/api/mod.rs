@@ -8,7 +8,6 @@ pub(crate) mod node;
 pub(crate) mod perform;
 pub mod regression;
 mod room_effect;
-mod rooms;
 pub(crate) mod snapshot;
 pub(crate) mod thread_handle;
 pub(crate) mod upgrade;

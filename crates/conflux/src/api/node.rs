@@ -12,7 +12,6 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::api::perform::Perform;
-use crate::api::rooms::check_room;
 use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::Backup;
@@ -28,7 +27,9 @@ use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::read::ReadError;
 use crate::replica::local::Local;
+use crate::replica::rooms::check_room;
 use crate::replica::subscription::{Actions, Event, Guard, Subscription};
+use crate::timeline::Timeline;
 
 /// One replica of a container, in this process.
 ///
@@ -63,11 +64,13 @@ pub struct Node<C: Container> {
     handle: Arc<Handle<C>>,
     /// The room to which [`JsonNode::in_room`](crate::JsonNode::in_room) has restricted the JSON interface.
     pub(super) room: Option<RoomName>,
+    /// The user for whom the JSON interface performs: see [`JsonNode::as_caller`](crate::JsonNode::as_caller).
+    pub(super) caller: Option<Caller>,
 }
 
 impl<C: Container> Clone for Node<C> {
     fn clone(&self) -> Self {
-        Node { handle: self.handle.clone(), room: self.room.clone() }
+        Node { handle: self.handle.clone(), room: self.room.clone(), caller: self.caller.clone() }
     }
 }
 
@@ -116,13 +119,13 @@ impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
         let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
-        Node { handle, room: None }
+        Node { handle, room: None, caller: None }
     }
 
     /// Returns a function that gives this node without keeping it open.
     pub(super) fn downgrade(&self) -> impl Fn() -> Option<Node<C>> + use<C> {
         let weak = Arc::downgrade(&self.handle);
-        move || weak.upgrade().map(|handle| Node { handle, room: None })
+        move || weak.upgrade().map(|handle| Node { handle, room: None, caller: None })
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -381,7 +384,13 @@ impl<C: Container> Node<C> {
         }
     }
 
-    /// Returns the state at `index`, if this node's history still reaches it.
+    /// Returns access to past calls and states as JSON, including those [on disk](crate::NodeBuilder::keep_history).
+    #[must_use]
+    pub fn timeline(&self) -> Timeline {
+        Timeline::new(self.core().clone(), self.local().clone())
+    }
+
+    /// Returns the state at `index`, if this node's history in memory still reaches it.
     #[must_use]
     pub fn state_at(&self, index: Index) -> Option<Snapshot<C::State>> {
         // Only a past state has to be rebuilt, by replaying actions on an earlier one.

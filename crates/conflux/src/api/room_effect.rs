@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use crate::api::json::JsonUsers;
 use crate::api::node::Node;
-use crate::api::rooms::method_in;
 use crate::calls::outcome::PerformError;
 use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
+use crate::replica::rooms::method_in;
 
 /// Lets a node run the effect, if its container has rooms.
 pub(super) fn register<C: Container>(node: &Node<C>) {

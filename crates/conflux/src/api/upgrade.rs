@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::container::holds;
 use conflux_core::difference::Difference;
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, Index, NodeName, check_agendas};
+use conflux_core::{Container, Digest, Edition, Index, NodeName, check_agendas, on_copy};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -16,6 +16,7 @@ use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::node::upgrade::request::UpgradeWanted;
 use crate::replica::fit;
+use crate::timeline::rehearsal;
 
 /// The container code (the *edition*) to upgrade to, and the options for [`Node::upgrade`].
 #[derive(Clone, Debug)]
@@ -122,7 +123,8 @@ pub struct UpgradeTrial {
     pub wake_failure: Option<String>,
     /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
-    /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, or views would be removed.
+    /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, views would be
+    /// removed, or the new code would reject recent [audited](crate::NodeBuilder::audit) calls.
     pub warnings: Vec<String>,
 }
 
@@ -259,6 +261,7 @@ impl<C: Container> Node<C> {
             fit::version_mismatch(&store, &new, &taken_up),
             fit::missing_fields(&store, &new, &taken_up),
             fit::removed_views(&**running, &new),
+            on_copy::run(|| rehearsal::rejected_calls(self.local(), &store, &new)),
         ];
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {

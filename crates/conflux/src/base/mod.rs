@@ -6,6 +6,7 @@ pub(crate) mod clock;
 pub(crate) mod crypto;
 pub(crate) mod histogram;
 pub(crate) mod inline_task;
+pub(crate) mod json;
 pub(crate) mod notice;
 pub(crate) mod offload;
 pub mod options;

@@ -6,6 +6,7 @@
 //! log-0000000000000001     the log, in files of about 8 MiB
 //! snapshot-TERM-INDEX      the newest snapshot
 //! incident-TIME            what the node held when it stopped by itself; for people
+//! history/                 past states and calls, if the node keeps them; Raft never reads them
 //! *.tmp                    what is being written: removed at opening
 //! ```
 

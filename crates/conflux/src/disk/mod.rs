@@ -9,6 +9,7 @@ pub mod contract;
 mod directory;
 mod file;
 mod files;
+pub(crate) mod history;
 mod incidents;
 mod memory;
 mod place;
@@ -32,6 +33,8 @@ use crate::base::histogram::Distribution;
 
 pub use self::file::FileDisk;
 pub use self::files::{Exclusive, FileHandle, Files, Open, RealFiles};
+#[doc(hidden)]
+pub use self::history::segment::fuzz_history;
 pub(crate) use self::memory::InMemory;
 pub use self::memory::MemoryDisk;
 pub(crate) use self::replay::proven;

@@ -1,5 +1,6 @@
 //! The handle through which every component of a node reaches Raft, the network, the replica and the node's identity.
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use crate::base::clock::WallClock;
 use crate::base::options::Timing;
 use crate::base::{process, watch};
 use crate::calls::call_queue::AnyCalls;
+use crate::disk::history::limit::HistoryLimit;
 use crate::identity::{Identity, Keeper};
 use crate::member::Member;
 use crate::message::Source;
@@ -24,12 +26,20 @@ use crate::replica::published::Published;
 use crate::stop::Stop;
 use crate::wire::{Head, Kind, Pending, Wire};
 
+/// The bit that marks the session of a leader's own calls. The numbers of other sessions begin with the node's start
+/// count, which never gets that high.
+pub(crate) const OWN_SESSION: u64 = 1 << 63;
+
 /// The node's configuration.
 pub(crate) struct Options {
     pub(crate) timing: Timing,
     pub(crate) deadline: Duration,
     pub(crate) in_flight_max: usize,
     pub(crate) history_max: usize,
+    /// The directory and limit of the history on disk, if the node keeps one.
+    pub(crate) kept_history: Option<(PathBuf, HistoryLimit)>,
+    /// Whether this node records the method, arguments and caller of each call that it decides.
+    pub(crate) audit: bool,
     pub(crate) retention: Retention,
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,

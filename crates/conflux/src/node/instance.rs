@@ -7,7 +7,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::{Container, Digest, Incarnation, NodeName, Random};
 use tokio::sync::Notify;
 
-use crate::base::watch;
+use crate::base::{process, watch};
 use crate::calls::call_queue::CallQueue;
 use crate::channel::Attachment;
 use crate::disk::Opened;
@@ -21,6 +21,7 @@ use crate::node::program::Program;
 use crate::node::propose::sequencer::Sequencer;
 use crate::raft::{ClusterId, Engine, beginning};
 use crate::replica::local::Local;
+use crate::replica::recorder::Recorder;
 use crate::stop::Stop;
 use crate::wire::Wire;
 
@@ -66,7 +67,13 @@ impl<C: Container> Instance<C> {
         let calls =
             Arc::new(CallQueue::new(me.name.clone(), me.incarnation, session, options.in_flight_max, wake.clone()));
         let begins_with = beginning(container.clone(), &contents);
-        let local = Arc::new(Local::new(begins_with, calls.clone(), options.history_max));
+        let mut recorder = None;
+        if let Some((directory, limit)) = options.kept_history.clone() {
+            let (cluster, clock) = (cluster.clone(), options.wall_clock.clone());
+            let opened = process::off_task(move || Recorder::open((&directory, limit), cluster, clock)).await;
+            recorder = Some(opened.map_err(|error| Stop::Engine(error.to_string()))??);
+        }
+        let local = Arc::new(Local::new(begins_with, calls.clone(), options.history_max, recorder));
         wire.set_group(shapes.of_version(local.published.running().source.version).mark);
         // On its first start, a node has no earlier promises to verify.
         let resumes = identity.cluster != 0 && identity.starts > 1;

@@ -88,6 +88,7 @@ impl Core {
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
             rooms: self.node.published.news_now().rooms,
             effects: self.effects.metrics(),
+            followers: self.node.engine.follower_metrics(),
             log: self.node.engine.log_metrics(),
             answers,
             calls_in_flight,

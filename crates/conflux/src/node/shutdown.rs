@@ -96,7 +96,10 @@ impl Core {
             let _ = self.node.stopped.subscribe().find(|stopped| stopped.as_ref().map(drop)).await;
         }
         self.node.engine.shutdown().await;
-        let journal = self.node.keeper.journal().clone();
+        let (journal, replica) = (self.node.keeper.journal().clone(), self.node.replica.clone());
+        if self.node.options.kept_history.is_some() {
+            let _ = process::off_task(move || replica.close_history()).await;
+        }
         // An error means that the runtime is shutting down. Dropping the journal closes it too.
         let _ = off_task(self.node.keeper.journal(), move || journal.close()).await;
         // Set this last, so that the next call finishes a shutdown that was cancelled.

@@ -42,6 +42,9 @@ pub(crate) trait AnyReplica: Send + Sync {
 
     fn settled_files(&self) -> SettledFiles;
 
+    /// Finishes writing the history on disk, if there is one. Blocks.
+    fn close_history(&self);
+
     /// Returns an immutable copy of the state and its metadata, which can be serialized without holding a lock.
     fn freeze(&self) -> Box<dyn Frozen>;
 }

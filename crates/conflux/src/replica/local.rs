@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
@@ -24,6 +24,8 @@ use crate::raft::{Effects, Ignored, Install, Proposal, Replica, Saved, Verdict};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
+use crate::replica::recent_calls::RecentCalls;
+use crate::replica::recorder::{Recorder, place_of};
 use crate::stop::Stop;
 
 /// A past state, the container that reduces the actions after it, and the action that produced it.
@@ -71,10 +73,13 @@ pub(crate) struct Sample<C: Container> {
 }
 
 /// This node's replica: the committed state and its recent actions. Locks are taken in this order: `store`, `history`,
-/// `calls`.
+/// `recent_calls`, `calls`.
 pub(crate) struct Local<C: Container> {
     store: RwLock<Store<C>>,
     history: Mutex<History<C>>,
+    recent_calls: Mutex<RecentCalls<C>>,
+    /// Writes the history to disk, if the node keeps it there.
+    pub(crate) recorder: Option<Recorder>,
     calls: Arc<CallQueue<C>>,
     pub(crate) published: Arc<Published>,
     applying: Offload,
@@ -87,13 +92,20 @@ pub(crate) struct Local<C: Container> {
 }
 
 impl<C: Container> Local<C> {
-    pub(crate) fn new(container: Arc<C>, calls: Arc<CallQueue<C>>, history_max: usize) -> Self {
+    pub(crate) fn new(
+        container: Arc<C>,
+        calls: Arc<CallQueue<C>>,
+        history_max: usize,
+        recorder: Option<Recorder>,
+    ) -> Self {
         let store = Store::new(container);
         let history = History::new(store.index(), store.state().clone(), history_max, HISTORY_BYTES_MAX);
         let published = Arc::new(Published::new(&store));
         Local {
             store: RwLock::new(store),
             history: Mutex::new(history),
+            recent_calls: Mutex::new(RecentCalls::new(history_max, HISTORY_BYTES_MAX)),
+            recorder,
             calls,
             published,
             sample: Mutex::default(),
@@ -147,14 +159,18 @@ impl<C: Container> Local<C> {
             let (state, path) = self.history(|history| history.path_to(index))?;
             (store.container().clone(), state, path)
         };
-        for change in &path {
-            change.reduce(&container, Arc::make_mut(&mut state)).ok()?;
+        if !path.is_empty() {
+            Committed::reduce_all(&path, &container, Arc::make_mut(&mut state)).ok()?;
         }
         Some(Past { container, state, action: path.into_iter().next_back() })
     }
 
     pub(crate) fn history<R>(&self, look: impl FnOnce(&History<C>) -> R) -> R {
         look(&self.history.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn recent_calls(&self) -> MutexGuard<'_, RecentCalls<C>> {
+        self.recent_calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the actions that a subscriber must receive after index `last`, or `Owed::Reset` if it needs a whole
@@ -329,11 +345,13 @@ impl<C: Container> Local<C> {
                 *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
                 self.published.sampled.notify_one();
             }
+            let is_next = batch.header.prev == store.head();
+            let recorder = self.recorder.as_ref().filter(|recorder| is_next && recorder.prepare(&store, &batch.header));
             let made = self.take_made(batch.header.id);
             // If the state is shared, even with the sample above, the first action would copy it. Copy it here to
             // measure the time.
             let is_held = made.is_none() && Arc::strong_count(store.state()) > 1;
-            if is_held && batch.header.prev == store.head() && batch.actions() > 0 {
+            if is_held && is_next && batch.actions() > 0 {
                 let copying = Instant::now();
                 store.unshare();
                 self.tell_of_copy(copying.elapsed());
@@ -346,12 +364,15 @@ impl<C: Container> Local<C> {
                 self.put_back(&mut store);
             })?;
             // A call without an action takes few encoded bytes, but a whole record in memory.
-            bytes += batch.held_bytes().max(*length);
+            let held = batch.held_bytes().max(*length);
+            bytes += held;
             verdicts.push(match applied {
                 Applied::Skipped => Verdict::Skipped,
                 Applied::Changes(new) => {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
+                    recorder.iter().for_each(|recorder| recorder.record(&new, *length));
+                    self.recent_calls().push(&new, held);
                     changes.push(new);
                     if self.calls.key(&store) != mine {
                         // Resolve the old session's calls first. The same run may decide its last calls and expire it,
@@ -443,6 +464,9 @@ impl<C: Container> Local<C> {
             let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
             history.reset(index, restored.state().clone());
+            self.recent_calls().reset(place_of(&restored));
+            // The snapshot that a node opens with continues its own history.
+            self.recorder.iter().filter(|_| store.head() != BatchId::ROOT).for_each(Recorder::restart);
             self.published.publish_roster(restored.roster());
             self.published.publish_running(&restored, true);
             if has_code {
@@ -525,6 +549,10 @@ impl<C: Container> AnyReplica for Local<C> {
         self.store().settled_files().clone()
     }
 
+    fn close_history(&self) {
+        self.recorder.iter().for_each(|recorder| recorder.files.close());
+    }
+
     fn freeze(&self) -> Box<dyn Frozen> {
         Box::new(self.store().clone())
     }
@@ -540,7 +568,7 @@ mod tests {
     #[test]
     fn an_old_program_stops_at_the_version_before_unreadable_actions() {
         let calls = CallQueue::new("a".into(), Incarnation(1), 1, 1, Arc::default());
-        let local = Local::new(Arc::new(Idle), Arc::new(calls), 0);
+        let local = Local::new(Arc::new(Idle), Arc::new(calls), 0, None);
         let mut fork = Fork::new(local.store().clone(), 1, Incarnation(1), Retention::default());
         let mut newer = fork.tick(1, Stamps::default(), 0).expect("it fits");
         newer.header.version += 1;

@@ -5,5 +5,8 @@ pub(crate) mod elapsed;
 pub(crate) mod fit;
 pub(crate) mod local;
 pub(crate) mod published;
+pub(crate) mod recent_calls;
+pub(crate) mod recorder;
+pub(crate) mod rooms;
 pub(crate) mod subscription;
 pub(crate) mod watchdog;

@@ -24,6 +24,7 @@ mod slow_users;
 mod snapshots;
 #[cfg(feature = "tcp")]
 mod tcp;
+mod timeline;
 mod trace;
 mod upgrades;
 mod wakes;

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use conflux_core::Failure;
 use conflux_core::text::one_line;
+use conflux_core::{Failure, RoomName};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
@@ -26,7 +26,7 @@ use crate::node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, Effe
 use crate::node::effects::queue::Queue;
 use crate::node::handle::Handle;
 
-pub(crate) use queue::{Finished, Ticket};
+pub(crate) use queue::{Finished, Progress, Ticket};
 
 /// The status warning follows the queue with at most this delay.
 const NOTICE_PAUSE: Duration = Duration::from_millis(250);
@@ -129,6 +129,10 @@ impl EffectRunner {
 
     pub(crate) fn take_finished(&self) -> Vec<Finished> {
         std::mem::take(&mut self.lock().finished)
+    }
+
+    pub(crate) fn progress(&self, rooms: &[Option<RoomName>]) -> Progress {
+        self.lock().progress(rooms)
     }
 
     pub(crate) fn metrics(&self) -> Vec<EffectMetrics> {

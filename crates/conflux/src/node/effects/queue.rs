@@ -27,6 +27,9 @@ pub(crate) struct Finished {
     pub(crate) outcome: EffectOutcome,
 }
 
+/// The number of attempts of each open effect, and why it is stuck, by room and id.
+pub(crate) type Progress = BTreeMap<(Option<RoomName>, Arc<str>), (u32, Option<String>)>;
+
 struct Entry {
     call: EffectCall,
     opened: Instant,
@@ -172,17 +175,33 @@ impl Queue {
         kind.waiting.insert((entry.due, ticket));
     }
 
+    /// Returns why no effect of a kind is attempted, if none is.
+    fn obstacle(&self, kind: &str) -> Option<String> {
+        if let Some(generation) = self.held.filter(|_| is_held(self.held, kind)) {
+            return Some(format!(
+                "the cluster was restored or recovered; if it should send them, start its nodes with \
+                 `--release-effects {generation}`"
+            ));
+        }
+        self.kinds
+            .get(kind)?
+            .runner
+            .is_none()
+            .then(|| "this node has no function or webhook for them (`--effect`)".into())
+    }
+
+    /// Returns the progress of the open effects in the given rooms, which must be sorted.
+    pub(super) fn progress(&self, rooms: &[Option<RoomName>]) -> Progress {
+        let progress = |Entry { call, last_error, .. }: &Entry| {
+            let problem = self.obstacle(&call.kind).or_else(|| last_error.clone());
+            ((call.room.clone(), call.id.clone()), (call.attempt, problem))
+        };
+        self.entries.values().filter(|entry| rooms.binary_search(&entry.call.room).is_ok()).map(progress).collect()
+    }
+
     pub(super) fn metrics(&self, now: Instant) -> Vec<EffectMetrics> {
         let metrics = |(name, kind): (&Arc<str>, &Kind)| {
-            let obstacle = match self.held.filter(|_| is_held(self.held, name)) {
-                Some(generation) => Some(format!(
-                    "the cluster was restored or recovered; if it should send them, start its nodes with \
-                     `--release-effects {generation}`"
-                )),
-                None => {
-                    kind.runner.is_none().then(|| "this node has no function or webhook for them (`--effect`)".into())
-                }
-            };
+            let obstacle = self.obstacle(name);
             let stuck = if obstacle.is_some() { kind.open.len() } else { kind.metrics.stuck };
             let failure = || Some(format!("the last attempt failed: {}", kind.metrics.problem.as_ref()?));
             EffectMetrics {

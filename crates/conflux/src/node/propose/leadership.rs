@@ -12,8 +12,8 @@ use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::{
-    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, SessionId, SessionKey,
-    Stamps, Verdict,
+    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, Requester, SessionId,
+    SessionKey, Stamps, Verdict, audit,
 };
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
@@ -163,7 +163,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, 0, notify).await
     }
 
-    pub(crate) async fn propose_at(&mut self, requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
+    pub(crate) async fn propose_at(&mut self, mut requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
         let proposer = self.proposer;
         let compare = (self.compare_due.0 == 0 || proposer.divergence.comparison.is_wanted())
             && Instant::now() >= self.compare_due.1;
@@ -173,6 +173,9 @@ impl<'a, C: Container> Leadership<'a, C> {
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
         let batch = proposer.deciding.run_of(&container, || {
+            if proposer.node.options.audit {
+                add_audit(&*container, &mut requests, &self.user_calls);
+            }
             self.fork.batch_of_users(counter, stamps, seed, requests, (&self.first_tries, &self.user_calls), compare)
         })?;
         let took = begun.elapsed();
@@ -325,6 +328,15 @@ impl<C: Container> Leadership<'_, C> {
             if let Some(session) = self.fork.store().sessions().get(*session) {
                 self.calls.tell_early(session.id(), *number, outcome);
             }
+        }
+    }
+}
+
+fn add_audit<C: Container>(container: &C, requests: &mut [Request<C>], user_calls: &UserCalls) {
+    for request in requests {
+        if let Request::Call { session, number, audit, method, .. } = request {
+            let requester = user_calls.get(&(*session, *number)).map_or(&Requester::Operator, |user| &user.requester);
+            *audit = Some(audit::record(container, method, requester));
         }
     }
 }

@@ -9,6 +9,7 @@ use conflux_core::{
 };
 use tokio::time::Instant;
 
+use crate::node::handle::OWN_SESSION;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::{Job, Now};
 use crate::node::propose::planner::{OwnCall, Room};
@@ -104,8 +105,7 @@ impl<C: Container> Leadership<'_, C> {
     async fn own_session(&mut self, stamps: Stamps) -> Result<Option<(SessionId, SessionKey)>, Stop> {
         if self.own_session.as_ref().is_none_or(|id| self.fork.store().sessions().key(id).is_none()) {
             let me = self.proposer.node.me();
-            // Set the top bit. Callers' session numbers begin with the start count, which never gets that high.
-            let number = self.proposer.node.next_batch().1 | 1 << 63;
+            let number = self.proposer.node.next_batch().1 | OWN_SESSION;
             let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
             self.own_session = Some(id.clone());
             self.propose_at(vec![Request::Open { id, as_of: stamps.elapsed }], stamps).await?;

@@ -1,11 +1,11 @@
-//! Assigns calls to rooms.
+//! Addresses the rooms of a container by name.
 
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux_core::{CallError, Container, RoomName};
 use serde_json::Value;
 
 /// Checks that a room is named if, and only if, the container has rooms.
-pub(super) fn check_room<C: Container>(container: &C, room: Option<&RoomName>) -> Result<(), &'static str> {
+pub(crate) fn check_room<C: Container>(container: &C, room: Option<&RoomName>) -> Result<(), &'static str> {
     match (container.rooms(), room) {
         (Some(_), None) => Err(NEEDS_ROOM),
         (None, Some(_)) => Err(HAS_NO_ROOMS),
@@ -14,7 +14,7 @@ pub(super) fn check_room<C: Container>(container: &C, room: Option<&RoomName>) -
 }
 
 /// Builds a call from its name and JSON arguments, in `room` if the container has rooms.
-pub(super) fn method_in<C: Container>(
+pub(crate) fn method_in<C: Container>(
     container: &C,
     room: Option<&RoomName>,
     name: &str,
@@ -26,4 +26,14 @@ pub(super) fn method_in<C: Container>(
         Some((rooms, room)) => rooms.in_room(room, method),
         None => method,
     })
+}
+
+/// Returns the JSON text of one room's state, or `None` if no room is named.
+pub(crate) fn room_text<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Option<String> {
+    let (rooms, room) = container.rooms().zip(room)?;
+    let mut text = Vec::new();
+    if let Err(error) = rooms.write_room(state, room, &mut text) {
+        return Some(serde_json::json!({ "unprintable": error.to_string() }).to_string());
+    }
+    Some(String::from_utf8(text).expect("JSON is UTF-8"))
 }

@@ -1,0 +1,89 @@
+//! Lists the timers, open effects and present users of a state.
+
+use conflux_core::{Agenda, Container, Effect, Payload, RoomName, Stamps, Wake, agendas};
+
+use crate::node::effects::Progress;
+use crate::timeline::answer::{Agendas, OpenEffect, RoomAgenda, TimelineError, Timer};
+use crate::timeline::past::{Past, Point};
+use crate::timeline::query::{AgendaQuery, check_limit};
+use crate::timeline::states::Resolved;
+
+/// The maximum number of effects, and of users, that are listed for one room.
+const LISTED_MAX: usize = 100;
+
+impl<C: Container> Past<C> {
+    pub(super) fn agendas(&mut self, query: &AgendaQuery) -> Result<Agendas, TimelineError> {
+        let limit = check_limit(query.limit, 1000)?;
+        let Resolved { point: Point { index, container, state, stamps }, room, .. } = self.resolve(&query.at)?;
+        let (mut rooms, mut room_count) = (vec![None], None);
+        if let Some(access) = container.rooms() {
+            let mut names = match room {
+                Some(room) => Vec::from_iter(access.contains(&state, &room).then_some(room)),
+                None => access.names(&state),
+            };
+            names.retain(|name| name.starts_with(&query.prefix));
+            room_count = Some(names.len());
+            rooms = names.into_iter().filter(|name| **name > *query.after).map(Some).collect();
+            rooms.sort_unstable();
+        }
+        let more = room_count.is_some() && rooms.len() > limit;
+        rooms.truncate(limit);
+        let is_live =
+            query.at.what_if.is_empty() && (query.at.index.is_none() || index == self.local.published.index());
+        let progress = if is_live { self.core.effects.progress(&rooms) } else { Progress::new() };
+        let mut listed = Vec::with_capacity(rooms.len());
+        while let rest @ [_, ..] = &rooms[listed.len()..] {
+            // The container may stop after a slow room.
+            let some = agendas(&*container, &state, (rest, true), stamps.elapsed);
+            if some.is_empty() {
+                return Err(TimelineError::Failed("the container has stopped".into()));
+            }
+            listed.extend(rest.iter().zip(some).map(|(room, agenda)| describe(room, agenda, stamps, &progress)));
+        }
+        let (methods, views) = (container.methods(), container.users().views().map(Into::into).collect());
+        Ok(Agendas { index, room_count, agendas: listed, more, methods, views, history: self.reach() })
+    }
+}
+
+fn describe<M: Payload + 'static>(
+    room: &Option<RoomName>,
+    agenda: Agenda<M>,
+    now: Stamps,
+    progress: &Progress,
+) -> RoomAgenda {
+    let failure = agenda.failure().map(ToString::to_string);
+    let timer = |wake: Wake<M>| {
+        let (due_ms, now_ms) = match wake.time_ms() {
+            Some(due_ms) => (due_ms.into(), now.time_ms.into()),
+            None => (wake.at.as_millis(), now.elapsed.as_millis()),
+        };
+        let (method, args) = wake.method.to_call().unwrap_or_default();
+        let due_in_ms = i64::try_from(due_ms.cast_signed() - now_ms.cast_signed()).unwrap_or(i64::MAX);
+        Timer { method, args, due_in_ms }
+    };
+    let progress_of = |effect: &Effect<M>| progress.get(&(room.clone(), effect.id.clone()));
+    let mut effects = agenda.effects.unwrap_or_default();
+    effects.sort_by_cached_key(|effect| progress_of(effect).is_none_or(|(_, problem)| problem.is_none()));
+    let effect = |effect: &Effect<M>| {
+        let (attempts, problem) = progress_of(effect).cloned().unzip();
+        let args = serde_json::from_str(&effect.arguments).unwrap_or_else(|_| effect.arguments.as_str().into());
+        OpenEffect {
+            id: effect.id.to_string(),
+            kind: effect.kind.to_string(),
+            args,
+            attempts,
+            problem: problem.flatten(),
+        }
+    };
+    let present = agenda.presence.ok().flatten().map(|presence| presence.users);
+    RoomAgenda {
+        room: room.as_deref().map(Into::into),
+        timer: agenda.wake.ok().flatten().map(timer),
+        effects: effects.iter().take(LISTED_MAX).map(effect).collect(),
+        effect_count: effects.len(),
+        present_count: present.as_ref().map_or(0, Vec::len),
+        present: present.map(|users| users.into_iter().take(LISTED_MAX).collect()),
+        ended: room.is_some() && agenda.is_ended == Ok(true),
+        failure,
+    }
+}

@@ -1,0 +1,209 @@
+//! The public interface to a node's past, independent of the container type.
+
+use std::fmt;
+use std::sync::Arc;
+
+use conflux_core::difference::LISTED_MAX;
+use conflux_core::{Container, Index, on_copy};
+
+use crate::node::core::Core;
+use crate::replica::local::Local;
+use crate::timeline::answer::{
+    Agendas, DryRun, FailedAction, LogPage, Matches, PastState, Reach, StateDiff, TimelineError, Tree, Viewed, Watched,
+};
+use crate::timeline::outline::{CHILD_CHARS, Document, VALUE_CHARS, differences};
+use crate::timeline::past::Past;
+use crate::timeline::query::{
+    AgendaQuery, DiffQuery, DryRunQuery, LogQuery, Moment, SearchQuery, TreeQuery, ViewQuery, WatchQuery, check_limit,
+    invalid,
+};
+use crate::timeline::states::{Resolved, text_of};
+
+/// The number of states whose JSON is cached: those before and after an action.
+const CACHED_MAX: usize = 2;
+
+/// The JSON of a state.
+struct Written {
+    /// The state, with its index filled in.
+    at: Moment,
+    index: Index,
+    epoch: u64,
+    document: Document,
+    failed: Vec<FailedAction>,
+}
+
+/// A [`Past`] without its container type.
+trait AnyPast: Send {
+    fn reach(&self) -> Reach;
+    /// Returns the index of the committed state, and the value of [`Past::epoch`].
+    fn version(&self) -> (Index, u64);
+    fn write(&mut self, at: &Moment) -> Result<Written, TimelineError>;
+    fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError>;
+    fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError>;
+    fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError>;
+    fn agendas(&mut self, query: &AgendaQuery) -> Result<Agendas, TimelineError>;
+    fn dry_run(&mut self, query: &DryRunQuery) -> Result<DryRun, TimelineError>;
+}
+
+impl<C: Container> AnyPast for Past<C> {
+    fn reach(&self) -> Reach {
+        Past::reach(self)
+    }
+
+    fn version(&self) -> (Index, u64) {
+        (self.local.published.index(), self.epoch())
+    }
+
+    fn write(&mut self, at: &Moment) -> Result<Written, TimelineError> {
+        let epoch = self.epoch();
+        let Resolved { point, room, failed } = on_copy::run(|| self.resolve(at))?;
+        let document = Document::new(text_of(&*point.container, &point.state, room.as_ref()));
+        Ok(Written {
+            at: Moment { index: Some(point.index), ..at.clone() },
+            index: point.index,
+            epoch,
+            document,
+            failed,
+        })
+    }
+
+    fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError> {
+        Past::log(self, query)
+    }
+
+    fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError> {
+        on_copy::run(|| Past::watch(self, query))
+    }
+
+    fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError> {
+        on_copy::run(|| Past::view(self, query))
+    }
+
+    fn agendas(&mut self, query: &AgendaQuery) -> Result<Agendas, TimelineError> {
+        on_copy::run(|| Past::agendas(self, query))
+    }
+
+    fn dry_run(&mut self, query: &DryRunQuery) -> Result<DryRun, TimelineError> {
+        on_copy::run(|| Past::dry_run(self, query))
+    }
+}
+
+/// Answers questions about a node's past, in JSON. Created by [`Node::timeline`](crate::Node::timeline).
+///
+/// Past states are rebuilt by reducing the retained actions again, always on a copy. The methods block, so call them
+/// outside async tasks, for example in `spawn_blocking`. A timeline caches the last states that it has rebuilt: reuse it
+/// for related questions, and drop it to free their memory.
+///
+/// # Errors
+/// Each method fails if its query is invalid, if a state that it needs is not retained, or if the history on disk is
+/// damaged. A rejection or failure of a view or method is an answer, not an error.
+pub struct Timeline {
+    past: Box<dyn AnyPast>,
+    /// The cached states, with the last used one last.
+    written: Vec<Written>,
+}
+
+impl fmt::Debug for Timeline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Timeline").finish_non_exhaustive()
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "the type's documentation lists them")]
+impl Timeline {
+    pub(crate) fn new<C: Container>(core: Arc<Core>, local: Arc<Local<C>>) -> Timeline {
+        Timeline { past: Box::new(Past::new(core, local)), written: Vec::new() }
+    }
+
+    fn written(&mut self, at: &Moment) -> Result<&mut Written, TimelineError> {
+        let (last, epoch) = self.past.version();
+        let wanted = Moment { index: at.index.or(Some(last)), ..at.clone() };
+        let written = match self.written.iter().position(|it| it.at == wanted && it.epoch == epoch) {
+            Some(nth) => self.written.remove(nth),
+            None => {
+                self.written.drain(..(self.written.len() + 1).saturating_sub(CACHED_MAX));
+                self.past.write(at)?
+            }
+        };
+        self.written.push(written);
+        Ok(self.written.last_mut().expect("it was just added"))
+    }
+
+    /// Returns how far back the history reaches.
+    #[must_use]
+    pub fn reach(&self) -> Reach {
+        self.past.reach()
+    }
+
+    /// Lists decided calls, including those that were rejected or failed.
+    pub fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError> {
+        self.past.log(query)
+    }
+
+    /// Returns a whole state.
+    pub fn state(&mut self, at: &Moment) -> Result<PastState, TimelineError> {
+        let Written { index, document, .. } = self.written(at)?;
+        Ok(PastState { index: *index, json: document.text.clone(), history: self.reach() })
+    }
+
+    /// Returns one value of a state with an outline of its children, for browsing a large state.
+    pub fn tree(&mut self, query: &TreeQuery) -> Result<Tree, TimelineError> {
+        let limit = check_limit(query.limit, 1000)?;
+        let Written { index, document, failed, .. } = self.written(&query.at)?;
+        let found = document.find(&query.path);
+        let all = found.clone().map(|value| document.children(value)).unwrap_or_default();
+        let children = all.values.iter().enumerate().skip(query.offset).take(limit);
+        let children =
+            children.map(|(nth, value)| document.outline(all.key(nth), value.clone(), CHILD_CHARS)).collect();
+        let value = found.map(|it| document.outline(query.path.last().cloned().unwrap_or_default(), it, VALUE_CHARS));
+        Ok(Tree {
+            index: *index,
+            value,
+            count: all.values.len(),
+            children,
+            failed: failed.clone(),
+            history: self.reach(),
+        })
+    }
+
+    /// Finds a text in the keys and values of a state.
+    pub fn search(&mut self, query: &SearchQuery) -> Result<Matches, TimelineError> {
+        if query.text.is_empty() {
+            return Err(invalid("text is empty: pass the text to search for"));
+        }
+        let Written { index, document, .. } = self.written(&query.at)?;
+        let (matches, more) = document.search(&query.text);
+        Ok(Matches { index: *index, matches, more, history: self.reach() })
+    }
+
+    /// Lists the paths at which two states differ.
+    pub fn diff(&mut self, query: &DiffQuery) -> Result<StateDiff, TimelineError> {
+        let PastState { index: from, json: before, .. } = self.state(&query.from)?;
+        // If both name the committed state, they mean the same one.
+        let index = query.to.index.or(query.from.index.is_none().then_some(from));
+        let Written { index: to, document, failed, .. } = self.written(&Moment { index, ..query.to.clone() })?;
+        let differences = differences(&before, &document.text);
+        let (to, more, failed) = (*to, differences.len() >= LISTED_MAX, failed.clone());
+        Ok(StateDiff { from, to, differences, more, failed, history: self.reach() })
+    }
+
+    /// Lists the actions that changed the value at a path.
+    pub fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError> {
+        self.past.watch(query)
+    }
+
+    /// Runs a view for any user on any retained state.
+    pub fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError> {
+        self.past.view(query)
+    }
+
+    /// Lists the timers, open effects and present users of a state, by room.
+    pub fn agendas(&mut self, query: &AgendaQuery) -> Result<Agendas, TimelineError> {
+        self.past.agendas(query)
+    }
+
+    /// Runs a method and its action on a copy of a state, and returns the result.
+    pub fn dry_run(&mut self, query: &DryRunQuery) -> Result<DryRun, TimelineError> {
+        self.past.dry_run(query)
+    }
+}

@@ -1,0 +1,286 @@
+//! Lists and filters the retained calls.
+
+use std::fmt;
+use std::time::Duration;
+
+use conflux_core::audit::{AuditRecord, AuditedMethod};
+use conflux_core::{Changes, Container, DecidedCall, Failure, Index, Payload, Verdict};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::base::json::json;
+use crate::disk::history::segment::BatchKey;
+use crate::node::handle::OWN_SESSION;
+use crate::timeline::answer::{CallOutcome, CallResult, CallSource, LogPage, LoggedCall, TimelineError};
+use crate::timeline::outline::escaped;
+use crate::timeline::past::{Past, key_of};
+use crate::timeline::query::{LogQuery, check_limit, check_room};
+
+/// One page ends after this time or size, so that a rare filter or large actions cannot occupy the node.
+const TIME_MAX: Duration = Duration::from_millis(250);
+const BYTES_MAX: usize = 8 << 20;
+
+/// The position of a call in the log: its batch, and the position of its record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct CallId(BatchKey, u64);
+
+impl CallId {
+    /// Returns the id that follows all calls of a batch.
+    fn after(batch: BatchKey) -> CallId {
+        CallId(batch, u32::MAX.into())
+    }
+
+    fn parse(name: &str, text: Option<&String>) -> Result<Option<CallId>, TimelineError> {
+        let Some(text) = text else { return Ok(None) };
+        match text.splitn(4, '-').map(|part| u64::from_str_radix(part, 16).ok()).collect::<Option<Vec<_>>>().as_deref()
+        {
+            Some(&[elapsed_ns, term, counter, position]) => {
+                Ok(Some(CallId(BatchKey { elapsed_ns, term, counter }, position)))
+            }
+            _ => Err(TimelineError::Invalid(format!(
+                "{name} is {text:.80}, which is not the id of a call: pass `id`, `next` or `end` from an earlier answer"
+            ))),
+        }
+    }
+}
+
+impl fmt::Display for CallId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let CallId(BatchKey { elapsed_ns, term, counter }, position) = self;
+        write!(f, "{elapsed_ns:x}-{term:x}-{counter:x}-{position:x}")
+    }
+}
+
+impl CallResult {
+    pub(super) fn new(outcome: CallOutcome, reason: Option<String>) -> CallResult {
+        CallResult { outcome, action: None, reason, rejection: None }
+    }
+
+    pub(super) fn failed(failure: &Failure) -> CallResult {
+        CallResult::new(CallOutcome::Failed, Some(failure.to_string()))
+    }
+
+    pub(super) fn rejected(rejection: &(impl Payload + fmt::Display)) -> CallResult {
+        CallResult {
+            rejection: Some(json(rejection)),
+            ..CallResult::new(CallOutcome::Rejected, Some(rejection.to_string()))
+        }
+    }
+
+    pub(super) fn of_action<C: Container>(container: &C, action: &C::Action) -> CallResult {
+        let mut action = json(action);
+        if container.rooms().is_some() {
+            if let Some(inner) = action.get_mut("action") {
+                action = inner.take();
+            } else if action.get("removed").is_some() {
+                action = json!({"removed": true});
+            }
+        }
+        CallResult { action: Some(action), ..CallResult::new(CallOutcome::Action, None) }
+    }
+}
+
+/// Creates an entry without the parts that only an audit record has.
+fn entry<C: Container>(
+    changes: &Changes<C>,
+    position: usize,
+    index: Index,
+    node: &str,
+    result: CallResult,
+) -> LoggedCall {
+    LoggedCall {
+        id: CallId(key_of(changes), position as u64).to_string(),
+        index,
+        time_ms: changes.batch().header.stamps.time_ms,
+        node: node.into(),
+        room: None,
+        source: None,
+        method: None,
+        args: None,
+        caller: None,
+        claims: None,
+        result,
+    }
+}
+
+/// Describes a call. Returns `None` for a retry.
+pub(super) fn describe<C: Container>(
+    container: &C,
+    changes: &Changes<C>,
+    call: &DecidedCall<'_, C>,
+) -> Option<LoggedCall> {
+    let (rooms, mut room) = (container.rooms(), None);
+    let result = match call.verdict {
+        Verdict::Repeated => return None,
+        Verdict::Action(action) => {
+            room = rooms.and_then(|rooms| rooms.room_of_action(action).cloned());
+            CallResult::of_action(container, action)
+        }
+        Verdict::Nothing => CallResult::new(CallOutcome::Nothing, None),
+        Verdict::Rejected(rejection) => CallResult::rejected(&**rejection),
+        Verdict::Failed(failure) => CallResult::failed(failure),
+        Verdict::Conflict => {
+            CallResult::new(CallOutcome::Failed, Some("the request id was already used for a different call".into()))
+        }
+    };
+    let mut logged = entry(changes, call.position, call.index, &call.session.node, result);
+    // A record with a method that this program no longer has counts as missing.
+    if let Some(AuditRecord { requester, method }) = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok()) {
+        let user = requester.caller();
+        logged.source = Some(if user.is_some() { CallSource::User } else { CallSource::Operator });
+        logged.caller = user.map(|user| user.id().into());
+        match method {
+            AuditedMethod::Whole(method) => {
+                room = rooms.and_then(|rooms| rooms.room_of_method(&method).cloned());
+                (logged.method, logged.args) = C::Method::to_call(&method).ok().unzip();
+                logged.claims = user.map(|user| Value::Object(user.claims().clone()));
+            }
+            AuditedMethod::Named(name, its_room) => (logged.method, room) = (Some(name), its_room),
+        }
+    }
+    if call.session.number & OWN_SESSION != 0 {
+        logged.source = Some(CallSource::Leader);
+    }
+    Some(LoggedCall { room: room.map(|room| room.to_string()), ..logged })
+}
+
+/// The calls that a query has selected so far.
+struct Selection<'a> {
+    query: &'a LogQuery,
+    /// The searched text in lower case, as it is and as JSON escapes it.
+    search: Option<[String; 2]>,
+    calls: Vec<LoggedCall>,
+    bytes: usize,
+    unrecorded: u64,
+}
+
+impl Selection<'_> {
+    fn offer(&mut self, mut call: LoggedCall) {
+        let LogQuery { method, caller, room, hides_arguments, .. } = self.query;
+        if *hides_arguments {
+            (call.args, call.claims) = (None, None);
+        }
+        let is_recorded = call.method.is_some() || call.result.outcome == CallOutcome::Upgrade;
+        let mut is_unknown = false;
+        for (wanted, value) in [(method, &call.method), (caller, &call.caller), (room, &call.room)] {
+            match value {
+                _ if wanted.is_none() || wanted == value => {}
+                None if !is_recorded => is_unknown = true,
+                _ => return,
+            }
+        }
+        if is_unknown {
+            self.unrecorded += 1;
+            return;
+        }
+        let values = [call.result.action.as_ref(), call.result.rejection.as_ref(), call.claims.as_ref()];
+        let values = values.into_iter().flatten().chain(call.args.iter().flatten()).map(Value::to_string);
+        let texts = [&call.method, &call.caller, &call.room, &call.result.reason].into_iter().flatten().cloned();
+        let text = values.chain(texts).fold(call.node.clone(), |all, part| all + "\n" + &part);
+        if self.search.as_ref().is_none_or(|forms| {
+            let text = text.to_lowercase();
+            forms.iter().any(|form| text.contains(form))
+        }) {
+            self.bytes += text.len();
+            self.calls.push(call);
+        }
+    }
+}
+
+impl<C: Container> Past<C> {
+    pub(super) fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError> {
+        let (container, limit) = (self.local.container(), check_limit(query.limit, 10_000)?);
+        check_room(&*container, query.room.as_deref())?;
+        let (after, before) =
+            (CallId::parse("after", query.after.as_ref())?, CallId::parse("before", query.before.as_ref())?);
+        let end = CallId::after(self.local.recent_calls().end.key);
+        // The selected calls are those after `low` and before `high`.
+        let (mut low, mut high) = (after.unwrap_or_default(), before.map_or(end, |before| before.min(end)));
+        let (segments, index_max, begun) = (self.segments(), query.index.unwrap_or(Index(u64::MAX)), Instant::now());
+        let search = query.search.as_deref().map(str::to_lowercase).map(|text| [escaped(&text), text]);
+        let mut selection = Selection { query, search, calls: Vec::new(), bytes: 0, unrecorded: 0 };
+        let (whole, mut more) = ((low, high), false);
+        let mut key = if query.oldest { low.0 } else { high.0 };
+        'batches: loop {
+            let changes = match query.oldest {
+                true => self.batch_from(&segments, key)?.filter(|it| it.batch().header.base <= index_max),
+                false => self.batch_up_to(&segments, (key, index_max))?,
+            };
+            let Some(changes) = changes.filter(|it| (low.0..=high.0).contains(&key_of(it))) else { break };
+            key = key_of(&changes);
+            // `None` stands for an upgrade.
+            let mut calls: Vec<_> = changes.calls().map(Some).chain(changes.is_upgrade().then_some(None)).collect();
+            if !query.oldest {
+                calls.reverse();
+            }
+            for call in calls {
+                let (position, index) = call.as_ref().map_or((0, changes.last()), |call| (call.position, call.index));
+                let id = CallId(key, position as u64);
+                if id <= low || id >= high || index > index_max {
+                    continue;
+                }
+                let is_late = (low, high) != whole && begun.elapsed() > TIME_MAX;
+                if selection.calls.len() >= limit || selection.bytes > BYTES_MAX || is_late {
+                    more = true;
+                    break 'batches;
+                }
+                *if query.oldest { &mut low } else { &mut high } = id;
+                let logged = match (&call, changes.batch().upgrade()) {
+                    (Some(call), _) if is_candidate(&*container, query, call.verdict) => {
+                        describe(&*container, &changes, call)
+                    }
+                    (None, Some(upgrade)) if !query.rejected => {
+                        let result = CallResult::new(CallOutcome::Upgrade, Some(upgrade.note().to_string()));
+                        Some(entry(&changes, 0, index, upgrade.by(), result))
+                    }
+                    _ => None,
+                };
+                logged.into_iter().for_each(|logged| selection.offer(logged));
+            }
+            let Some(next) = key.step(query.oldest) else { break };
+            key = next;
+        }
+        let Selection { mut calls, unrecorded, .. } = selection;
+        let (next, searched) = match (query.oldest, more) {
+            (true, true) => (Some(low), (whole.0, low)),
+            (true, false) if before.is_none() && query.index.is_none() => (Some(low.max(end)), whole),
+            (true, false) => (Some(low), whole),
+            (false, true) => (Some(high), (high, whole.1)),
+            (false, false) => (None, whole),
+        };
+        if !query.oldest {
+            calls.reverse();
+        }
+        let held = segments.iter().map(|segment| (segment.head.start.key, segment.end.key));
+        let held = held.map(|(start, end)| (CallId::after(start), CallId::after(end)));
+        let held: Vec<_> = held.chain([(CallId::after(self.local.recent_calls().start.key), end)]).collect();
+        let oldest = held.iter().map(|(start, _)| *start).min().unwrap_or_default();
+        // Without `after`, the query starts wherever the history does.
+        let missed = has_hole(held, (if after.is_some() { searched.0 } else { searched.0.max(oldest) }, searched.1));
+        let (next, end) = (next.map(|id| id.to_string()), end.max(whole.0).to_string());
+        Ok(LogPage { calls, more, next, end, missed, unrecorded, history: self.reach() })
+    }
+}
+
+/// Applies the conditions that need no JSON.
+fn is_candidate<C: Container>(container: &C, query: &LogQuery, verdict: &Verdict<C>) -> bool {
+    match verdict {
+        Verdict::Action(_) | Verdict::Nothing if query.rejected => false,
+        Verdict::Action(action) => container
+            .rooms()
+            .zip(query.room.as_deref())
+            .is_none_or(|(rooms, wanted)| rooms.room_of_action(action).is_some_and(|room| **room == *wanted)),
+        _ => true,
+    }
+}
+
+/// Returns whether a part of the range from `low` to `high` is in none of the `held` ranges.
+fn has_hole(mut held: Vec<(CallId, CallId)>, (mut low, high): (CallId, CallId)) -> bool {
+    held.sort_unstable();
+    for (start, end) in held {
+        if start <= low {
+            low = low.max(end);
+        }
+    }
+    low < high
+}

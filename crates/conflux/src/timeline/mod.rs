@@ -1,0 +1,22 @@
+//! A node's past: the log of calls, and the state at any retained index. See [`Timeline`].
+
+mod agendas;
+mod answer;
+mod inspect;
+mod log;
+mod outline;
+mod past;
+mod query;
+pub(crate) mod rehearsal;
+mod states;
+
+pub use self::answer::{
+    Agendas, CallOutcome, CallResult, CallSource, DryRun, FailedAction, LogPage, LoggedCall, Match, Matches,
+    OpenEffect, Outline, PastState, PathChange, Reach, RoomAgenda, StateDiff, TimelineError, Timer, Tree, Viewed,
+    Watched, WatchedChange,
+};
+pub use self::inspect::Timeline;
+pub use self::query::{
+    AgendaQuery, DiffQuery, DryRunQuery, Edit, LogQuery, Moment, SearchQuery, TreeQuery, ViewQuery, WatchQuery,
+};
+pub use crate::disk::history::limit::HistoryLimit;

@@ -1,0 +1,77 @@
+//! Runs recent audited calls again with the code of an upgrade, to find those that it would not accept.
+
+use std::time::Duration;
+
+use conflux_core::audit::{AuditRecord, AuditedMethod};
+use conflux_core::text::one_line;
+use conflux_core::{BatchContext, Call, Changes, Container, History, Index, Origin, Store, Verdict};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::replica::local::Local;
+use crate::timeline::answer::{CallOutcome, LoggedCall};
+use crate::timeline::log::describe;
+use crate::timeline::states::decide;
+
+/// About this many of the latest calls are tried, for at most this long.
+const CALLS_MAX: usize = 5000;
+const TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The number of calls that the warning names, and the number of characters that it shows of each part.
+const NAMED_MAX: usize = 5;
+const SHOWN_CHARS: usize = 120;
+
+/// Returns a warning if `new` rejects, or fails on, recent calls that the code of `store` accepted.
+///
+/// Each call sees the state that the real actions before it produce under the new code.
+pub(crate) fn rejected_calls<C: Container>(local: &Local<C>, store: &Store<C>, new: &C) -> Option<String> {
+    let (first, running, mut count) = (local.history(History::first), &**store.container(), 0);
+    let is_recent = |changes: &&Changes<C>| {
+        let is_wanted = count < CALLS_MAX && changes.batch().header.base >= first;
+        count += changes.batch().records.len();
+        is_wanted
+    };
+    let mut batches: Vec<Changes<C>> = local.recent_calls().newest().take_while(is_recent).cloned().collect();
+    batches.reverse();
+    let audited = batches.iter().position(|changes| changes.calls().any(|call| call.audit.is_some()))?;
+    let mut state = C::State::clone(&*local.state_at(batches[audited].batch().header.base)?.state);
+    if !store.goes_back_to(new) {
+        new.take_over(running, &mut state, true).ok()?;
+    }
+    let (mut tried, mut refused, begun) = (0, Vec::new(), Instant::now());
+    'batches: for changes in &batches[audited..] {
+        let mut actions = changes.iter();
+        for call in changes.calls().filter(|call| matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing)) {
+            let action = matches!(call.verdict, Verdict::Action(_)).then(|| actions.next()).flatten();
+            let record = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok());
+            if let Some(AuditRecord { requester, method: AuditedMethod::Whole(method) }) = record {
+                let base = Index(call.index.0 - u64::from(action.is_some()));
+                let again = Call { method, origin: Origin { session: call.session.clone(), number: call.number } };
+                let run =
+                    |batch: &BatchContext| decide((new, &state), &BatchContext { base, ..*batch }, again, requester).0;
+                let result = changes.batch().with_context(run);
+                tried += 1;
+                if matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
+                    refused.extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
+                }
+            }
+            if begun.elapsed() > TIME_MAX || action.is_some_and(|action| action.try_reduce(new, &mut state).is_err()) {
+                break 'batches;
+            }
+        }
+    }
+    let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
+    let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
+    let count = refused.len();
+    (count > 0).then(|| format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; ")))
+}
+
+fn name(LoggedCall { index, room, method, args, caller, result, .. }: &LoggedCall) -> String {
+    let shown = |text: &str| format!("{:.SHOWN_CHARS$}", one_line(text));
+    let part = |word: &str, text: &Option<String>| {
+        text.as_deref().map(|it| format!("{word}{}", shown(it))).unwrap_or_default()
+    };
+    let args = args.iter().flatten().map(Value::to_string).collect::<Vec<_>>().join(", ");
+    let (by, room, reason) = (part(" by ", caller), part(" in ", room), part(": ", &result.reason));
+    format!("{}({}){by}{room} at index {index}{reason}", part("", method), shown(&args))
+}

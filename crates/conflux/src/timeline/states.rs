@@ -1,0 +1,229 @@
+//! Runs the container's code on copies of past states: edits, watched paths, views and dry runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::{
+    BatchContext, Call, CallNumber, Committed, Container, Decision, Index, Origin, Payload, Requester, RoomName,
+    SessionId, SharedAction, ViewError, panics,
+};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::base::json::write_json;
+use crate::replica::rooms::{self, method_in, room_text};
+use crate::timeline::answer::{
+    CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
+};
+use crate::timeline::outline::{Document, differences, shown};
+use crate::timeline::past::{Past, Point, advance};
+use crate::timeline::query::{DryRunQuery, Edit, Moment, ViewQuery, WatchQuery, check_caller, check_room, invalid};
+
+/// The time limit for replaying the actions after an edit.
+const WHAT_IF_TIME_MAX: Duration = Duration::from_secs(10);
+const FAILED_MAX: usize = 100;
+
+/// The search for changes to a watched value returns after this time, or this many changes.
+const WATCH_TIME_MAX: Duration = Duration::from_millis(250);
+const WATCH_CHANGES_MAX: usize = 1000;
+
+/// The state that a [`Moment`] names.
+pub(super) struct Resolved<C: Container> {
+    pub(super) point: Point<C>,
+    pub(super) room: Option<RoomName>,
+    pub(super) failed: Vec<FailedAction>,
+}
+
+/// Returns the JSON text of a state, or of one room.
+pub(super) fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> String {
+    room_text(container, state, room).unwrap_or_else(|| {
+        let mut text = Vec::new();
+        write_json(state, &mut text);
+        String::from_utf8(text).expect("JSON is UTF-8")
+    })
+}
+
+/// Runs a method on a copy of `state`, as the leader would. Returns the result and that copy.
+pub(super) fn decide<C: Container>(
+    (container, state): (&C, &C::State),
+    context: &BatchContext,
+    call: Call<C::Method>,
+    requester: Requester,
+) -> (CallResult, Option<C::State>) {
+    if let Some(Err(failure)) = requester.caller().map(|_| container.users().allows(&call.method)) {
+        return (CallResult::failed(&failure), None);
+    }
+    let mut state = state.clone();
+    let decided = match requester {
+        Requester::Operator => container.decide_batch(&mut state, context, vec![call]),
+        requester => container.decide_for(&mut state, context, vec![call], &[requester]),
+    };
+    let result = match decided.decisions.first() {
+        Some(Decision::Action(action)) => return (CallResult::of_action(container, action), Some(state)),
+        Some(Decision::Nothing) => CallResult::new(CallOutcome::Nothing, None),
+        Some(Decision::Rejected(rejection)) => CallResult::rejected(rejection),
+        Some(Decision::Failed(failure)) => CallResult::failed(failure),
+        None => CallResult::new(CallOutcome::Failed, Some("the container has stopped".into())),
+    };
+    (result, None)
+}
+
+impl<C: Container> Past<C> {
+    pub(super) fn resolve(&mut self, at: &Moment) -> Result<Resolved<C>, TimelineError> {
+        let room = check_room(&*self.local.container(), at.room.as_deref())?;
+        let index = at.index.unwrap_or_else(|| self.local.published.index());
+        // An edit of a later action does not affect this state.
+        let mut edits: Vec<&Edit> = at.what_if.iter().filter(|edit| edit.index <= index).collect();
+        edits.sort_by_key(|edit| edit.index);
+        if let Some([edit, _]) = edits.windows(2).find(|pair| pair[0].index == pair[1].index) {
+            return Err(invalid(format!("the action at {} is edited twice", edit.index)));
+        }
+        let (point, failed) = match (at.index, edits.is_empty()) {
+            (None, true) => (self.present(), Vec::new()),
+            (_, true) => (self.point(index)?, Vec::new()),
+            _ => self.edited(&edits, index)?,
+        };
+        Ok(Resolved { point, room, failed })
+    }
+
+    /// Replays the actions from the first edit up to `to`.
+    fn edited(&mut self, edits: &[&Edit], to: Index) -> Result<(Point<C>, Vec<FailedAction>), TimelineError> {
+        let start = edits[0].index.0.checked_sub(1).ok_or_else(|| invalid("there is no action at index 0"))?;
+        if to > self.local.published.index() {
+            return Err(self.not_held(to));
+        }
+        let (mut point, mut failed, begun) = (self.point(Index(start))?, Vec::new(), Instant::now());
+        while point.index < to {
+            let actions = self.actions(point.index, to)?;
+            if actions.is_empty() {
+                let next = self.point(point.index.next())?.index;
+                return Err(invalid(format!(
+                    "an edit cannot be carried across the upgrade or gap at index {next}: look at an earlier state, or edit a later action"
+                )));
+            }
+            for mut action in actions {
+                (point.index, point.stamps) = (action.index, action.stamps());
+                match edits.binary_search_by_key(&action.index, |edit| edit.index).map(|nth| &edits[nth].action) {
+                    Ok(None) => continue,
+                    Ok(Some(json)) => {
+                        let edited = panics::caught("reading it", || action.action.with_json(json.clone()));
+                        let unusable =
+                            |why: String| invalid(format!("the action for index {} is invalid: {why}", point.index));
+                        let edited =
+                            edited.map_err(|it| unusable(it.to_string()))?.map_err(|it| unusable(it.to_string()))?;
+                        action.action = SharedAction::new(edited);
+                    }
+                    Err(_) => {}
+                }
+                // A reducer that fails may leave its copy half changed.
+                let mut next = C::State::clone(&point.state);
+                match action.try_reduce(&point.container, &mut next) {
+                    Ok(()) => point.state = Arc::new(next),
+                    Err(failure) if failed.len() < FAILED_MAX => {
+                        failed.push(FailedAction { index: action.index, reason: failure.to_string() });
+                    }
+                    Err(_) => {}
+                }
+                if begun.elapsed() > WHAT_IF_TIME_MAX {
+                    let reached = point.index;
+                    return Err(invalid(format!(
+                        "replaying after the edit reached only index {reached} in {WHAT_IF_TIME_MAX:?}: look at an earlier state"
+                    )));
+                }
+            }
+        }
+        Ok((point, failed))
+    }
+
+    pub(super) fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError> {
+        let (room, last) = (check_room(&*self.local.container(), query.room.as_deref())?, self.local.published.index());
+        let to = query.to.unwrap_or(last);
+        if to > last || query.from > to {
+            let reversed = || invalid(format!("from is {}, which is after to, {to}", query.from));
+            return Err(if to.max(query.from) > last { self.not_held(to.max(query.from)) } else { reversed() });
+        }
+        let full_path: Vec<String> = room.iter().map(ToString::to_string).chain(query.path.iter().cloned()).collect();
+        // Only actions in this room can change the value.
+        let scope = full_path.first().map(String::as_str);
+        let value_of = |Point { container, state, .. }: &Point<C>| {
+            let exists = container.rooms().zip(room.as_ref()).is_none_or(|(rooms, room)| rooms.contains(state, room));
+            if let Some(value) = state.json_at(&full_path).filter(|_| exists) {
+                return value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+            }
+            let mut document = Document::new(text_of(&**container, state, room.as_ref()));
+            document.find(&query.path).map(|range| document.text[range].to_owned())
+        };
+        let mut point = self.point(query.from)?;
+        let (mut value, mut changes, begun) = (value_of(&point), Vec::new(), Instant::now());
+        let mut actions = Vec::new().into_iter();
+        while point.index < to
+            && changes.len() < WATCH_CHANGES_MAX
+            && (point.index == query.from || begun.elapsed() < WATCH_TIME_MAX)
+        {
+            if actions.as_slice().is_empty() {
+                actions = self.actions(point.index, to)?.into_iter();
+            }
+            match actions.next() {
+                Some(action) => {
+                    advance(&mut point, std::slice::from_ref(&action))?;
+                    if is_elsewhere(&*point.container, &action, scope) {
+                        continue;
+                    }
+                }
+                None => point = self.point(point.index.next())?,
+            }
+            let after = value_of(&point);
+            if after != value {
+                let (before, index) = (std::mem::replace(&mut value, after), point.index);
+                changes.push(WatchedChange {
+                    index,
+                    before: before.as_deref().map(shown),
+                    after: value.as_deref().map(shown),
+                });
+            }
+        }
+        let until = point.index;
+        self.keep(point);
+        Ok(Watched { changes, until, history: self.reach() })
+    }
+
+    pub(super) fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError> {
+        let caller = check_caller(&query.caller, &query.claims)?;
+        let Resolved { point: Point { index, container, state, .. }, room, .. } = self.resolve(&query.at)?;
+        rooms::check_room(&*container, room.as_ref()).map_err(invalid)?;
+        let run = container.users().run_in(room.as_ref(), &query.view, &state, &caller, &query.args);
+        let (outcome, value, reason) = match run
+            .value
+            .and_then(|json| serde_json::from_str(&json).map_err(|it| ViewError::failed(it.to_string())))
+        {
+            Ok(value) => ("value", value, None),
+            Err(ViewError::Rejected(rejection)) => ("rejected", Value::Null, Some(rejection.to_string())),
+            Err(error) => ("failed", Value::Null, Some(error.to_string())),
+        };
+        Ok(Viewed { index, outcome: outcome.into(), value, reason, history: self.reach() })
+    }
+
+    pub(super) fn dry_run(&mut self, query: &DryRunQuery) -> Result<DryRun, TimelineError> {
+        let caller = query.caller.as_ref().map(|id| check_caller(id, &query.claims)).transpose()?;
+        if caller.is_none() && !query.claims.is_empty() {
+            return Err(invalid("claims belong to a user: also name the caller"));
+        }
+        let Resolved { point: Point { index, container, state, stamps }, room, .. } = self.resolve(&query.at)?;
+        let method = method_in(&*container, room.as_ref(), &query.method, query.args.clone()).map_err(invalid)?;
+        let node = &self.core.node;
+        let session = SessionId { node: node.me().name.clone(), incarnation: node.me().incarnation, number: 0 };
+        let call = Call { method, origin: Origin { session, number: CallNumber(1) } };
+        // The key is new, so that the result reveals nothing about the random numbers of real calls.
+        let context = BatchContext { base: index, stamps, seed: 0 };
+        let (result, after) = node.next_key().scope(0, || decide((&*container, &state), &context, call, caller.into()));
+        let text = |state| text_of(&*container, state, room.as_ref());
+        let differences = after.as_ref().map(|after| differences(&text(&state), &text(after))).unwrap_or_default();
+        Ok(DryRun { index, result, differences, history: self.reach() })
+    }
+}
+
+/// Returns whether an action belongs to another room than `room`.
+fn is_elsewhere<C: Container>(container: &C, action: &Committed<C>, room: Option<&str>) -> bool {
+    let its_room = container.rooms().and_then(|rooms| rooms.room_of_action(&action.action));
+    its_room.zip(room).is_some_and(|(its_room, room)| **its_room != *room)
+}
