@@ -296,13 +296,13 @@ class Client {
 
   /** Resolves to how far back the node's history reaches. */
   history() {
-    return this.#track(this.#inspect('history'))
+    return this.#track(this.#inspect('inspect/history'))
   }
 
-  /** Resolves to the newest decided calls that match a query, which has the parameters of `GET /log`. */
+  /** Resolves to the newest decided calls that match a query, which has the parameters of `GET /inspect/log`. */
   async log(query = {}) {
     checkNames('log', query, OF_LOG)
-    const page = await this.#track(this.#inspect(this.#withQuery('log', query)))
+    const page = await this.#track(this.#inspect(this.#withQuery('inspect/log', query)))
     return { ...page, calls: page.calls.map(inCamelCase) }
   }
 
@@ -315,7 +315,7 @@ class Client {
   /** Resolves to the differences between the states at two indexes. */
   async diff(from, to, options = {}) {
     checkNames('diff', options, ['room'])
-    return this.#track(this.#inspect(this.#withQuery('diff', { ...options, from: checkedIndex(from), to: checkedIndex(to) })))
+    return this.#track(this.#inspect(this.#withQuery('inspect/diff', { ...options, from: checkedIndex(from), to: checkedIndex(to) })))
   }
 
   /** Resolves to what a method would answer now, even if that is a rejection. Nothing is committed. */
@@ -339,7 +339,7 @@ class Client {
       if (error.history) error.history = inCamelCase(error.history)
       throw error.code === 'no_such_path' ? tooOld() : error
     })
-    if (path === 'history') return inCamelCase(answer)
+    if (path === 'inspect/history') return inCamelCase(answer)
     // An earlier release may ignore the index, and return its committed state.
     if (answer.history === undefined) throw tooOld()
     return { ...answer, history: inCamelCase(answer.history) }

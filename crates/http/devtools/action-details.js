@@ -15,7 +15,7 @@ const part = (title, ...children) => h('div', { class: 'part' }, h('h3', null, t
 async function findCall(api, index) {
   for (let before, limit = 20; ; limit = 1000) {
     /** @type {{calls: Call[], more: boolean, next: string}} */
-    const page = await api.get('/log', { query: { index, before, limit } })
+    const page = await api.get('/inspect/log', { query: { index, before, limit } })
     const call = page.calls.find((one) => one.index === index && advances(one))
     if (call) return call
     if (!page.more || page.calls[0]?.index < index) throw new Error(`This node does not retain the call at index ${index}. --history keeps more calls.`)

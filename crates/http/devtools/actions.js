@@ -146,14 +146,14 @@ export function mount(root) {
     if (end !== null && (isPaused || turned.length > 0)) return
     const [started, after] = [version, end]
     const query = { ...filters(), index: ceiling, after, before: turned.at(-1), limit: PAGE }
-    let page = await api.get('/log', { query })
+    let page = await api.get('/inspect/log', { query })
     const newEnd = page.end
     const found = page.calls.toReversed()
     let skipped = page.unrecorded
     // A search ends early at the node's time limit. The user has just asked for it, so continue a few times.
     for (let rounds = after === null ? 8 : 0; rounds > 0 && page.more && found.length < PAGE; rounds -= 1) {
       if (started !== version) return
-      page = await api.get('/log', { query: { ...query, before: page.next, limit: PAGE - found.length } })
+      page = await api.get('/inspect/log', { query: { ...query, before: page.next, limit: PAGE - found.length } })
       found.push(...page.calls.toReversed())
       skipped += page.unrecorded
     }

@@ -50,7 +50,7 @@ function start() {
   const refresh = poll(document.body, async ({ get }) => {
     if (!app.cluster) return
     const asked = app.cluster.nodes.filter((node) => node.up).map(({ name }) =>
-      get('/vitals', { node: name, timeout: 3000 }).catch((error) => {
+      get('/inspect/vitals', { node: name, timeout: 3000 }).catch((error) => {
         if (!(error instanceof ApiError)) throw error
       }))
     accept((await Promise.all(asked)).filter(Boolean))

@@ -8,7 +8,7 @@ import { announce, card, code, failure, field, fill, form, h, input } from './do
 const messageOf = (error) => (error instanceof Error ? error.message : String(error)).replace(/\.?$/, '.')
 
 async function askAccess() {
-  const { status, headers, body } = await request('/access', { node: null, timeout: 5000 })
+  const { status, headers, body } = await request('/inspect/access', { node: null, timeout: 5000 })
   if (body.error) throw new ApiError(status, body.error)
   /** @type {import('./app.js').DevCluster | null} */
   const cluster = headers.has('conflux-dev') ? await get('/dev/cluster', { node: null }) : null
@@ -30,7 +30,7 @@ async function refresh(api) {
   try {
     if (app.cluster) update({ cluster: await api.get('/dev/cluster', { ...options, node: null }) })
     if (app.cluster?.nodes.every(({ up }) => !up)) return update({ offline: 'All nodes are down. Restart one under Nodes.' })
-    const [vitals, reach] = await Promise.all([api.get('/vitals', options), api.get('/history', options)])
+    const [vitals, reach] = await Promise.all([api.get('/inspect/vitals', options), api.get('/inspect/history', options)])
     const current = vitals.status.cluster === null ? history : JSON.stringify([vitals.status.cluster, reach.generation])
     const isNew = history !== undefined && history !== current
     history = current

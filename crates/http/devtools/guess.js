@@ -22,7 +22,7 @@ const isGarbled = ({ before, after }) =>
  */
 export async function guess(wanted, node) {
   /** @type {[{methods: string[]}, {calls: import('./app.js').Call[], history: import('./app.js').Reach}]} */
-  const [{ methods }, { calls, history }] = await Promise.all([get('/methods', { node }), get('/log', { node, query: { limit: 30 } })])
+  const [{ methods }, { calls, history }] = await Promise.all([get('/methods', { node }), get('/inspect/log', { node, query: { limit: 30 } })])
   const logged = calls.toReversed().flatMap(({ method, args, room, caller, claims, source }) =>
     method !== null && args !== null && source !== 'leader' ? [{ method, args, room, caller, claims: claims ?? {} }] : [])
   const number = history.last + 1

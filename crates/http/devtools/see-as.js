@@ -27,7 +27,7 @@ export function mount(root) {
   /** @param {import('./api.js').Api} api */
   async function suggestCallers(api) {
     /** @type {{calls: import('./app.js').Call[]}} */
-    const { calls } = await api.get('/log', { query: { room: app.room, index: app.index, limit: 100 } })
+    const { calls } = await api.get('/inspect/log', { query: { room: app.room, index: app.index, limit: 100 } })
     const users = new Map(calls.flatMap((call) => (call.caller === null ? [] : [[call.caller, call.claims]])))
     const listed = [...users].slice(-8).toSorted(([a], [b]) => a.localeCompare(b))
     render(recent, listed, () => listed.length > 0 && [

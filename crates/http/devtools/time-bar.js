@@ -115,7 +115,7 @@ export function mount(root) {
     const { index } = app
     if (index === null || !isHeld(index)) return
     /** @type {{calls: import('./app.js').Call[]}} */
-    const { calls } = await api.get('/log', { query: { index, limit: 10 } })
+    const { calls } = await api.get('/inspect/log', { query: { index, limit: 10 } })
     const call = calls.find((one) => one.index === index && ['action', 'upgrade'].includes(one.outcome))
     time = call ? { index, ms: call.time_ms } : null
     show()

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::middleware::{from_fn_with_state, map_response};
-use axum::response::{IntoResponse, Response};
+use axum::middleware::from_fn_with_state;
+use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
 use conflux::JsonNode;
@@ -34,9 +34,6 @@ use crate::handlers::vitals;
 use crate::protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
 use crate::protocol::response::Refused;
 
-/// The routes that a static file of the same name replaces. Earlier releases lacked them, so sites may use these paths.
-const REPLACEABLE: [&str; 5] = ["/access", "/diff", "/history", "/log", "/vitals"];
-
 /// Builds an axum router for a node. Mount it with [`Router::nest`], or serve it alone with [`serve`](crate::serve).
 ///
 /// It implements the API in [`OPENAPI`](OPENAPI) and enforces [`Options::access`]. Its fallback serves the
@@ -59,11 +56,7 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     for (path, need, handlers) in routes() {
         let gate_state = Gate { front: front.clone(), need, path };
         let handlers = if path == "/socket" { handlers.layer(Extension(sockets.clone())) } else { handlers };
-        let mut handlers: MethodRouter<Arc<Front>> = handlers.layer(from_fn_with_state(gate_state, gate));
-        if REPLACEABLE.contains(&path) {
-            handlers = handlers.layer(map_response(replaceable));
-        }
-        router = router.route(path, handlers);
+        router = router.route(path, handlers.layer(from_fn_with_state(gate_state, gate)));
     }
     router
         .fallback(fallback)
@@ -82,10 +75,6 @@ async fn fallback(request: Request) -> impl IntoResponse {
     (Extension(NoSuchPath), page)
 }
 
-async fn replaceable(response: Response) -> Response {
-    (Extension(NoSuchPath), response).into_response()
-}
-
 type Route = (&'static str, Need, MethodRouter<Arc<Front>>);
 
 /// All routes. A test checks that `openapi.json` lists the same ones.
@@ -99,9 +88,9 @@ fn routes() -> Vec<Route> {
         ("/rooms", Need::READ, get(read::rooms)),
         ("/time", Need::READ, get(read::time)),
         ("/digest", Need::READ, get(read::digest)),
-        ("/history", Need::READ, get(history::reach)),
-        ("/log", Need::READ, get(history::log)),
-        ("/diff", Need::READ, get(history::diff_indexes)),
+        ("/inspect/history", Need::READ, get(history::reach)),
+        ("/inspect/log", Need::READ, get(history::log)),
+        ("/inspect/diff", Need::READ, get(history::diff_indexes)),
         ("/inspect/tree", Need::READ, post(history::tree)),
         ("/inspect/search", Need::READ, post(history::search)),
         ("/inspect/diff", Need::READ, post(history::diff)),
@@ -124,8 +113,8 @@ fn routes() -> Vec<Route> {
         ("/socket", Need::NOTHING, get(socket::socket)),
         ("/status", Need::LOOK, get(read::status)),
         ("/metrics", Need::LOOK, get(metrics::metrics)),
-        ("/vitals", Need::LOOK, get(vitals::vitals)),
-        ("/access", Need::NOTHING, get(read::access)),
+        ("/inspect/vitals", Need::LOOK, get(vitals::vitals)),
+        ("/inspect/access", Need::NOTHING, get(read::access)),
         ("/healthz", Need::NOTHING, get(read::health)),
         ("/readyz", Need::NOTHING, get(read::readiness)),
         ("/openapi.json", Need::NOTHING, get(|| text("application/json", OPENAPI))),
@@ -134,10 +123,10 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-/// Whether `path` is one of a node's routes that no static file replaces.
+/// Whether `path` is one of a node's routes.
 pub(crate) fn is_route(path: &str) -> bool {
     let has = |known: &str| known.split_once('{').map_or(known == path, |(begins, _)| path.starts_with(begins));
-    !REPLACEABLE.contains(&path) && routes().iter().any(|(known, ..)| has(known))
+    routes().iter().any(|(known, ..)| has(known))
 }
 
 async fn text(kind: &'static str, text: &'static str) -> impl IntoResponse {

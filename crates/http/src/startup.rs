@@ -28,7 +28,7 @@ use crate::server::Ending;
 ///
 /// Opening may be slow: the node reads its data, and the server that connects the nodes may be down. Meanwhile,
 /// [`Opening::router`] answers `/healthz` so that the process is not restarted. It keeps subscribers waiting, because a
-/// refused `EventSource` never reconnects. It serves the devtools page and `/access`. All other requests get a
+/// refused `EventSource` never reconnects. It serves the devtools page and `/inspect/access`. All other requests get a
 /// `not_ready` error with the reason. Once the node is open, it behaves like [`router`].
 ///
 /// ```
@@ -115,8 +115,8 @@ impl Shared {
         if asks && request.uri().path() == "/healthz" {
             return response::value(StatusCode::OK, &json!({"status": "ok"}));
         }
-        if asks && request.uri().path() == "/access" {
-            return (Extension(NoSuchPath), access_report(&self.options.access, request.headers())).into_response();
+        if asks && request.uri().path() == "/inspect/access" {
+            return access_report(&self.options.access, request.headers());
         }
         if let Some(page) = devtools::respond(&request) {
             return (Extension(NoSuchPath), page).into_response();

@@ -39,7 +39,7 @@ fn controls_work_during_and_after_piped_input() {
         assert_eq!(status, 200, "{response}");
         serde_json::from_str(response.split_once("\r\n\r\n").expect("it has a body").1).expect("the body is JSON")
     };
-    assert!(get("/access").1.contains("conflux-dev: true"));
+    assert!(get("/inspect/access").1.contains("conflux-dev: true"));
     assert_eq!(get("/devtools/").0, 200);
 
     // The call cannot commit while its node is cut off, and `:state` blocks the input until it does.
@@ -55,13 +55,13 @@ fn controls_work_during_and_after_piped_input() {
     assert_eq!(post("origin: https://other.example\r\n", kill.clone()).0, 403);
     assert_eq!(control(kill.clone())["nodes"][0], json!({"name": "a", "up": false, "wiped": false}));
     assert!(log.any(|line| line.starts_with("devtools: a is down")));
-    assert_eq!((get("/nodes/a/log").0, get("/nodes/z/log").0, post("", kill).0), (503, 404, 409));
+    assert_eq!((get("/nodes/a/inspect/log").0, get("/nodes/z/inspect/log").0, post("", kill).0), (503, 404, 409));
     assert_eq!(control(json!({"op": "restart", "node": "a"}))["nodes"][0]["up"], true);
     let append = r#"{"method": "append", "args": ["bar"]}"#;
     let (status, response) = request(&address, "POST /nodes/b/perform", "", append);
     assert_eq!(status, 200, "{response}");
     within(|| {
-        let (_, response) = get("/nodes/a/log?limit=5");
+        let (_, response) = get("/nodes/a/inspect/log?limit=5");
         if response.contains("\"bar\"") { Ok(()) } else { Err(response) }
     });
 

@@ -150,7 +150,7 @@ impl Devtools {
 
 fn router(shared: Shared, options: &Options) -> Router {
     let own: Router = Router::new()
-        .route("/access", get(access))
+        .route("/inspect/access", get(access))
         .route("/dev/cluster", get(cluster))
         .route("/dev/control", post(control))
         .method_not_allowed_fallback(|| async {
@@ -238,13 +238,13 @@ async fn forward(shared: Shared, mut request: Request) -> Response {
         let message = format!("node {name:?} is down; ask another node, or restart it with `:restart {name}`");
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "closed", &message);
     };
-    let is_access = uri.path() == "/access";
+    let is_access = uri.path() == "/inspect/access";
     *request.uri_mut() = uri;
     let Ok(response) = routes.call(request).await;
     if is_access { marked_as_dev(response) } else { response }
 }
 
-/// Splits `/nodes/a/log?limit=1` into `a` and `/log?limit=1`.
+/// Splits `/nodes/a/inspect/log?limit=1` into `a` and `/inspect/log?limit=1`.
 fn split_target(uri: &Uri) -> Option<(String, Uri)> {
     let rest = uri.path().strip_prefix("/nodes/")?;
     let (name, path) = rest.split_once('/').unwrap_or((rest, ""));

@@ -10,7 +10,7 @@ use super::address::{Address, escaped};
 use super::{Answer, Client, ClientError, Need, may_be_asked_again, read_good, refusal};
 use crate::protocol::json::read_with_arguments;
 
-/// The levels around an argument in the response of `/log`: the page, its calls, the call and its arguments.
+/// The levels around an argument in the response of `/inspect/log`: the page, its calls, the call and its arguments.
 const AROUND_ARGUMENT: usize = 4;
 
 impl Client {
@@ -19,7 +19,7 @@ impl Client {
     /// # Errors
     /// Fails if no node responds successfully.
     pub fn history(&self) -> Result<Reach, ClientError> {
-        self.get("/history").map_err(ClientError::explain_release)
+        self.get("/inspect/history").map_err(ClientError::explain_release)
     }
 
     /// Returns the calls that `query` selects. Its room defaults to this client's. The node decides by the token's role
@@ -42,7 +42,7 @@ impl Client {
         ];
         let pairs: Vec<String> =
             parameters.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?)))).collect();
-        let path = if pairs.is_empty() { "/log".to_owned() } else { format!("/log?{}", pairs.join("&")) };
+        let path = if pairs.is_empty() { "/inspect/log".to_owned() } else { format!("/inspect/log?{}", pairs.join("&")) };
         self.in_turn(&path, self.read_time, read_log).map_err(ClientError::explain_release)
     }
 
@@ -65,7 +65,7 @@ impl Client {
     /// # Errors
     /// As [`state_at`](Self::state_at).
     pub fn diff(&self, from: Index, to: Index) -> Result<StateDiff, ClientError> {
-        self.get(&self.with_room(&format!("/diff?from={from}&to={to}"))).map_err(ClientError::explain_release)
+        self.get(&self.with_room(&format!("/inspect/diff?from={from}&to={to}"))).map_err(ClientError::explain_release)
     }
 
     /// Returns what a method would answer, without committing anything. The room and the caller of `query` default to

@@ -28,13 +28,13 @@ fn to_json(answer: impl Serialize) -> Result<Vec<u8>, TimelineError> {
     serde_json::to_vec(&answer).map_err(|error| TimelineError::Failed(format!("the answer is not JSON: {error}")))
 }
 
-/// `GET /history`: returns how far back the history reaches.
+/// `GET /inspect/history`: returns how far back the history reaches.
 pub(crate) async fn reach(State(front): State<Arc<Front>>, uri: Uri) -> Reply {
     let [] = parameters(&uri, [])?;
     front.timelines.with_fresh(|timeline| to_json(timeline.reach())).await
 }
 
-/// `GET /log`: returns decided calls.
+/// `GET /inspect/log`: returns decided calls.
 pub(crate) async fn log(State(front): State<Arc<Front>>, uri: Uri, headers: HeaderMap) -> Reply {
     let names = ["method", "caller", "room", "rejected", "search", "after", "before", "index", "oldest", "limit"];
     let [method, caller, room, rejected, search, after, before, index, oldest, limit] = parameters(&uri, names)?;
@@ -63,7 +63,7 @@ pub(crate) async fn past_state(front: &Front, at: Moment) -> Reply {
     front.timelines.with_shared(&front.states, write).await
 }
 
-/// `GET /diff`: compares the states at two indexes.
+/// `GET /inspect/diff`: compares the states at two indexes.
 pub(crate) async fn diff_indexes(State(front): State<Arc<Front>>, uri: Uri) -> Reply {
     let [from, to, room] = parameters(&uri, ["from", "to", "room"])?;
     Scope::new(&front.node, room.as_deref())?;

@@ -124,7 +124,7 @@ pub(crate) async fn status(State(front): State<Arc<Front>>) -> Response<Body> {
     response::value(StatusCode::OK, &value)
 }
 
-/// `GET /access`: returns the role of the request's token.
+/// `GET /inspect/access`: returns the role of the request's token.
 pub(crate) async fn access(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
     access_report(&front.options.access, &headers)
 }

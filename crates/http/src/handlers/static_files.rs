@@ -27,7 +27,7 @@ pub(crate) struct NoSuchPath;
 
 /// Serves the files of a directory at paths that [`router`](crate::router) does not handle, such as `index.html` at
 /// `/`. The same connection checks apply, but no token is required, because a browser has none when it opens a page.
-/// A file also takes precedence over the devtools page and over `/access`, `/diff`, `/history`, `/log` and `/vitals`.
+/// A file also takes precedence over the devtools page.
 ///
 /// These are never served: links that lead out of the directory, names that start with a dot (except `.well-known`),
 /// `conflux.toml`, private keys in PEM, token files, and the data, backups and incident files of nodes.

@@ -13,7 +13,7 @@ use crate::context::Front;
 use crate::protocol::response;
 use crate::protocol::status::{MemberReport, NodeReport};
 
-/// `GET /vitals`. The counters are cumulative, so any number of clients can derive rates from them.
+/// `GET /inspect/vitals`. The counters are cumulative, so any number of clients can derive rates from them.
 pub(crate) async fn vitals(State(front): State<Arc<Front>>) -> Response<Body> {
     let metrics = front.node.metrics();
     let members: Vec<Value> = front.node.members().into_iter().map(|it| member(it, &metrics)).collect();

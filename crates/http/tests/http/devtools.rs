@@ -24,7 +24,7 @@ async fn the_page_needs_no_token_and_no_open_node() {
             assert!(file.status == 200 && file.headers["content-type"].starts_with(kind), "{file:?}");
             assert!(file.headers["content-security-policy"].starts_with("default-src 'none'; script-src 'self';"));
         }
-        assert!(server.get("/access").await.json(200)["role"].is_null());
+        assert!(server.get("/inspect/access").await.json(200)["role"].is_null());
         opening.opened(Arc::new(Scripted::default()));
     }
     server.get("/devtools/../Cargo.toml").await.error(404, "no_such_path");
@@ -45,7 +45,7 @@ async fn an_application_keeps_its_root_and_its_files() {
     let server = Server::of(with_pages(routes.clone(), directory.path()), with_tokens()).await;
     assert_eq!(server.get("/log").await.body, "a file");
     assert_eq!(server.get("/").await.status, 302, "the directory has no index");
-    server.get("/history").await.error(401, "unauthorized");
+    server.get("/inspect/history").await.error(401, "unauthorized");
     server.end().await;
 
     let application = Router::new().route("/", get(async || "a shop")).merge(routes);

@@ -36,16 +36,16 @@ async fn roles_limit_arguments_searches_and_dry_runs() {
     let (node, server) = with_note(with_tokens()).await;
     post(&server, PERFORM, "/perform", json!({"method": "note", "args": ["swordfish"]})).await.error(409, "rejected");
     for (token, role) in [(READ, "read"), (PERFORM, "perform"), (ADMIN, "admin")] {
-        assert_eq!(get(&server, token, "/access").await.json(200), json!({"tokens": true, "role": role}));
-        let log = get(&server, token, "/log").await;
+        assert_eq!(get(&server, token, "/inspect/access").await.json(200), json!({"tokens": true, "role": role}));
+        let log = get(&server, token, "/inspect/log").await;
         assert_eq!(log.json(200)["calls"][0]["caller"], "anna");
         for secret in ["swordfish", "sesame"] {
             assert_eq!(log.body.contains(secret), token == ADMIN, "{role}: {}", log.body);
-            let found = get(&server, token, &format!("/log?search={secret}")).await.json(200);
+            let found = get(&server, token, &format!("/inspect/log?search={secret}")).await.json(200);
             assert_eq!(found["calls"].as_array().map(Vec::len), Some(usize::from(token == ADMIN)), "{role}: {found}");
         }
     }
-    assert_eq!(get(&server, "wrong", "/access").await.json(200), json!({"tokens": true, "role": null}));
+    assert_eq!(get(&server, "wrong", "/inspect/access").await.json(200), json!({"tokens": true, "role": null}));
 
     let call = json!({"method": "note", "args": ["again"], "caller": "anna"});
     post(&server, READ, "/inspect/dry-run", call.clone()).await.error(403, "forbidden");
@@ -58,7 +58,7 @@ async fn roles_limit_arguments_searches_and_dry_runs() {
 #[tokio::test]
 async fn bad_queries_and_missing_states_are_refused() {
     let (node, server) = with_note(Options::default()).await;
-    for path in ["/state?index=2", "/diff?from=0&to=2"] {
+    for path in ["/state?index=2", "/inspect/diff?from=0&to=2"] {
         let response = server.get(path).await;
         assert_eq!(response.error(404, "not_held")["history"]["last"], 1);
         assert!(response.headers["server-timing"].starts_with("work;dur="));
@@ -66,14 +66,14 @@ async fn bad_queries_and_missing_states_are_refused() {
     for path in [
         "/state?index=-1",
         "/state?index=1&linearizable=true",
-        "/diff?from=0",
-        "/log?rejected=yes",
-        "/log?limit=all",
-        "/log?hides_arguments=false",
+        "/inspect/diff?from=0",
+        "/inspect/log?rejected=yes",
+        "/inspect/log?limit=all",
+        "/inspect/log?hides_arguments=false",
     ] {
         server.get(path).await.error(422, "bad_query");
     }
-    server.get("/log?after=nonsense").await.error(400, "bad_query");
+    server.get("/inspect/log?after=nonsense").await.error(400, "bad_query");
     server.post("/inspect/tree", r#"{"at": {"indx": 1}}"#).await.error(422, "bad_body");
     server.perform(json!({"method": "note", "args": ["x"], "claims": {}})).await.error(422, "bad_caller");
     server.end().await;
@@ -113,7 +113,7 @@ async fn the_leader_reports_lag_and_round_trips() {
     let is_measured = |member: &Value| member["behind"] == 0 && member["leads"] != member["round_trip_ms"].is_f64();
     let deadline = Instant::now() + Duration::from_secs(60);
     for server in world.servers.iter().cycle() {
-        let vitals = server.get("/vitals").await.json(200);
+        let vitals = server.get("/inspect/vitals").await.json(200);
         let members = vitals["members"].as_array().expect("it is a list");
         if members.len() == 2 && members.iter().all(is_measured) {
             break;

@@ -119,7 +119,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
         let path = operation.split(' ').next_back().expect("it has a path");
         match path {
             "/digest" => "/digest?index=3".to_owned(),
-            "/diff" => "/diff?from=0&to=1".to_owned(),
+            "/inspect/diff" => "/inspect/diff?from=0&to=1".to_owned(),
             _ => path.replace("{request_id}", "committed"),
         }
     };
@@ -203,16 +203,16 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     // The mock has no history, so these need a real node.
     let (node, real) = with_note(Options::default()).await;
     for (path, queries) in [
-        ("/history", &["", "x=1"][..]),
-        ("/log", &["", "x=1", "room=r1", "after=nonsense"]),
+        ("/inspect/history", &["", "x=1"][..]),
+        ("/inspect/log", &["", "x=1", "room=r1", "after=nonsense"]),
         ("/state", &["index=1", "index=9"]),
-        ("/diff", &["from=0&to=1", "from=0&to=9", "from=0", "room=r1"]),
+        ("/inspect/diff", &["from=0&to=1", "from=0&to=9", "from=0", "room=r1"]),
     ] {
         for query in queries {
             walk.ask(&real, path, &format!("{path}?{query}"), &[], "").await;
         }
     }
-    walk.ask(&real, "/vitals", "/vitals", &[], "").await;
+    walk.ask(&real, "/inspect/vitals", "/inspect/vitals", &[], "").await;
     walk.ask(&server, "/state", "/state?index=1", &[], "").await;
     walk.ask(&server, "post /inspect/dry-run", "/inspect/dry-run", &headers, r#"{"method": "note"}"#).await;
     for at in [json!({"index": 1}), json!({"index": 9}), json!({"index": 1, "room": ""})] {

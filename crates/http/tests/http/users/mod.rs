@@ -74,8 +74,8 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
         "/client.js",
         "/",
         "/devtools/",
-        "/log",
-        "/access",
+        "/inspect/log",
+        "/inspect/access",
     ] {
         let (mut stream, mut response) = (TcpStream::connect(cluster.ports[1]).await.unwrap(), String::new());
         stream
