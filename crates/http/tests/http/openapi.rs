@@ -119,7 +119,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
         let path = operation.split(' ').next_back().expect("it has a path");
         match path {
             "/digest" => "/digest?index=3".to_owned(),
-            "/inspect/diff" => "/inspect/diff?from=0&to=1".to_owned(),
+            "/inspect/diff" if operation.starts_with("get ") => "/inspect/diff?from=0&to=1".to_owned(),
             _ => path.replace("{request_id}", "committed"),
         }
     };
