@@ -3,13 +3,14 @@
 use std::fmt::Write as _;
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conflux::room_access::RoomAccess;
 use conflux::{
     Agenda, BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Index,
     Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomName, Users, ViewError, Viewer,
-    Wake, long,
+    Wake, long, on_copy,
 };
 use conflux_script::{Action, Method};
 use imbl::OrdSet;
@@ -169,6 +170,10 @@ fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
 /// How long the leader pauses between attempts to run a batch once the JavaScript thread has ended. It retries until
 /// the node is closed.
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// A thread that rebuilds a past state waits for JavaScript after this many actions. Jobs run in order, so a long replay
+/// would otherwise delay the node's own calls until its end.
+const REPLAYED_MAX: usize = 64;
 
 impl Container for JsContainer {
     type State = JsState;
@@ -343,8 +348,8 @@ impl Container for JsContainer {
         let mut next = state.successor();
         let (from, to, base) = (state.number(), next.number(), batch.base.0);
         let requesters = requesters.iter().map(requester_json).collect::<Vec<_>>().join(",");
-        let (clocks, written) = (clocks(batch), calls_json(&calls));
-        let said = self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}]"));
+        let (clocks, written, is_copy) = (clocks(batch), calls_json(&calls), on_copy::is_active());
+        let said = self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}],{is_copy}"));
         let Ok(said) = said else {
             // Decide nothing: any decision would be committed as if the application's functions had made it.
             long::goes_on();
@@ -364,7 +369,8 @@ impl Container for JsContainer {
         decided
     }
 
-    /// Queues a job without waiting for it, which is safe because only the JavaScript thread reads states.
+    /// Queues a job without waiting for it, which is safe because only the JavaScript thread reads states. A failure
+    /// on a copy does not affect the node, and is returned when the copy is read.
     fn reduce_batch(
         &self,
         state: &mut JsState,
@@ -376,13 +382,16 @@ impl Container for JsContainer {
         }
         let mut next = state.successor();
         actions.iter().for_each(|reduction| next.note(reduction.action));
+        let is_copy = on_copy::is_active();
         self.program.queue.post_for_later(|jobs| {
+            let job = if is_copy { "replay" } else { "reduce" };
             let (node, from, to) = (self.program.node, state.number(), next.number());
-            let _ = write!(jobs, "[\"reduce\",{node},{},{from},{to},{},[", self.edition, clocks(batch));
+            let _ = write!(jobs, "[\"{job}\",{node},{},{from},{to},{},[", self.edition, clocks(batch));
             write_actions(jobs, actions);
             jobs.push_str("]]");
         });
-        if actions.last().is_some_and(|last| self.program.pacer.must_wait(last.index, actions.len())) {
+        let count = actions.len();
+        if is_copy && self.program.replayed.fetch_add(count, Ordering::Relaxed) % REPLAYED_MAX + count >= REPLAYED_MAX {
             let _ = self.program.queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"flush\",{ticket}]")));
         }
         *state = next;

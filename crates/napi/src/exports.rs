@@ -178,7 +178,7 @@ impl Realm {
             };
             let mut states = opened.watch_state();
             let (calls, written) = unbounded_channel();
-            let teller = Arc::new(Teller::new(queue.clone(), node, opened.container().program().pacer.clone()));
+            let teller = Arc::new(Teller::new(queue.clone(), node));
             // Send the state before `opened`, so that subscribers see only new changes and not those loaded from disk.
             teller.tell(&opened.state());
             let performing = RUNTIME.spawn(calls::perform(opened.clone(), written, teller.clone()));

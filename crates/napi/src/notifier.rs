@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conflux::{Index, Snapshot};
 
 use crate::job_queue::Queue;
-use crate::program::Pacer;
 use crate::state::JsState;
 
 pub(crate) struct Teller {
@@ -15,12 +14,11 @@ pub(crate) struct Teller {
     node: u32,
     /// The action index and the handle number of the last state sent to JavaScript.
     told: Mutex<Option<(Index, u64)>>,
-    pacer: Arc<Pacer>,
 }
 
 impl Teller {
-    pub(crate) fn new(queue: Arc<Queue>, node: u32, pacer: Arc<Pacer>) -> Teller {
-        Teller { queue, node, told: Mutex::default(), pacer }
+    pub(crate) fn new(queue: Arc<Queue>, node: u32) -> Teller {
+        Teller { queue, node, told: Mutex::default() }
     }
 
     /// Sends a state, unless JavaScript already has it or a later one.
@@ -46,7 +44,6 @@ impl Teller {
     }
 
     fn write(&self, jobs: &mut String, state: &Snapshot<JsState>) {
-        self.pacer.set_committed(state.index());
         let _ = write!(jobs, "[\"state\",{},{},{}]", self.node, state.number(), state.index());
     }
 }

@@ -1,9 +1,9 @@
 //! The versions (editions) of a container's code that one node can run, as `editions.js` lists them.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conflux::{Digest, Failure, Index};
+use conflux::{Digest, Failure};
 use serde::Deserialize;
 
 use crate::job_queue::Queue;
@@ -70,7 +70,8 @@ pub(crate) struct Program {
     pub(crate) has_rooms: bool,
     pub(crate) editions: Vec<Edition>,
     pub(crate) failed: Arc<Failed>,
-    pub(crate) pacer: Arc<Pacer>,
+    /// The number of actions that were reduced again on copies of the state.
+    pub(crate) replayed: AtomicUsize,
 }
 
 impl Program {
@@ -89,44 +90,13 @@ impl Program {
         let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let editions = editions.ok_or("the list of editions is invalid")?;
         queue.post(|jobs| jobs.push_str(&format!("[\"attach\",{node}]")));
-        Ok(Arc::new(Program {
-            queue: queue.clone(),
-            node,
-            methods,
-            has_rooms,
-            editions,
-            failed,
-            pacer: Arc::default(),
-        }))
+        Ok(Arc::new(Program { queue: queue.clone(), node, methods, has_rooms, editions, failed, replayed: 0.into() }))
     }
 }
 
 impl Drop for Program {
     fn drop(&mut self) {
         self.queue.post(|jobs| jobs.push_str(&format!("[\"detach\",{}]", self.node)));
-    }
-}
-
-/// The number of old actions that may be queued before their thread waits for JavaScript.
-const REPLAYED_MAX: usize = 64;
-
-/// Paces the threads that reduce committed actions again to rebuild a past state. Jobs run in order, so a long replay
-/// would otherwise delay the node's own calls until its end.
-#[derive(Default)]
-pub(crate) struct Pacer {
-    committed: AtomicU64,
-    replayed: AtomicUsize,
-}
-
-impl Pacer {
-    pub(crate) fn set_committed(&self, index: Index) {
-        self.committed.store(index.0, Ordering::Relaxed);
-    }
-
-    /// Records that `count` actions up to index `last` were queued, and returns whether to wait for them.
-    pub(crate) fn must_wait(&self, last: Index, count: usize) -> bool {
-        last.0 <= self.committed.load(Ordering::Relaxed)
-            && self.replayed.fetch_add(count, Ordering::Relaxed) % REPLAYED_MAX + count >= REPLAYED_MAX
     }
 }
 

@@ -163,7 +163,6 @@ class Realm {
   /** Returns an event of `changes`, as `requests.rs` describes it. @param {number} index @param {Room} room @param {any} action @param {number} number */
   event(index, room, action, number) {
     const moment = this.#moment(number)
-    moment.replica.report(moment)
     // Release the actions before it.
     if (room !== null || action !== null) moment.step = null
     return moment.replica.event(moment, index, room, action)
@@ -190,25 +189,18 @@ class Realm {
     }
   }
 
-  /** Reports the fault of a node's own state. @param {number} node @param {Moment} moment */
-  #report(node, moment) {
-    if (moment.isBroken) this.native.fail(node, String(moment.fault?.why))
-    moment.replica.report(moment)
-  }
-
   /**
    * Answers a job with a text about states, or with '' if one of them is broken.
    *
    * @param {number} ticket @param {number[]} numbers @param {(...moments: Moment[]) => string} write
-   * @param {(why: string) => string} [refuse] writes the answer instead, if the first state is a past one that could not be rebuilt
+   * @param {(why: string) => string} [refuse] writes the answer if the first state is a past one that could not be rebuilt
    */
-  #write(ticket, numbers, write, refuse) {
+  #write(ticket, numbers, write, refuse = () => '') {
     let text = ''
     try {
       const moments = numbers.map((number) => this.#moment(number))
-      const why = moments[0].replica.objection(moments[0])
-      if (why !== undefined && refuse !== undefined) text = refuse(why)
-      else if (!moments.some(({ isBroken }) => isBroken)) text = write(...moments)
+      if (!moments.some(({ isBroken }) => isBroken)) text = write(...moments)
+      else if (moments[0].fault !== undefined) text = refuse(moments[0].fault)
     } catch (error) {
       console.error('conflux: cannot serialize a state:', error)
     }
@@ -243,16 +235,17 @@ class Realm {
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} base
      * @param {number} time @param {number} elapsed @param {string} seed @param {any[]} calls as `calls_json` writes them
-     * @param {(User | string | null)[]} requesters
+     * @param {(User | string | null)[]} requesters @param {boolean} isCopy
      */
-    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls, requesters) => {
+    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls, requesters, isCopy) => {
       // It is answered whatever happens: the leader waits.
       let answer = 'damaged'
       const moment = this.#moment(from)
       this.#moments.set(to, moment)
       try {
+        if (moment.fault !== undefined) answer += `\n${failed(moment.fault).line}`
         if (moment.isBroken) return
-        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, requesters)
+        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, requesters, isCopy)
         this.#moments.set(to, judged.moment)
         answer = `whole\n${judged.lines.join('\n')}`
       } finally {
@@ -265,13 +258,26 @@ class Realm {
      * @param {string} seed @param {any[]} actions as `write_actions` writes them
      */
     reduce: (node, edition, from, to, time, elapsed, seed, actions) => {
-      const replica = this.#replica(node)
-      const isNew = replica.isNew(actions.at(-6))
-      const moment = replica.reduce(edition, this.#moment(from), { time, elapsed, seed }, actions)
+      let moment = this.#moment(from)
+      try {
+        if (!moment.isBroken) moment = this.#replica(node).reduce(edition, moment, { time, elapsed, seed }, actions)
+      } catch (error) {
+        if (!(error instanceof Broken)) throw error
+        moment = { ...moment, state: null, step: null, isBroken: true }
+        this.native.fail(node, error.message)
+        moment.replica.fail(error.message)
+      }
       this.#moments.set(to, moment)
-      // Otherwise the state may be a copy, and its fault is reported only if it is committed.
-      if (isNew) this.#report(node, moment)
     },
+
+    /**
+     * Like `reduce`, on a copy of the state.
+     *
+     * @param {number} node @param {number} edition @param {number} from @param {number} to @param {number} time @param {number} elapsed
+     * @param {string} seed @param {any[]} actions
+     */
+    replay: (node, edition, from, to, time, elapsed, seed, actions) =>
+      this.#moments.set(to, this.#replica(node).replay(edition, this.#moment(from), { time, elapsed, seed }, actions)),
 
     /** Lets a thread wait for the jobs before this one. @param {number} ticket */
     flush: (ticket) => this.native.answer(ticket, ''),
@@ -280,8 +286,8 @@ class Realm {
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} time
      * @param {number} elapsed @param {string} seed @param {any[]} action as `write_actions` writes it
      */
-    try: (node, edition, ticket, from, to, time, elapsed, seed, action) => this.#attempt(ticket, to, () =>
-      this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, action)),
+    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, , room, action]) => this.#attempt(ticket, to, () =>
+      this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, -1, room, action])),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to
@@ -327,7 +333,7 @@ class Realm {
     write: (ticket, number, isShown, room) => this.#write(ticket, [number], (moment) => {
       if (room !== null) return JSON.stringify(moment.replica.shownIn(moment, room))
       return JSON.stringify(isShown ? moment.replica.shown(moment) : plain(moment.state))
-    }, isShown ? (why) => `!${why}` : undefined),
+    }, (why) => `!${why}`),
 
     /** @param {number} ticket @param {number} from @param {number} to */
     patch: (ticket, from, to) => this.#write(ticket, [from, to], (before, after) => after.replica.patch(before, after) ?? ''),
@@ -340,7 +346,6 @@ class Realm {
     /** @param {number} node @param {number} number @param {number} index */
     state: (node, number, index) => {
       const moment = this.#moment(number)
-      this.#report(node, moment)
       if (!moment.isBroken) this.#nodes.get(node)?.committed(moment, index, (tell) => this.#news.push(tell))
     },
 

@@ -28,14 +28,7 @@ const { fromPlain, mapStates, misfit, plain, stateIn, withState } = require('./r
  * @property {Step | null} step the action that led to it
  * @property {number} slots the total size of all objects and arrays that were copied on the way to it
  * @property {boolean} isBroken the reducer failed, so there is no state
- * @property {Fault | null} fault the last fault on the way to it
- */
-
-/**
- * An action failed, or had another effect than on the leader. Rust also reduces old actions on copies of the state, to show the past, so
- * a fault affects the node only once it is reported.
- *
- * @typedef {{ why: string, index: number, isReported: boolean }} Fault
+ * @property {string} [fault] for a broken copy: why the past state could not be rebuilt
  */
 
 /**
@@ -86,10 +79,6 @@ function applied(edition, whole, { room, action, origin, index, batch, nth, effe
   return withState(whole, room, edition.next(stateIn(whole, room, edition.initial), action, origin, index, batch, nth, effect))
 }
 
-/** @param {Moment} moment @param {number} index @param {string} why @returns {Moment} */
-const brokenAt = (moment, index, why) =>
-  ({ ...moment, state: null, shown: undefined, step: null, isBroken: true, fault: { why: why.toWellFormed(), index, isReported: false } })
-
 class Replica {
   /** The committed state. @type {Moment} */
   committed
@@ -104,8 +93,6 @@ class Replica {
   #check
   #hasFailed = false
   #startedAt = now()
-  /** The highest index of an action that was decided or reduced. */
-  #highest = 0
   /** While the node opens: whether each type of action without a recorded effect has changed the state. @type {Map<string, boolean> | null} */
   #storedTypes = new Map()
 
@@ -138,8 +125,8 @@ class Replica {
    *
    * @param {number} edition @param {Moment} moment @param {number} earlier @param {number} version @param {boolean} isTrial
    */
-  migrate(edition, { state: whole, isBroken, fault }, earlier, version, isTrial) {
-    if (isBroken) throw new Broken(`the reducer failed before: ${fault?.why}`)
+  migrate(edition, { state: whole, isBroken }, earlier, version, isTrial) {
+    if (isBroken) throw new Broken('the reducer failed before')
     const [to, from] = [this.editions.all[edition], { version, initial: this.editions.all[earlier]?.initial }]
     const migrated = (/** @type {any} */ state) => {
       const convert = () => this.editions.converted(state, from, to)
@@ -153,7 +140,7 @@ class Replica {
       return next
     }
     try {
-      return { ...this.#start(edition, mapStates(whole, migrated)), fault }
+      return this.#start(edition, mapStates(whole, migrated))
     } catch (error) {
       if (error instanceof Broken) warnOnce(`version ${to.container.version} cannot continue with the state of version ${version}: ${error.message}`)
       throw error
@@ -163,7 +150,7 @@ class Replica {
   /** @param {number} edition @param {any} state @returns {Moment} */
   #start(edition, state) {
     const slots = this.committed?.slots ?? 0
-    return { state, shown: undefined, replica: this, edition: this.editions.all[edition], line: { hasDiverged: false }, step: null, slots, isBroken: false, fault: null }
+    return { state, shown: undefined, replica: this, edition: this.editions.all[edition], line: { hasDiverged: false }, step: null, slots, isBroken: false }
   }
 
   /** Returns a state in the shape that the application expects, even while the cluster runs an earlier edition. @param {Moment} moment */
@@ -208,9 +195,11 @@ class Replica {
    * @param {number} which the edition @param {Moment} moment @param {number} base @param {Batch} batch
    * @param {any[]} calls origin, room, name and arguments, one after the other. The name `null` removes the room
    * @param {(User | string | null)[]} requesters for each call its user, or the id of the effect that it completes; none if all are operators
+   * @param {boolean} [isCopy] whether it is a dry run, of which the development check must report nothing
    */
-  judge(which, moment, base, batch, calls, requesters) {
+  judge(which, moment, base, batch, calls, requesters, isCopy = false) {
     const edition = this.editions.all[which]
+    const check = isCopy ? null : this.#check
     const lines = []
     let length = 0
     const until = performance.now() + BATCH_MS
@@ -221,7 +210,7 @@ class Replica {
       const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester }
       let line
       try {
-        const decision = this.#withoutMethod(edition, moment.state, room, name, requester) ?? this.#decided(edition, moment.state, call, index, batch, nth)
+        const decision = this.#withoutMethod(edition, moment.state, room, name, requester) ?? this.#decided(check, edition, moment.state, call, index, batch, nth)
         const { action } = decision
         line = decision.line
         if (action !== undefined) {
@@ -229,9 +218,9 @@ class Replica {
           copies.slots = 0
           let [next, effect] = [undefined, -1]
           if (action !== null) {
-            next = this.#check === null
+            next = check === null
               ? edition.next(before, action, origin, index, batch, nth)
-              : this.#check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${described(action, room)}`)
+              : check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${described(action, room)}`)
             if (!edition.isLegacy) effect = effectOf(before, next)
           }
           if (effect >= 0) line += effectText(effect)
@@ -271,13 +260,14 @@ class Replica {
   /**
    * Runs a method. Throws `Broken` if it fails the development check.
    *
+   * @param {InstanceType<typeof Check> | null} check
    * @param {Edition} edition @param {any} whole @param {import('./container').Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  #decided(edition, whole, call, index, batch, nth) {
+  #decided(check, edition, whole, call, index, batch, nth) {
     const { container } = edition
     const state = edition.completed(stateIn(whole, call.room, edition.initial))
     const decision = container.judge(state, call, index, batch, nth)
-    if (decision.isSilent) this.#check?.method(call.name, state, () => container.stateAfterMethod(state, call, index, batch, nth))
+    if (decision.isSilent) check?.method(call.name, state, () => container.stateAfterMethod(state, call, index, batch, nth))
     return decision
   }
 
@@ -311,14 +301,14 @@ class Replica {
   }
 
   /**
-   * Applies committed actions. The result is broken if the log cannot be continued.
+   * Applies committed actions. Throws `Broken` if the log cannot be continued.
    *
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch
    * @param {any[]} actions index, position in the batch, origin, recorded effect or -1, room and action, one after the other
    */
   reduce(which, moment, batch, actions) {
     const edition = this.editions.all[which]
-    for (let i = 0; i < actions.length && !moment.isBroken; i += 6) {
+    for (let i = 0; i < actions.length; i += 6) {
       const [index, nth, origin, effect, room, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3], actions[i + 4], actions[i + 5]]
       /** @type {Step} */
       const step = { state: undefined, room, action, origin, index, batch, nth, effect, previous: moment.step }
@@ -327,27 +317,50 @@ class Replica {
         step.state = applied(edition, moment.state, step)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
-        return brokenAt(moment, index, `the reducer fails on the committed action${described(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
+        throw new Broken(`the reducer fails on the committed action${described(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
       }
-      if (effect >= 0 && !this.#options.isChanged) {
-        moment = this.#verified(moment, effectOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
-      } else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
-      if (!moment.isBroken) moment = this.#after(moment, edition, step)
+      if (effect >= 0 && !this.#options.isChanged) this.#verify(moment, effectOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
+      else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
+      moment = this.#after(moment, edition, step)
     }
     return moment
   }
 
   /**
-   * Applies one action to a copy of the state, without comparing its effect. Throws `Broken` if the reducer fails.
+   * Applies one action to a copy of the state, without affecting the node. Throws `Broken` if the reducer fails.
    *
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch @param {any[]} parts one action, as for `reduce`
    * @returns {Moment}
    */
-  tried(which, moment, batch, [index, nth, origin, , room, action]) {
-    if (moment.isBroken) throw new Broken(`the reducer failed before: ${moment.fault?.why}`)
+  tried(which, moment, batch, [index, nth, origin, effect, room, action]) {
+    if (moment.isBroken) throw new Broken(moment.fault ?? 'the reducer failed before')
     const edition = this.editions.all[which]
-    const state = applied(edition, moment.state, { state: undefined, room, action, origin, index, batch, nth, effect: -1, previous: null })
+    const state = applied(edition, moment.state, { state: undefined, room, action, origin, index, batch, nth, effect, previous: null })
     return { ...moment, state, shown: undefined, edition, step: null }
+  }
+
+  /**
+   * Applies committed actions again, to a copy of the state. The result is broken if one of them fails or has another effect than it had.
+   *
+   * @param {number} which the edition @param {Moment} moment @param {Batch} batch @param {any[]} actions as for `reduce`
+   * @returns {Moment}
+   */
+  replay(which, moment, batch, actions) {
+    const { initial } = this.editions.all[which]
+    for (let i = 0; i < actions.length && !moment.isBroken; i += 6) {
+      const parts = actions.slice(i, i + 6)
+      const [index, , , effect, room, action] = parts
+      try {
+        const before = stateIn(moment.state, room, initial)
+        moment = this.tried(which, moment, batch, parts)
+        if (effect >= 0 && effect !== effectOf(before, stateIn(moment.state, room))) throw new Broken('it has a different effect than it had')
+      } catch (error) {
+        if (!(error instanceof Broken)) throw error
+        const fault = `the action${described(action, room)} at index ${index} cannot be reduced again (${error.message}): reduce may depend on its arguments only`
+        return { ...moment, state: null, step: null, isBroken: true, fault: fault.toWellFormed() }
+      }
+    }
+    return moment
   }
 
   /**
@@ -355,49 +368,29 @@ class Replica {
    * and is left to the comparison of states.
    *
    * @param {Moment} before @param {number} effect @param {Step} step
-   * @returns {Moment} `before`, with a fault if the effect differs
    */
-  #verified(before, effect, { effect: recorded, room, action, index, batch }) {
-    if (effect === recorded) return before
+  #verify({ line }, effect, { effect: recorded, room, action, index, batch }) {
+    if (effect === recorded) return
     const how = effect === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
     const why = `the action${described(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
-    const hasDiverged = before.line.hasDiverged || before.fault?.isReported === false
-    if (!hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || effect === 0)) return brokenAt(before, index, why)
-    return { ...before, fault: { why, index, isReported: false } }
+    if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || effect === 0)) throw new Broken(why)
+    line.hasDiverged = true
+    this.#options.onDivergence?.(why, index)
   }
 
   /** @param {Moment} before @param {Edition} edition @param {Step} step @returns {Moment} */
-  #after({ line, slots, fault }, edition, step) {
-    const { state, index } = step
-    this.#highest = Math.max(this.#highest, index)
+  #after({ line, slots }, edition, step) {
+    const { state } = step
     slots += copies.slots
     if (!this.keepsStates || Math.abs(slots - this.committed.slots) > KEPT_SLOTS_MAX) step.state = undefined
-    // Subscribers need no step that is already committed, and a long replay would retain them all.
-    return { state, shown: undefined, replica: this, edition, line, step: index > this.index ? step : null, slots, isBroken: false, fault }
+    return { state, shown: undefined, replica: this, edition, line, step, slots, isBroken: false }
   }
 
-  /** Returns whether an action with this index is certain to be applied to the node's own state, and not to a copy. @param {number} index */
-  isNew(index) {
-    return this.#storedTypes !== null || index > Math.max(this.#highest, this.index)
-  }
-
-  /** Reports the fault of a state that is the node's own. @param {Moment} moment */
-  report({ fault, isBroken, line }) {
-    if (fault === null || fault.isReported) return
-    fault.isReported = true
-    if (isBroken) {
-      if (!this.#hasFailed) this.#options.onFailure(fault.why)
-      this.#hasFailed = true
-    } else {
-      line.hasDiverged = true
-      this.#options.onDivergence?.(fault.why, fault.index)
-    }
-  }
-
-  /** Returns why a rebuilt state is not the one that was committed, or `undefined` if no reason is known. @param {Moment} moment */
-  objection({ fault }) {
-    return fault !== null && !fault.isReported && fault.index <= this.index ? fault.why : undefined
+  /** @param {string} why */
+  fail(why) {
+    if (!this.#hasFailed) this.#options.onFailure(why)
+    this.#hasFailed = true
   }
 
   /** Ends the replay of the disk. A log of the first release has no recorded effects, so it can only be checked for ignored actions. */

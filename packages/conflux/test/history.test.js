@@ -97,8 +97,8 @@ test('a dry run on a follower commits nothing', async () => {
 
 test('a reducer that fails on a copy does not affect the node', async (t) => {
   const printed = t.mock.method(console, 'error', () => {})
-  let change = (by) => by
-  const node = single({ check: false, reduce: (state, { by }) => till.reduce(state, { by: change(by) }) })
+  let forced
+  const node = single({ check: false, reduce: (state, { by }) => till.reduce(state, { by: forced ?? by }) })
   const [address, heard] = [await addressOf(node), []]
   node.subscribe(({ index }) => heard.push(index))
   for (const by of [5, -4, 2, 1, 1]) await node.perform('add', [by])
@@ -107,11 +107,11 @@ test('a reducer that fails on a copy does not affect the node', async (t) => {
   assert.deepEqual([failed.map(({ index }) => index), differences], [[2], []])
   assert.match(failed[0].reason, /^reduce: Error: overdrawn/)
 
-  for (const [impure, why] of [[() => -1, /overdrawn/], [() => 0, /has no effect/], [() => 7, /has a different effect/]]) {
-    change = impure
+  for (const [by, why] of [[-1, /overdrawn/], [0, /different effect/]]) {
+    forced = by
     await assert.rejects(node.stateAt(2), { code: 'history_failed', message: why })
   }
-  change = (by) => by
+  forced = undefined
   await node.perform('add', [1])
   assert.deepEqual([await node.linearizableState(), heard, printed.mock.callCount()], [{ sum: 6 }, [1, 2, 3, 4, 5, 6], 0])
 })
