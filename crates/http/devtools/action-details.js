@@ -67,7 +67,7 @@ function editor(call) {
       instead === undefined ? null : instead === null ? 'The what-if leaves this action out. ' : ['The what-if applies ', json(instead), ' instead. '],
       'These details show what really happened.'))
   }
-  return { show, elements: [h('div', { class: 'row' }, there, call.outcome === 'action' && [skip, opener]), editing, state] }
+  return { show, elements: [h('div', { class: 'row' }, there, call.outcome === 'action' && [skip, may('admin') && opener]), editing, state] }
 }
 
 /**

@@ -45,7 +45,9 @@ export function mount(root) {
   let ceiling = null
   /** @type {string | null} */
   let chosen = null
-  let [version, unrecorded, sampledAt, rate] = [0, 0, -Infinity, 0]
+  let [version, unrecorded, rate] = [0, 0, 0]
+  /** Positive for a few refreshes after one that skipped calls, so that the note does not flicker. */
+  let sampling = 0
   let [isPaused, isLoaded] = [false, false]
   let counted = { index: 0, ms: 0 }
 
@@ -85,7 +87,7 @@ export function mount(root) {
 
   /** @param {Node} target */
   const callAt = (target) => calls.find(({ id }) => rows.get(id)?.contains(target))
-  const isSampling = () => !isPaused && turned.length === 0 && performance.now() - sampledAt < 3000
+  const isSampling = () => !isPaused && turned.length === 0 && sampling > 0
 
   /** @param {Element | undefined} row */
   function setTabStop(row) {
@@ -95,6 +97,7 @@ export function mount(root) {
   /** @param {Call | undefined} call */
   function choose(call) {
     if (!call) return
+    // Under load the row would vanish at the next refresh.
     if (isSampling()) setPaused(true)
     chosen = call.id
     update({ selected: advances(call) ? call.index : null })
@@ -161,7 +164,7 @@ export function mount(root) {
     // The list never has a hole: if calls lie between the new ones and the old ones, the old ones go.
     const replaces = after === null || page.more || page.missed
     if (replaces) older = page.more ? page.next : null
-    if (replaces && after !== null) sampledAt = performance.now()
+    sampling = after === null ? 0 : replaces ? 3 : sampling - 1
     unrecorded = skipped + (replaces ? 0 : unrecorded)
     calls = [...found, ...(replaces ? [] : calls)]
     if (calls.length > PAGE) older = calls[PAGE - 1].id
@@ -199,11 +202,11 @@ export function mount(root) {
     grid.hidden = calls.length === 0
     for (const [position, control] of pager.entries()) control.ariaDisabled = String(position < 2 ? turned.length === 0 : older === null)
     const isFiltered = Object.values(filters()).some(Boolean)
-    render(nothing, [isLoaded && calls.length === 0, isFiltered, older !== null, turned.length], () => isLoaded && calls.length === 0 && (
+    render(nothing, [isLoaded && calls.length === 0, isFiltered, older !== null, turned.length, !app.reach?.calls_first], () => isLoaded && calls.length === 0 && (
       older !== null ? empty('No match so far', 'The search has not reached the oldest call. Continue it with Older.')
       : turned.length > 0 ? empty('No older calls')
       : isFiltered ? empty('No call matches', 'Change the search, the filters or the room.')
-      : empty('No calls yet', 'Calls appear here as the cluster decides them. Make one with Perform, or with ', code('conflux perform'), '.')))
+      : empty(app.reach?.calls_first ? 'No retained calls' : 'No calls yet', 'Calls appear here as the cluster decides them. Make one with Perform, or with ', code('conflux perform'), '.')))
     showStatus()
   }
 

@@ -242,7 +242,8 @@ export const json = (value, length = 200) => jsonText(clip(oneLine(value), lengt
 /** Indents a value, and keeps short parts on one line. @param {any} value @returns {string} */
 export function pretty(value, indent = '') {
   const line = JSON.stringify(value) ?? ''
-  if (line.length + indent.length <= 48 || !'[{'.includes(line[0])) return spaced(line)
+  const isFlat = Array.isArray(value) && value.every((item) => typeof item !== 'object' && String(item).length < 12)
+  if (isFlat || line.length + indent.length <= 48 || !'[{'.includes(line[0])) return spaced(line)
   const inner = `${indent}  `
   const parts = Object.entries(value).map(([key, part]) => inner + (line[0] === '{' ? `${JSON.stringify(key)}: ` : '') + pretty(part, inner))
   return `${line[0]}\n${parts.join(',\n')}\n${indent}${line.at(-1)}`
@@ -253,11 +254,23 @@ export const jsonBlock = (value) => h('pre', { class: 'block' }, jsonText(clip(p
 
 /** @typedef {{path: string, before: string | null, after: string | null}} PathChange */
 
+/** Replaces the long start and end that two texts share with an ellipsis. @param {string} a @param {string} b */
+function abridged(a, b) {
+  const shortest = Math.min(a.length, b.length)
+  let [head, tail] = [0, 0]
+  while (head < shortest && a[head] === b[head]) head += 1
+  while (head + tail < shortest && a.at(-1 - tail) === b.at(-1 - tail)) tail += 1
+  if (a === b) return [a, b]
+  return [a, b].map((text) => `${head > 40 ? '…' : ''}${text.slice(head > 40 ? head - 24 : 0, tail > 40 ? 16 - tail : undefined)}${tail > 40 ? '…' : ''}`)
+}
+
 /** Shows the old and the new value of one change. @param {{before: string | null, after: string | null}} change */
-export const beforeAfter = ({ before, after }) => [
-  before !== null && h('div', { class: 'removed' }, h('span', { class: 'sr-only' }, 'before: '), code(spaced(before))),
-  after !== null && h('div', { class: 'added' }, h('span', { class: 'sr-only' }, 'after: '), code(spaced(after))),
-]
+export function beforeAfter({ before, after }) {
+  const [old, now] = abridged(spaced(before ?? ''), spaced(after ?? ''))
+  return h('div', { class: 'values' },
+    before !== null && h('div', { class: 'removed' }, h('span', { class: 'sr-only' }, 'before: '), code(old)),
+    after !== null && h('div', { class: 'added' }, h('span', { class: 'sr-only' }, 'after: '), code(now)))
+}
 
 /** @param {PathChange[]} changes @param {boolean} [more] whether the list is incomplete */
 export const differences = (changes, more = false) =>
@@ -265,4 +278,4 @@ export const differences = (changes, more = false) =>
     ? h('p', { class: 'muted' }, more ? 'The comparison ended early, before it found a difference.' : 'No difference.')
     : h('ul', { class: 'diff' },
         changes.map((change) => h('li', null, h('code', { class: 'path' }, `state${change.path}`), beforeAfter(change))),
-        more && h('li', { class: 'muted path' }, 'There may be more differences.'))
+        more && h('li', { class: 'muted' }, 'There may be more differences.'))

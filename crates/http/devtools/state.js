@@ -2,7 +2,7 @@
 
 import { poll } from './api.js'
 import { MOMENT, app, moment } from './app.js'
-import { announce, badge, button, bytes, clip, code, count, debounce, empty, form, h, icon, input, jsonText, plural, render } from './dom.js'
+import { announce, badge, button, bytes, clip, code, count, debounce, empty, form, h, icon, input, jsonText, plural, render, spaced } from './dom.js'
 import { PAGE, createTree, pathText, preview } from './tree.js'
 import { mountWatches } from './watch.js'
 
@@ -27,10 +27,10 @@ async function copy(text, what) {
 function indented(text) {
   let depth = 0
   const line = () => `\n${'  '.repeat(depth)}`
-  return text.replace(/"(?:[^"\\]|\\.)*"?|\[\]|\{\}|[[\]{},:]/g, (token) => {
+  return text.replace(/"(?:[^"\\]|\\.)*"?|\[(?:[\w.,+-]|"\w{0,11}")*\]|\{\}|[[\]{},:]/g, (token) => {
     if (token === '{' || token === '[') return (depth += 1), token + line()
     if (token === '}' || token === ']') return (depth -= 1), line() + token
-    return token === ',' ? token + line() : token === ':' ? ': ' : token
+    return token === ',' ? token + line() : spaced(token)
   })
 }
 

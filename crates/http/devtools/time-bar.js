@@ -72,7 +72,6 @@ export function mount(root) {
     const { reach, index, edits } = app
     const [tone, name] = edits.length > 0 ? ['what-if', 'What if'] : index !== null ? ['warn', 'Past'] : app.offline ? ['plain', 'Offline'] : ['ok', 'Live']
     root.className = tone
-    document.body.dataset.moment = edits.length > 0 ? 'what-if' : index === null ? 'live' : 'past'
     render(mode, name, () => [h('span', { class: 'dot' }), name])
     live.ariaDisabled = forward.ariaDisabled = String(index === null)
     back.ariaDisabled = String(!reach || shownIndex() <= reach.first)

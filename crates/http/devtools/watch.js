@@ -2,7 +2,7 @@
 
 import { ApiError } from './api.js'
 import { app, showAction, subscribe, travel } from './app.js'
-import { beforeAfter, button, code, failure, h, iconButton, plural, render } from './dom.js'
+import { badge, beforeAfter, button, code, failure, h, iconButton, plural, render } from './dom.js'
 import { pathText } from './tree.js'
 
 /**
@@ -77,11 +77,10 @@ export function mountWatches(root, reload) {
         }, { class: 'link', 'data-key': `${name} all` })),
       watch.error !== null && failure(watch.error),
       changes.length > 0 && h('ul', { class: 'diff' }, changes.map((change) => h('li', null,
-        h('div', { class: 'row path' },
-          button(`Action ${change.index}`, () => showAction(change.index), { class: 'link', 'data-key': `${name} ${change.index}` }),
-          h('span', { class: 'grow muted' }, app.index !== null && change.index > app.index && 'later'),
-          iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), { 'data-key': `${name} to ${change.index}` })),
-        beforeAfter(change)))))
+        button(`Action ${change.index}`, () => showAction(change.index), { class: 'link', 'data-key': `${name} ${change.index}` }),
+        app.index !== null && change.index > app.index && badge('later'),
+        beforeAfter(change),
+        iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), { 'data-key': `${name} to ${change.index}` })))))
   }
 
   const show = () => render(root, [watches, app.index, app.edits.length], () => [

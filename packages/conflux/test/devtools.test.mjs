@@ -26,8 +26,8 @@ before(async () => (browser = await launch()))
 after(() => browser.close())
 
 /** Starts a cluster in which anna has an account with 12, at index 3. */
-async function openBank(t) {
-  const dev = await startDev(t, BANK)
+async function openBank(t, args) {
+  const dev = await startDev(t, BANK, args)
   await dev.perform({ method: 'open', args: ['anna'], caller: 'anna' })
   for (const amount of [5, 7]) await dev.perform({ method: 'pay', args: ['anna', amount], caller: 'ben' })
   await dev.perform({ method: 'pay', args: ['cleo', 1] })
@@ -40,7 +40,7 @@ test('the source has no way to turn text into markup', () => {
 })
 
 test('a person inspects, travels, edits, watches and sees as a user', async (t) => {
-  const { page, errors, perform } = await openBank(t)
+  const { page, errors, perform, url } = await openBank(t)
   await shows(page, ROW, /rejected\s+no account cleo/)
   await click(page, 'pay("anna", 5)', ROW)
   await shows(page, '#details .diff', /state\.accounts\.anna\.balance\s+before:\s+0\s+after:\s+5/)
@@ -76,11 +76,6 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await shows(page, '#viewed', '{"anna": {"balance": 12}}')
 
   await click(page, 'State', TAB)
-  await type(page, 'Search the state', 'serial 249')
-  await click(page, 'state.serials[249]')
-  await shows(page, `${ITEM}:focus`, 'serial 249')
-  await click(page, 'Next 100', ITEM)
-  await shows(page, ITEM, 'serial 199')
   await type(page, 'Search the state', 'balance')
   await click(page, 'state.accounts.anna.balance')
   await shows(page, '#panel-state h2', 'state.accounts.anna.balance')
@@ -88,6 +83,11 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await perform({ method: 'pay', args: ['anna', 30] })
   await shows(page, '.watch', /4 changes[^]*Action 4\s+before:\s+12\s+after:\s+42/)
   await assertAccessible(page)
+  await type(page, 'Search the state', 'serial 249')
+  await click(page, 'state.serials[249]')
+  await shows(page, `${ITEM}:focus`, 'serial 249')
+  await click(page, 'Next 100', ITEM)
+  await shows(page, ITEM, 'serial 199')
   await click(page, 'Action 4')
   await shows(page, '#details', '"amount": 30')
 
@@ -98,17 +98,16 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await shows(page, ROW, 'open("anna")')
   await type(page, 'Only this caller', 'ben')
   await shows(page, '.footer', /^2 calls/)
-
-  for (const tab of ['Rooms', 'Nodes', 'Editions']) {
-    await click(page, tab, TAB)
-    await shows(page, '[role=tabpanel]', /\w/)
-    await assertAccessible(page)
-  }
   assert.deepEqual(errors, [])
+
+  await post(new URL('../dev/control', url), { op: 'kill', node: 'a' })
+  await until('another node', () => page.url().includes('node=b'))
+  await perform({ method: 'pay', args: ['anna', 77], caller: 'ben' }, 'b')
+  await shows(page, ROW, 'pay("anna", 77)')
 })
 
 test('the keyboard alone performs, inspects and travels', async (t) => {
-  const { page, errors } = await openBank(t)
+  const { page, errors } = await openBank(t, ['--nodes', '1'])
   const press = async (...keys) => {
     for (const key of keys) await page.keyboard.press(key)
   }
@@ -176,6 +175,11 @@ test('markup in any text stays text', async (t) => {
   await showsAsText('#viewed h2', '#viewed pre')
   await click(page, 'Rooms', TAB)
   await showsAsText('#panel-rooms')
+  for (const tab of ['Rooms', 'Nodes', 'Editions']) {
+    await click(page, tab, TAB)
+    await shows(page, '[role=tabpanel]', /\w/)
+    await assertAccessible(page)
+  }
 
   const exact = await page.evaluate(async () => {
     const { parseJson, pretty } = await import(new URL('dom.js', location.href))
@@ -194,12 +198,16 @@ test('the role read sees neither arguments nor Perform', async (t) => {
   await post(`http://${http}/perform`, { method: 'open', args: ['anna'] }, { authorization: `Bearer ${admin}` })
 
   const { page, errors } = await openPage(t, browser, `http://${http}/`)
+  await page.setViewport({ width: 360, height: 740 })
   await type(page, 'Token', 'wrong')
   await click(page, 'Sign in')
   await shows(page, '[role=alert]', 'does not accept this token')
   await assertAccessible(page)
   await type(page, 'Token', reader)
   await click(page, 'Sign in')
+  await shows(page, ROW, 'OPENED')
+  await assertAccessible(page)
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360)
   await click(page, 'open(…)', ROW)
   await shows(page, '#details', 'Only the role admin sees arguments')
   assert.doesNotMatch(await textOf(page, 'button'), /Perform|Tour/)
