@@ -144,6 +144,9 @@ function reportedRole(member) {
 /** @param {import('./app.js').Member | null} member */
 export const isSilent = (member) => (member?.silent_ms ?? 0) > SILENT_MS
 
+/** Shortens a name in the middle, because the names of a cluster often differ only at the end. @param {string} name @param {number} length */
+export const shortName = (name, length) => (name.length > length ? `${name.slice(0, length - 5)}…${name.slice(-4)}` : name)
+
 /** Returns the role in words, such as `leader, cut off`. @param {Peer} peer */
 export const roleText = ({ role, cut, vitals }) =>
   role === 'down' ? role : cut ? `${role}, cut off` : role === 'leader' && vitals?.status.quorum === false ? 'leader, no majority' : role

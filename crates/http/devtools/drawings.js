@@ -1,8 +1,8 @@
 // The picture of the cluster, and the plots of its last minutes.
 
 import { app } from './app.js'
-import { SAMPLES_MS, connected, isSilent, leader, roleText, samples } from './cluster.js'
-import { clip, count, duration, h, svg } from './dom.js'
+import { SAMPLES_MS, connected, isSilent, leader, roleText, samples, shortName } from './cluster.js'
+import { count, duration, h, svg } from './dom.js'
 
 /** @typedef {import('./cluster.js').Peer} Peer */
 
@@ -16,7 +16,7 @@ export function topology(peers, label) {
   const radius = size > 5 ? 19 : 27
   const places = peers.map((peer, position) => {
     const angle = 2 * Math.PI * (position / size - (size === 2 ? 0.5 : 0.25))
-    const [width, height, middle] = size === 3 ? [138, 100, 168] : [140, 76, 143]
+    const [width, height, middle] = size === 3 ? [138, 100, 168] : [140, 82, size % 2 === 1 ? 156 : 145]
     return { peer, x: 200 + (size > 1 ? width * Math.cos(angle) : 0), y: middle + (size > 1 ? height * Math.sin(angle) : 0) }
   })
   const leading = leader()
@@ -27,7 +27,7 @@ export function topology(peers, label) {
     const leads = from.peer.name === leading
     const { member } = to.peer
     const cut = !connected(from.peer.name, to.peer.name)
-    const flows = leads && !cut && to.peer.role !== 'down' && !isSilent(member)
+    const flows = leads && !cut && to.peer.role !== 'down' && to.peer.tone !== 'plain' && !isSilent(member)
     const text = cut ? (size <= 3 || leads) && 'cut' : flows && typeof member?.round_trip_ms === 'number' && duration(member.round_trip_ms)
     const ends = { x1: from.x, y1: from.y, x2: to.x, y2: to.y }
     return svg('g', { class: `wire ${cut ? 'bad broken' : flows ? 'info flows' : 'plain'}` },
@@ -41,13 +41,16 @@ export function topology(peers, label) {
   const nodes = places.map(({ peer, x, y }) => {
     const { name, role, tone, vitals, member } = peer
     const top = y < 140 ? -radius - 26 : radius + 20
-    const detail = [vitals && `index ${count(vitals.status.index)}`, member?.behind && `${count(member.behind)} behind`].filter(Boolean).join(' · ')
+    // A long name stands beside its circle, which then holds its first character and its number.
+    const isLong = name.length > 3
+    const behind = member?.behind && `${count(member.behind)} behind`
+    const detail = (isLong ? [roleText(peer), behind] : [vitals && `index ${count(vitals.status.index)}`, behind]).filter(Boolean).join(' · ')
     return svg('g', { class: `peer ${tone} is-${role}`, transform: `translate(${x} ${y})` },
       svg('circle', { class: 'halo', r: radius + 5 }),
       svg('circle', { class: 'body', r: radius }),
       svg('path', { d: CROWN, transform: `translate(0 ${11 - radius})` }),
-      svg('text', { class: name.length > 3 ? 'name long' : 'name', y: role === 'leader' ? 10 : 5 }, name.length > 7 ? `…${name.slice(-6)}` : name),
-      svg('text', { class: 'role', y: detail || top > 0 ? top : top + 14 }, clip(roleText(peer), 22)),
+      svg('text', { class: 'name', y: role === 'leader' ? 10 : 5 }, isLong ? name[0] + (/\d\d?$/.exec(name)?.[0] ?? '') : name),
+      svg('text', { class: 'role', y: detail || top > 0 ? top : top + 14 }, isLong ? shortName(name, size > 3 ? 14 : 20) : roleText(peer)),
       svg('text', { class: 'detail', y: top + 14 }, detail))
   })
   return svg('svg', { class: 'topology', viewBox: '0 0 400 290', role: 'img', 'aria-label': label }, svg('g', null, links), svg('g', null, nodes))
@@ -94,9 +97,9 @@ export function plots(peers) {
   const diskless = peers.every((peer) => (peer.vitals?.counters.syncs ?? null) === null)
   const where = app.cluster ? '' : ' on this node'
   return [
-    plot('Actions a second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, in all rooms.', 'Measuring…'),
+    plot('Actions a second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, from all callers.', 'Measuring…'),
     plot('Commit time', 'commit', duration, 'The leader’s mean wait for a majority.', app.cluster || leader() === app.vitals?.node ? 'No commit measured yet' : 'Only the leader knows'),
     plot('Sync time', 'sync', duration, `The mean wait for the disk${where}.`, diskless ? 'No disk: the log is in memory' : 'No sync measured yet'),
-    plot('Lag', 'lag', count, 'Log entries that the slowest follower lacks.', 'Only the leader knows'),
+    plot('Lag', 'lag', count, 'Entries that the slowest node lacks.', 'Only the leader knows'),
   ]
 }

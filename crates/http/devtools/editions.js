@@ -28,14 +28,15 @@ function entry({ code: digest, version, index, time_ms: time, by, note, converte
 
   return h('li', { class: shown ? 'info' : 'plain', 'aria-current': shown },
     h('div', { class: 'card' },
-      h('h2', null, `Version ${version}`, h('code', { class: 'muted', title: digest }, digest.slice(0, 12)),
+      h('h2', null, 'Edition', h('code', { title: digest }, digest.slice(0, 12)),
         runs && badge('runs now', 'ok'),
         shown && app.index !== null && badge(`ran at index ${count(app.index)}, which the page shows`, 'info'),
         converted && badge('converted the state', 'warn')),
       note !== '' && h('p', { class: 'edition-note' }, note),
       facts([
-        ['Indexes', runs ? `from ${count(index)}` : `${count(index)} to ${count(end)}`],
-        ['Since', time > 0 ? dateTime(time).slice(0, -4) : 'the start of the cluster'],
+        ['Indexes', index === 0 ? (runs ? 'all' : `up to ${count(end)}`) : runs ? `from ${count(index)}` : `${count(index)} to ${count(end)}`],
+        ['Version', version],
+        ['Upgraded', time > 0 && dateTime(time).slice(0, -4)],
         ['By', by || null],
       ]),
       h('div', { class: 'row links' },
@@ -54,11 +55,11 @@ export function mount(root) {
     if (root.closest('[hidden]')) return
     if (!answer) return patch(content)
     const hint = app.cluster
-      ? ['With ', code('--watch'), ', a saved edit of the script appears here.']
+      ? ['A reload by ', code('--watch'), ' is not an upgrade: it starts this list again.']
       : answer.can_upgrade ? [code('conflux upgrade'), ' switches the cluster to other code.'] : ['An upgrade to another version of the program appears here.']
     patch(content, answer.editions.length === 0
       ? empty('The cluster still runs its first code', ...hint)
-      : [h('p', { class: 'muted' }, 'An edition is one version of the container’s code. All nodes switch to it at the same index. ', ...hint),
+      : [h('p', { class: 'muted editions-intro' }, 'An edition is one version of the container’s code. All nodes switch to it at the same index. ', ...hint),
           h('ol', { class: 'editions', reversed: true, 'aria-label': 'Editions, newest first' }, answer.editions.map(entry).toReversed())])
   }
 

@@ -2,8 +2,8 @@
 
 import { control } from './api.js'
 import { app, subscribe, update } from './app.js'
-import { isSilent, leader, peers, roleText, watchCluster } from './cluster.js'
-import { announce, badge, button, clip, count, duration, facts, failure, fill, h, input, notice, plural } from './dom.js'
+import { isSilent, leader, peers, roleText, shortName, watchCluster } from './cluster.js'
+import { announce, badge, button, count, duration, facts, failure, fill, h, input, notice, plural } from './dom.js'
 import { crown, plots, topology } from './drawings.js'
 import { patch } from './patch.js'
 
@@ -22,7 +22,7 @@ function summary(all) {
   }
   const { term, voters } = statuses.find((status) => status.id === leading) ?? statuses[0]
   const troubled = all.filter((peer) => peer.tone === 'warn' || peer.tone === 'bad')
-  const rule = `An action commits once ${Math.floor(voters.length / 2) + 1} of ${plural(voters.length, 'voter')} have stored it.`
+  const rule = `A commit needs ${Math.floor(voters.length / 2) + 1} of ${plural(voters.length, 'voter')}.`
   const troubles = troubled.map((peer) => `Node ${peer.name} is ${peer.role === 'down' ? 'down' : peer.cut ? 'cut off' : peer.vitals ? 'not ready' : 'silent'}. `)
   return { tone: troubled.length > 0 ? 'warn' : 'ok', title: `Node ${leading} leads in term ${term}`, text: troubles.join('') + rule }
 }
@@ -38,7 +38,7 @@ export function mountStrip(root) {
     patch(strip, h('span', { class: 'sr-only' }, 'Show the nodes: '), all.map((peer) =>
       h('span', { class: `node-chip ${peer.tone} is-${peer.role}` },
         peer.role === 'leader' ? crown() : h('span', { class: 'dot' }),
-        h('span', { class: all.length > 5 ? 'sr-only' : 'node-name' }, clip(peer.name, 12)),
+        h('span', { class: all.length > 5 ? 'sr-only' : 'node-name' }, shortName(peer.name, 12)),
         h('span', { class: 'sr-only' }, ` ${roleText(peer)}. `))))
   })
 }
@@ -109,13 +109,13 @@ export function mount(root) {
     const notices = [
       status?.stopped && `Stopped: ${status.stopped}`,
       status?.mending && 'Its state diverged from that of the majority, and is being replaced.',
-      status?.notice,
+      ...(status?.notice?.split('; also ') ?? []),
     ]
     return h('li', { class: `card node ${tone}`, 'data-key': `node ${name}` },
       h('div', { class: 'row' },
         h('h2', { class: 'row grow' }, `Node ${name}`, badge(roleText(peer), tone), !app.cluster && vitals && badge('this node')),
         app.cluster && faults(peer)),
-      facts([
+      (app.cluster || vitals || typeof member?.silent_ms === 'number') && facts([
         ['Term', known(status?.term, count)],
         ['Index', known(status?.index, count)],
         ['Uncommitted', vitals ? count(uncommitted) : '–'],

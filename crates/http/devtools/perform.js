@@ -114,13 +114,15 @@ export function mount(root) {
       if (draft.caller === null && Object.keys(draft.claims).length > 0) throw new Error('Caller: claims belong to a user. Enter a caller, or clear the claims.', { cause: caller })
       if (isReal) {
         fill(result)
-        return await perform(draft, target())
+        await perform(draft, target())
+        return latest.scrollIntoView({ block: 'nearest' })
       }
       const { room: name, ...call } = draft
       const at = moment({ room: name })
       fill(result, h('p', { class: 'muted' }, 'Running…'))
       const answer = await post('/inspect/dry-run', { ...call, at }, { node: target() })
       if (own === turn) fill(result, dryResult(draft, answer, at.what_if.length > 0))
+      result.scrollIntoView({ block: 'nearest' })
     } catch (error) {
       if (own === turn) fill(result, failure(error))
       if (error instanceof Error && error.cause instanceof HTMLElement) {
@@ -186,7 +188,7 @@ export function mount(root) {
     },
   },
     h('div', { class: 'pair' }, field('Method', method), nodeField),
-    field('Arguments', args, 'Separated by commas. Plain words need no quotes.'),
+    field('Arguments', args, 'Between commas. Quotes are optional.'),
     roomField,
     h('div', { class: 'pair' }, field('Caller', caller), claimsField),
     preview,

@@ -63,7 +63,7 @@ const send = (path, options) => request(path, options).catch(({ message }) => ({
 function decided({ error, index, action, code: status }) {
   if (status === 'not_visible') return { kind: 'committed', text: `The call took effect at index ${count(index)}. This node is still behind.` }
   if (!error && action === null) return { kind: 'committed', text: 'The method accepted the call, and returned no action.' }
-  if (!error) return { kind: 'committed', text: 'A majority has stored the action.', value: action, index }
+  if (!error) return { kind: 'committed', text: 'A majority has stored it.', value: action, index }
   if (error.code === 'rejected' || error.code === 'failed' || error.code === 'forgotten') return { kind: error.code, text: error.message }
   return null
 }
@@ -84,7 +84,7 @@ export async function perform(draft, node, timeout = 5000) {
   let last = body.code === 'proposed' ? null : decided(body)
   if (body.code === 'proposed') {
     const { kind, action, message } = body.prediction
-    const text = { action: 'The leader decided on this action.', nothing: 'The leader decided on no action.', rejected: `The leader would reject it: ${message}` }[String(kind)]
+    const text = { action: 'The leader decided on', nothing: 'The leader decided on no action.', rejected: `The leader would reject it: ${message}` }[String(kind)]
     advance(call, true, { kind: 'provisional', text: text ?? `The call failed on the leader: ${message}`, value: action, ms: elapsed() })
     for (let pause = 5; !last && elapsed() < timeout; pause = Math.min(2 * pause, 500)) {
       last = decided((await send(`/outcome/${id}`, { node, timeout: Math.max(1, Math.ceil(timeout - elapsed())) })).body)
@@ -94,7 +94,7 @@ export async function perform(draft, node, timeout = 5000) {
     last = { kind: 'not performed', text: body.error.message }
   }
   const cause = body.error && body.error.code !== 'unknown' ? body.error.message : `No outcome within ${duration(timeout)}.`
-  advance(call, false, { ...(last ?? { kind: 'unknown', text: `${cause} The call may have taken effect, or still may.` }), ms: elapsed() })
+  advance(call, false, { ...(last ?? { kind: 'unknown', text: `${cause} It may have taken effect, or still may.` }), ms: elapsed() })
 }
 
 /** Asks a node for the outcome of an open call. @param {Perform} call @param {string | null} node */
@@ -103,7 +103,7 @@ export async function askAgain(call, node) {
   advance(call, true)
   const { body } = await send(`/outcome/${call.id}`, { node, timeout: 5000 })
   advance(call, false, decided(body) ?? (body.error.code === 'undecided'
-    ? { kind: 'undecided', text: `Asked ${named(node)}: the committed log does not have this request id.` }
+    ? { kind: 'undecided', text: `Asked ${named(node)}: the log does not have this id.` }
     : { kind: 'unknown', text: `Asked ${named(node)}, which cannot tell without a majority.` }))
 }
 
@@ -123,13 +123,19 @@ export const callCode = ({ method, args }, length = 200) =>
 export const draftLine = (draft, length = 200) =>
   h('span', { class: 'draft' }, callCode(draft, length), h('span', { class: 'muted' }, draft.room !== null && ` in ${draft.room}`, draft.caller !== null && ` as ${draft.caller}`))
 
+/** Whether the provisional stage already shows this committed action. @param {Perform} call @param {Kind} kind @param {unknown} action */
+const isPredicted = ({ stages }, kind, action) => kind === 'committed' && stages.length === 3 && oneLine(stages[1].value) === oneLine(action)
+
+/** Unwraps the action of a room, as the log and dry runs do. @param {Perform} call @param {any} value */
+const withoutRoom = ({ draft }, value) => (draft.room !== null && value?.room === draft.room ? (value.action ?? value) : value)
+
 /** Shows the stages that a call has passed. @param {Perform} call */
 export const stageList = (call) =>
   h('ol', { class: 'stages' },
     call.stages.map(({ kind, text, ms, value, index }) =>
       h('li', { class: TONES[kind] },
         h('strong', null, kind[0].toUpperCase() + kind.slice(1)), ' ',
-        h('span', null, text, ' ', value !== undefined && json(value, 120), ' ',
+        h('span', null, text, ' ', value !== undefined && !isPredicted(call, kind, value) && json(withoutRoom(call, value), 120), ' ',
           index !== undefined && call.epoch === app.epoch && button(`Index ${count(index)}`, () => showAction(index), { class: 'link', 'data-key': `show ${index}` })),
         ms !== undefined && h('small', null, duration(ms)))),
     call.busy && h('li', { class: 'plain is-waiting' }, h('strong', null, 'Waiting…')))

@@ -28,6 +28,13 @@ const due = (ms) => (ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`over
 /** @param {string[]} names @param {number} all */
 const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(name, 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
 
+/** Returns a table whose cells know their column, so that a narrow screen can stack them. @type {typeof table} */
+function stackable(label, columns, rows) {
+  const element = table(label, columns, rows.map((cells) => cells.map((cell) => h('div', null, cell))))
+  for (const cell of element.querySelectorAll('td')) cell.dataset.column = columns[cell.cellIndex]
+  return element
+}
+
 /** @param {Agenda} agenda */
 function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, failure }) {
   const stuck = effects.filter((effect) => effect.problem !== null)
@@ -54,7 +61,7 @@ const details = ({ timer, effects, effect_count: open, present, present_count: h
   card(['Open effects', badge(count(open))],
     open === 0
       ? muted('No effect is open. A container lists work such as mail by exporting ', code('effects'), '.')
-      : table('Open effects', ['Kind', 'Arguments', 'Attempts', 'Status'], effects.map(({ id, kind, args, attempts, problem }) => [
+      : stackable('Open effects', ['Kind', 'Arguments', 'Attempts', 'Status'], effects.map(({ id, kind, args, attempts, problem }) => [
           [h('strong', null, kind), h('p', { class: 'muted effect-id' }, code(id))],
           json(args),
           attempts === null ? '–' : count(attempts),
@@ -66,7 +73,7 @@ const details = ({ timer, effects, effect_count: open, present, present_count: h
 /** The leader's counters reveal a stuck effect in a room that is not on this page of the list. @param {Kind[]} kinds */
 const totals = (kinds) =>
   kinds.length > 0 && card('Effects of all rooms, under this leader',
-    table('Effects by kind', ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'], kinds.map((kind) => [
+    stackable('Effects by kind', ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'], kinds.map((kind) => [
       h('strong', null, kind.kind), count(kind.open), count(kind.running), count(kind.succeeded), count(kind.given_up),
       kind.stuck > 0 ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', kind.problem] : '0',
     ])))
@@ -122,12 +129,12 @@ export function mount(root) {
         lists && !previous.hidden && `page ${count(trail.length + 1)}, `,
         `at index ${count(index)}`, asked.at.what_if.length > 0 && ' of the what-if', rooms === null && '. This container has no rooms.'))
     patch(content,
-      lists && leads && totals(status.effects ?? []),
+      lists && leads && totals(status.effects.filter((/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0)),
       agendas.length === 0
         ? room !== null
           ? empty('This room does not exist at this index', 'Its first action creates it.')
           : empty(asked.prefix || asked.after ? 'No room matches' : 'No rooms at this index', asked.prefix ? `No further name starts with “${asked.prefix}”.` : 'The first action in a room creates it.')
-        : lists ? h('div', { class: 'card room-list' }, table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row))) : details(agendas[0]),
+        : lists ? h('div', { class: 'card room-list' }, stackable('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row))) : details(agendas[0]),
       !leads && agendas.some((agenda) => agenda.effect_count > 0) && muted(live
         ? `Only the leader knows which effects are stuck${status?.leader && !app.cluster ? `: open the page of node ${status.leader}` : ''}.`
         : 'Attempts and failures of effects are not part of the state, so only the live page shows them.'),

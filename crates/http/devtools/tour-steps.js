@@ -14,7 +14,6 @@ import { code, h } from './dom.js'
  * @property {() => Perform[]} calls The performs since the current task began, newest first.
  * @property {Perform} [call] The perform whose stages the step shows.
  * @property {string} [node] The node that was cut off or killed.
- * @property {string} [leader] The leader when the step began.
  */
 
 /**
@@ -22,7 +21,7 @@ import { code, h } from './dom.js'
  * @property {string} label
  * @property {(visit: Visit) => unknown} isDone Checked after each change, so that the user can also do the task by hand.
  * @property {(visit: Visit) => unknown} [run] Absent if the cluster does the task itself.
- * @property {boolean} [performs] Whether `run` needs a draft.
+ * @property {boolean} [performs] Whether `run` needs a draft, and the fault of the previous task.
  */
 
 /**
@@ -116,8 +115,12 @@ export const STEPS = [
     tasks: [
       {
         label: 'Cut the leader off',
-        run: (visit) => control({ op: 'cut', node: (visit.leader = leader() ?? visit.leader) }),
-        isDone: (visit) => (visit.node = nodeWith((peer) => peer.cut && (peer.role === 'leader' || peer.name === visit.leader))),
+        async run() {
+          const node = leader()
+          if (app.cluster?.groups) await control({ op: 'heal' })
+          if (node !== null) await control({ op: 'cut', node })
+        },
+        isDone: (visit) => (visit.node = nodeWith((peer) => peer.cut && peer.role === 'leader')),
       },
       performing('Perform at the old leader', (call) => passed(call, 'unknown'), (visit) => visit.node, 2500),
       { label: 'The others elect a new leader', isDone: (visit) => leader() !== null && leader() !== visit.node },
@@ -151,9 +154,11 @@ export const STEPS = [
       },
     ],
     lesson: ({ call }) =>
-      call && passed(call, 'undecided')
-        ? 'The old leader dropped its provisional result, and took the new leader’s log. The retry ran the call once. The clients of conflux retry like this for you.'
-        : 'The cluster knew the request id, so the call did not run a second time. The clients of conflux retry like this for you.',
+      call && passed(call, 'forgotten')
+        ? 'The cluster remembers an id for five minutes by default. It refused this later retry, rather than risk a second effect.'
+        : call && passed(call, 'undecided')
+          ? 'The new leader never had the call, so its provisional result was lost. The retry ran it once. The clients of conflux retry like this for you.'
+          : 'The cluster knew the request id, so the call did not run a second time. The clients of conflux retry like this for you.',
   },
   {
     title: 'A node dies, and catches up',

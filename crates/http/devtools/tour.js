@@ -1,6 +1,6 @@
 // Runs the tour above the panels. The rest of the page stays usable, and the tour notices what the user does there.
 
-import { control } from './api.js'
+import { control, get } from './api.js'
 import { app, subscribe, update } from './app.js'
 import { draftLine, performs, stageList, watchPerforms } from './performs.js'
 import { leader, watchCluster } from './cluster.js'
@@ -11,7 +11,7 @@ import { STEPS } from './tour-steps.js'
 
 /**
  * @typedef {import('./tour-steps.js').Visit & {position: number, done: number, seen: Set<unknown>, busy: boolean, ready: boolean,
- *   searchedAfter?: string, problem?: unknown}} Progress `done` counts tasks, and `seen` holds the performs before the current one.
+ *   searchedAfter?: string, results?: number, problem?: unknown}} Progress `done` counts tasks, and `seen` holds the performs before the current one.
  */
 
 /** `null` while the tour is closed. @type {Progress | null} */
@@ -32,6 +32,7 @@ function repairs() {
 
 function repair() {
   const repaired = pending.catch(() => {}).then(async () => {
+    update({ cluster: await get('/dev/cluster', { node: null }) })
     for (const command of repairs()) await control(command)
   })
   return (pending = repaired)
@@ -117,7 +118,8 @@ function refresh() {
   if (!own) return
   const { tasks, wants, obstacle } = STEPS[own.position]
   if (own.ready && !obstacle?.()) {
-    own.leader ??= leader() ?? undefined
+    // The user may have ended the fault, or an election may have changed its meaning.
+    if (own.done > 0 && tasks[own.done]?.performs && !own.busy && !own.call?.busy && !tasks[own.done - 1].isDone(own)) own.done -= 1
     for (const task of tasks.slice(own.done)) {
       if (!task.isDone(own)) break
       own.done += 1
@@ -141,6 +143,7 @@ function mainButton(own) {
   if (!own.ready) return ['Preparing…', null]
   if (!task.run) return ['Waiting…', null]
   if (own.busy || own.call?.busy) return [task.label, null]
+  if (task.performs && !own.draft && own.problem) return ['Try again', () => attempt(own, () => search(own))]
   if (task.performs && !own.draft) return ['Open the form', () => update({ drawer: true })]
   if (leader() === null && !app.cluster?.groups && app.cluster?.nodes.every(({ up }) => up)) return ['Waiting for a leader…', null]
   return [task.label, () => attempt(own, () => {
@@ -152,10 +155,10 @@ function mainButton(own) {
 
 /** @param {Progress} own */
 function evidence(own) {
-  const { tasks, wants, obstacle } = STEPS[own.position]
+  const { tasks, wants, obstacle, keepsFaults } = STEPS[own.position]
   const blocked = own.ready && obstacle?.()
   if (blocked) return notice('warn', blocked)
-  if (own.call) return [draftLine(own.call.draft, 60), stageList(own.call)]
+  if (own.call) return [h('p', null, draftLine(own.call.draft, 60), keepsFaults && h('span', { class: 'muted' }, ' with the id ', code(own.call.id))), stageList(own.call)]
   if (!tasks.some((task) => task.performs)) return null
   if (own.draft) return [draftLine(own.draft, 60), h('p', { class: 'muted' }, 'The tour found this call by dry runs of your methods. The button really performs it. You can also use the form Perform.')]
   if (own.busy) return h('p', { class: 'muted' }, 'Looking for a suitable call, by dry runs…')
@@ -180,12 +183,18 @@ function draw() {
           'aria-label': `Step ${to + 1}${finished.has(to) ? ', done' : ''}: ${step.title}`,
         }))),
       iconButton('close', 'End the tour', close, { 'data-key': 'end' })),
-    h('div', { class: 'tour-text' }, h('p', null, ...text()), h('div', { role: 'status' }, isComplete && notice('ok', lesson(own)))),
+    h('p', { class: 'tour-text' }, ...text()),
     h('div', { class: 'tour-tasks' },
       h('ol', { 'aria-label': 'Tasks' }, tasks.map((task, number) =>
         h('li', { class: number < done ? 'is-done' : number === done ? 'is-next' : null }, task.label, number < done && h('span', { class: 'sr-only' }, ' (done)')))),
       h('div', { class: 'row' },
         button(label, () => visit && mainButton(visit)[1]?.(), { class: 'primary', 'data-key': 'go', 'aria-disabled': !effect }),
         !isComplete && label !== 'Next step' && position < STEPS.length - 1 && button('Skip', () => go(position + 1), { class: 'quiet', 'data-key': `skip ${position}` }))),
-    h('div', { class: 'tour-evidence', 'aria-live': 'polite' }, own.problem ? failure(own.problem) : null, evidence(own)))
+    h('div', { class: 'tour-evidence', 'aria-live': 'polite' }, own.problem ? failure(own.problem) : null, evidence(own)),
+    h('div', { class: 'tour-lesson', role: 'status' }, isComplete && notice('ok', lesson(own))))
+
+  // On a small screen the tour scrolls: to the prose of a new step, and then to each new result.
+  const results = done + (own.call?.stages.length ?? 0)
+  if (own.ready && results !== own.results) panel.scrollTop = own.results === undefined ? 0 : panel.scrollHeight
+  if (own.ready) own.results = results
 }

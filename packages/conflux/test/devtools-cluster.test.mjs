@@ -1,0 +1,145 @@
+// Uses the cluster half of the devtools page in Chromium as a person does: performs, faults, rooms and the tour.
+
+import assert from 'node:assert/strict'
+import { after, before, test } from 'node:test'
+import { assertAccessible, click, launch, openPage, shows, startDev, textOf, type, until } from './devtools.mjs'
+
+const WORDS = `
+export const initialState = []
+export const methods = {
+  add: ({ state, caller, claims, reject }, word) => (!word || state.some((one) => one.word === word) ? reject('not a new word') : { word, caller, team: claims?.team }),
+}
+export const views = { all: ({ state }) => state }
+export const reduce = (state, action) => [...state, action]`
+
+/** No guess passes its method, and the method never rejects. */
+const SAFE = `
+export const initialState = 0
+export const methods = { open: (context, word) => (word === 'sesame' ? { type: 'OPENED' } : null) }
+export const reduce = (state) => state + 1`
+
+const SHOPS = `
+export const rooms = true
+export const initialState = { outbox: {}, closesAt: null }
+export const methods = { open: ({ elapsed }) => ({ closesAt: elapsed + 7_200_000 }), order: ({ uuid }, to) => ({ id: uuid(), to }) }
+export const internal = { close: () => ({ closesAt: null }), sent: (context, id) => ({ sent: id }) }
+export const wake = ({ closesAt }) => (closesAt === null ? null : { at: closesAt, method: 'close' })
+export const effects = (state) => state.outbox
+export function reduce(state, action) {
+  if (action.id) state.outbox[action.id] = { run: 'mail', args: { to: action.to }, method: 'sent' }
+  else if (action.sent) delete state.outbox[action.sent]
+  else state.closesAt = action.closesAt
+}`
+
+const MARKUP = '<img src=x>'
+const [TAB, NODES, ROOMS, GO] = ['[role=tab]', '#panel-nodes', '#panel-rooms', '#tour [data-key=go]']
+
+let browser
+before(async () => (browser = await launch()))
+after(() => browser.close())
+
+async function open(t, source) {
+  const dev = await startDev(t, source)
+  const read = async (path) => (await fetch(new URL(`..${path}`, dev.url))).json()
+  return { ...dev, read, ...await openPage(t, browser, dev.url) }
+}
+
+/** The browser logs each error response, and here those are the subject of the test. */
+const assertNoExceptions = (errors) => assert.deepEqual(errors.filter((error) => !error.startsWith('Failed to load resource')), [])
+
+/** Waits until the tour's button has the focus and is enabled, and returns its label. */
+const ready = (page) => until(async () => `the button of the tour, which shows:\n${await textOf(page, '#tour')}`, () =>
+  page.$eval(GO, (button) => button === document.activeElement && button.ariaDisabled === 'false' && button.textContent))
+
+test('a person makes a dry run, performs as a caller, cuts the leader off and heals', async (t) => {
+  const { page, errors, read } = await open(t, WORDS)
+  await click(page, 'Nodes', TAB)
+  await shows(page, NODES, 'leads in term')
+  await click(page, 'Perform')
+  await shows(page, '#drawer .preview', 'add()')
+  await type(page, 'Arguments', '{word')
+  await click(page, 'Dry run')
+  await shows(page, '#drawer [role=alert]', 'Arguments: {word is not')
+
+  await type(page, 'Arguments', MARKUP)
+  await type(page, 'Caller', 'anna')
+  await type(page, 'Claims', "{ team: 'red', }")
+  await click(page, 'Dry run')
+  await shows(page, '.dry-run', /would be accepted[^]*state\[0]/)
+  assert.equal((await read('/nodes/a/state?linearizable=true')).index, 0)
+  await click(page, 'Perform', '#drawer form button')
+  await shows(page, '.last-perform', /Sent[^]*Provisional[^]*Committed/)
+  assert.deepEqual((await read('/nodes/a/state?linearizable=true')).state, [{ word: MARKUP, caller: 'anna', team: 'red' }])
+  assert.equal(await page.$('main img'), null)
+
+  const [, old] = await until('a leader', async () => /Node (\w) leads/.exec(await textOf(page, NODES)))
+  await click(page, `Cut off node ${old}`)
+  await shows(page, NODES, new RegExp(`Node [^${old}] leads in term \\d+\\s+Node ${old} is cut off`))
+  await assertAccessible(page)
+  await click(page, 'Heal')
+  await shows(page, NODES, /leads in term \d+\s+A commit needs 2 of 3 voters/)
+  assertNoExceptions(errors)
+})
+
+test('the tour makes each outcome happen, by keyboard alone', async (t) => {
+  const { page, errors, read } = await open(t, WORDS)
+  await click(page, 'Tour')
+  const outcomes = [/Committed/, /Rejected\s+not a new word/, /Provisional[^]*Committed/, /Provisional[^]*Unknown/, /Unknown[^]*Committed/, /Committed/, /^$/]
+  for (const [position, outcome] of outcomes.entries()) {
+    // An election on a busy machine can make the tour repeat a task, so the sequence of buttons is not fixed.
+    const last = position === 6 ? 'Finish' : 'Next step'
+    while (await ready(page) !== last) await page.keyboard.press('Enter')
+    await shows(page, '.tour-evidence', outcome)
+    await shows(page, '.tour-lesson', /\w/)
+    if (position === 4) await assertAccessible(page)
+    await page.keyboard.press('Enter')
+  }
+  await until('the end of the tour', () => page.evaluate(() => document.activeElement.id === 'start-tour'))
+  const { nodes, groups, delay_ms: delay } = await read('/dev/cluster')
+  assert.deepEqual([nodes.every((node) => node.up), groups, delay], [true, null, 0])
+  assertNoExceptions(errors)
+})
+
+test('the tour learns a call that it cannot guess, and heals when closed early', async (t) => {
+  const { page, errors, read } = await open(t, SAFE)
+  await click(page, 'Tour')
+  assert.equal(await ready(page), 'Open the form')
+  await page.keyboard.press('Enter')
+  await shows(page, '#drawer .preview', 'open()')
+  await type(page, 'Arguments', 'sesame')
+  await click(page, 'Perform', '#drawer form button')
+  await shows(page, GO, 'Next step')
+  await click(page, 'Next step')
+  await shows(page, '#tour', 'Your methods rejected none')
+  await click(page, 'Step 6')
+  assert.equal(await ready(page), 'Kill a follower')
+  await page.keyboard.press('Enter')
+  await shows(page, '.tour-evidence', 'open("sesame")')
+  await click(page, 'End the tour')
+  await until('all nodes', async () => (await read('/dev/cluster')).nodes.every((node) => node.up) && /tour has ended/.test(await page.$eval('#announcer', (one) => one.textContent)))
+  assertNoExceptions(errors)
+})
+
+test('rooms show a timer and a stuck effect, in pages and in the past', async (t) => {
+  const { page, errors, perform } = await open(t, SHOPS)
+  await perform({ method: 'open', room: MARKUP })
+  await perform({ method: 'order', room: MARKUP, args: ['anna'] })
+  await Promise.all(Array.from({ length: 51 }, (_, n) => perform({ method: 'open', room: `shop ${n + 10}` })))
+  await click(page, 'Rooms', TAB)
+  await shows(page, '.room-list', /<img src=x>[^]*close\(\)\s+in 2 h\s+1 open\s+1 stuck/)
+  await click(page, 'Next', `${ROOMS} button`)
+  await shows(page, ROOMS, /page 2[^]*shop 60/)
+  await type(page, 'Room name starts with', '<')
+  await shows(page, `${ROOMS} h2`, /^1 room$/m)
+  await click(page, MARKUP, `${ROOMS} button`)
+  await shows(page, ROOMS, /Room <img src=x>[^]*"to": "anna"[^]*stuck .*no function or webhook/)
+  await assertAccessible(page)
+  assert.equal(await page.$('main img'), null)
+
+  await page.focus('#time input[type=range]')
+  await page.keyboard.press('Home')
+  await shows(page, ROOMS, /at index 0/)
+  await click(page, 'Editions', TAB)
+  await shows(page, '#panel-editions', /first code|ran at index 0/)
+  assertNoExceptions(errors)
+})
