@@ -60,5 +60,5 @@ export async function startCluster({ subject, conflux, server }, script, flags =
 
   const { leader } = await roles()
   console.log(`  process ids: ${nodes.map((node) => `${node.pid}${node === leader ? ' (leader)' : ''}`).join(', ')}; generator ${process.pid}`)
-  return { ask, roles, signIn }
+  return { nodes, ask, roles, signIn }
 }

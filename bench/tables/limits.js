@@ -14,6 +14,9 @@ const WINDOW = 16
 /** The number of rooms that the cost of an action is compared with. */
 const FEW = 100
 
+/** Nodes compare their states after two idle seconds. */
+const IDLE_MS = 2500
+
 /** @param {number} nth */
 const nameOf = (nth) => `room-${nth}`
 
@@ -63,6 +66,13 @@ export async function manyRooms(job) {
 
   /** @param {string} name @param {number} used the number of rooms that get calls */
   async function cost(name, used) {
+    // A snapshot of many rooms takes about as long as the measurement, so it would count several times too much or not at all.
+    for (const node of cluster.nodes) await cluster.ask('/snapshot', {}, node)
+    await until('the nodes to be idle', async () => {
+      const cpu = ofServers(cpuOf)
+      await sleep(IDLE_MS)
+      return ofServers(cpuOf) - cpu < IDLE_MS * 1000 / 20
+    })
     const [begun, cpu] = [performance.now(), ofServers(cpuOf)]
     // The prime stride spreads a short run over all rooms.
     const count = await cluster.perform(() => performance.now() < begun + seconds * 500, (nth) => [nth * 7919 % used, 'count'])

@@ -92,7 +92,7 @@ export function sections(results) {
     ['A quiet cluster', 'One table plays, and no other player is connected.', bySubject(of('quiet'), PLAY)],
     [
       'The cost of one action',
-      `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, including any snapshots.`,
+      `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, between snapshots.`,
       bySubject(of('manyRooms'), [
         ['fewCpu', '100 rooms', 'us'], ['idleCpu', `${rooms} rooms, 100 in use`, 'us'], ['idleRatio', 'ratio'],
         ['allCpu', `${rooms} rooms, all in use`, 'us'], ['allRatio', 'ratio'], ['allRate', 'actions a second, all in use'],
