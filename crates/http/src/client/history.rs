@@ -42,7 +42,8 @@ impl Client {
         ];
         let pairs: Vec<String> =
             parameters.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?)))).collect();
-        let path = if pairs.is_empty() { "/inspect/log".to_owned() } else { format!("/inspect/log?{}", pairs.join("&")) };
+        let path =
+            if pairs.is_empty() { "/inspect/log".to_owned() } else { format!("/inspect/log?{}", pairs.join("&")) };
         self.in_turn(&path, self.read_time, read_log).map_err(ClientError::explain_release)
     }
 

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, Response, Uri};
+use axum::http::{HeaderMap, Response, StatusCode, Uri};
 use conflux::Index;
-use conflux::timeline::{DiffQuery, DryRunQuery, LogQuery, Moment, Timeline, TimelineError};
+use conflux::timeline::{
+    AgendaQuery, DiffQuery, DryRunQuery, LogQuery, Moment, SearchQuery, Timeline, TimelineError, TreeQuery, ViewQuery,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -76,59 +78,73 @@ pub(crate) async fn diff_indexes(State(front): State<Arc<Front>>, uri: Uri) -> R
     front.timelines.with_shared(&front.states, move |timeline| to_json(timeline.diff(&query)?)).await
 }
 
+/// No method has validated an edited action, so it can keep the reducer, and with it the node, busy for any time.
+fn check_edits(at: &Moment, role: Option<Role>) -> Result<(), Refused> {
+    if role == Some(Role::Admin) || at.what_if.iter().all(|edit| edit.action.is_none()) {
+        return Ok(());
+    }
+    let message = "replacing an action needs a token with the role admin; other roles can leave actions out";
+    Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", message))
+}
+
 /// Answers the query in the request's body. `form` lists its fields for error messages.
 async fn inspect<Q: DeserializeOwned + Send + 'static, A: Serialize + 'static>(
     front: &Front,
     request: Request,
     form: &str,
+    moments: fn(&Q) -> Vec<&Moment>,
     answer: fn(&mut Timeline, &Q) -> Result<A, TimelineError>,
 ) -> Reply {
+    let role = role_of(&front.options.access, request.headers());
     let query: Q = body::read(request, &front.options.limits, form).await?;
+    moments(&query).into_iter().try_for_each(|at| check_edits(at, role))?;
     front.timelines.with_shared(&front.states, move |timeline| to_json(answer(timeline, &query)?)).await
 }
 
 /// `POST /inspect/tree`.
 pub(crate) async fn tree(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form = format!("at (a state), path (an array of strings), offset, limit; {MOMENT}");
-    inspect(&front, request, &form, Timeline::tree).await
+    inspect(&front, request, &form, |it: &TreeQuery| vec![&it.at], Timeline::tree).await
 }
 
 /// `POST /inspect/search`.
 pub(crate) async fn search(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form = format!("at (a state), text (a string); {MOMENT}");
-    inspect(&front, request, &form, Timeline::search).await
+    inspect(&front, request, &form, |it: &SearchQuery| vec![&it.at], Timeline::search).await
 }
 
 /// `POST /inspect/diff`.
 pub(crate) async fn diff(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form = format!("from (a state), to (a state); {MOMENT}");
-    inspect(&front, request, &form, Timeline::diff).await
+    inspect(&front, request, &form, |it: &DiffQuery| vec![&it.from, &it.to], Timeline::diff).await
 }
 
 /// `POST /inspect/watch`.
 pub(crate) async fn watch(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form = "room (a string), path (an array of strings), from (an index), to (an index)";
-    inspect(&front, request, form, Timeline::watch).await
+    inspect(&front, request, form, |_| Vec::new(), Timeline::watch).await
 }
 
 /// `POST /inspect/view`.
 pub(crate) async fn view(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form =
         format!("at (a state), view (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
-    inspect(&front, request, &form, Timeline::view).await
+    inspect(&front, request, &form, |it: &ViewQuery| vec![&it.at], Timeline::view).await
 }
 
 /// `POST /inspect/agendas`.
 pub(crate) async fn agendas(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form = format!("at (a state), prefix (a string), after (a string), limit; {MOMENT}");
-    inspect(&front, request, &form, Timeline::agendas).await
+    inspect(&front, request, &form, |it: &AgendaQuery| vec![&it.at], Timeline::agendas).await
 }
 
 /// `POST /inspect/dry-run`: runs a method without committing its action.
 pub(crate) async fn dry_run(State(front): State<Arc<Front>>, request: Request) -> Reply {
     let form =
         format!("at (a state), method (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
+    let role = role_of(&front.options.access, request.headers());
     let query: DryRunQuery = body::read(request, &front.options.limits, &form).await?;
+    check_edits(&query.at, role)?;
     if query.at.index.is_none() {
         // A real call runs on the leader's state, so a follower must catch up first.
         front.node.linearizable_index().await?;

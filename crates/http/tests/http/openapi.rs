@@ -281,6 +281,11 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
     for path in posts.iter().copied().chain(["/backup", "/incident", "post /format-level"]) {
         walk.ask(&guarded, path, &actual(path), &weak, "{}").await;
     }
+    let (edited, weak) = (json!({"what_if": [{"index": 1, "action": 1}]}), [weak[0], headers[0]]);
+    for (name, field) in [("tree", "at"), ("search", "at"), ("diff", "to"), ("view", "at"), ("agendas", "at")] {
+        let path = format!("post /inspect/{name}");
+        walk.ask(&guarded, &path, &actual(&path), &weak, &json!({field: edited}).to_string()).await;
+    }
     full.end().await;
     guarded.end().await;
 
