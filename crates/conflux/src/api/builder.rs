@@ -166,7 +166,8 @@ impl<C: Container> NodeBuilder<C> {
     /// upgrades. Each node needs its own directory; by convention it is `history` inside that of its
     /// [`FileDisk`](crate::FileDisk).
     ///
-    /// The files are written in the background. If that fails, the history gets a gap and the node continues.
+    /// The node does not open if the directory is unusable. Later the files are written in the background: if that fails,
+    /// the history gets a gap and the node continues. The history shrinks to keep 256 MiB and two states' worth of the disk free.
     pub fn keep_history(mut self, directory: impl Into<PathBuf>, limit: HistoryLimit) -> Self {
         self.options.kept_history = Some((directory.into(), limit));
         self

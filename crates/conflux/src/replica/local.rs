@@ -371,7 +371,13 @@ impl<C: Container> Local<C> {
                 Applied::Changes(new) => {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
-                    recorder.iter().for_each(|recorder| recorder.record(&new, *length));
+                    if let Some(recorder) = recorder {
+                        recorder.record(&new, *length);
+                        // No action leads to the converted state.
+                        if is_upgraded {
+                            recorder.start(&store, store.stamps().time_ms);
+                        }
+                    }
                     self.recent_calls().push(&new, held);
                     changes.push(new);
                     if self.calls.key(&store) != mine {

@@ -31,6 +31,10 @@ impl<C: Container> RecentCalls<C> {
         RecentCalls { batches: VecDeque::new(), start, end: start, held: (0, 0), limits }
     }
 
+    pub(crate) fn places(&self) -> (Place, Place) {
+        (self.start, self.end)
+    }
+
     /// Forgets all calls, and continues at `place`.
     pub(crate) fn reset(&mut self, place: Place) {
         *self = RecentCalls { start: place, end: place, ..RecentCalls::new(self.limits.0, self.limits.1) };

@@ -1,6 +1,7 @@
 //! Decides which applied batches and which states go into the history on disk.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -78,10 +79,13 @@ impl Recorder {
         Lineage { cluster: self.cluster.load(Ordering::Relaxed), generation }
     }
 
-    /// Returns whether this program can run the code of a segment. Calls `try_load` once for each code.
-    pub(crate) fn has_code(&self, head: &Head, try_load: impl FnOnce() -> bool) -> bool {
+    /// Returns whether this program can run the code of a segment. Calls `try_load` until it has an answer for that code.
+    pub(crate) fn has_code(&self, head: &Head, try_load: impl FnOnce() -> Option<bool>) -> Option<bool> {
         let mut codes = self.codes.lock().unwrap_or_else(PoisonError::into_inner);
-        *codes.entry((head.version, head.code)).or_insert_with(try_load)
+        match codes.entry((head.version, head.code)) {
+            Entry::Occupied(known) => Some(*known.get()),
+            Entry::Vacant(unknown) => Some(*unknown.insert(try_load()?)),
+        }
     }
 
     /// Makes the next batch start a segment, after the state was replaced as a whole.
@@ -93,11 +97,9 @@ impl Recorder {
     /// segment with the state of `store` if one is needed.
     pub(crate) fn prepare<C: Container>(&self, store: &Store<C>, next: &Header) -> bool {
         let (lineage, version, code) = (self.lineage(store.generation()), store.container().version(), store.code());
-        let (start, first_time_ms) = (place_of(store), next.stamps.time_ms);
-        let head = Head { lineage, version, code, start, first_time_ms, previous_end: Place::default() };
+
         let next = Place::new(next.id, next.stamps, next.base);
-        let mut guard = self.tail();
-        if let Some(tail) = guard.as_ref().filter(|tail| tail.head.lineage == lineage) {
+        if let Some(tail) = self.tail().as_ref().filter(|tail| tail.head.lineage == lineage) {
             // After a restart the node applies batches that are recorded already.
             if next.key <= tail.end.key {
                 return false;
@@ -106,19 +108,27 @@ impl Recorder {
                 if next.key.elapsed_ns < tail.head.start.key.elapsed_ns.saturating_add(RETRY_PAUSE_NS) {
                     return false;
                 }
-            } else if (tail.end, tail.head.version, tail.head.code) == (head.start, version, code)
+            } else if (tail.end, tail.head.version, tail.head.code) == (place_of(store), version, code)
                 && !tail.is_stale
                 && !self.is_full(tail)
             {
                 return self.files.has_room(false);
             }
         }
+        self.start(store, next.time_ms)
+    }
+
+    /// Starts a segment with the state of `store`. Returns `false` if the queue is full.
+    pub(crate) fn start<C: Container>(&self, store: &Store<C>, first_time_ms: u64) -> bool {
         if !self.files.has_room(true) {
             return false;
         }
+        let (lineage, version, code) = (self.lineage(store.generation()), store.container().version(), store.code());
+        let head =
+            Head { lineage, version, code, start: place_of(store), first_time_ms, previous_end: Place::default() };
         let (container, state) = (store.container().clone(), store.state().clone());
         self.files.start(head, container.edition(), Box::new(move |output| container.save(&state, output).map(drop)));
-        *guard = Some(Tail { head, end: head.start, ..Tail::default() });
+        *self.tail() = Some(Tail { head, end: head.start, ..Tail::default() });
         true
     }
 

@@ -37,3 +37,13 @@ pub(crate) fn room_text<C: Container>(container: &C, state: &C::State, room: Opt
     }
     Some(String::from_utf8(text).expect("JSON is UTF-8"))
 }
+
+/// Returns the failure of a user's call that would create one room too many.
+pub(crate) fn too_many_rooms(most: usize) -> String {
+    format!("users may create at most {most} rooms: let rooms end, or raise `--rooms-max`")
+}
+
+/// Returns the failure of a user's call in a room that is too large.
+pub(crate) fn room_too_large(room: &RoomName, most: usize) -> String {
+    format!("room {room:?} has more than {most} bytes and refuses users: shrink it, or raise `--room-bytes-max`")
+}

@@ -17,7 +17,7 @@ use crate::timeline::query::{
     AgendaQuery, DiffQuery, DryRunQuery, LogQuery, Moment, SearchQuery, TreeQuery, ViewQuery, WatchQuery, check_limit,
     invalid,
 };
-use crate::timeline::states::{Resolved, text_of};
+use crate::timeline::states::Resolved;
 
 /// The number of states whose JSON is cached: those before and after an action.
 const CACHED_MAX: usize = 2;
@@ -57,7 +57,7 @@ impl<C: Container> AnyPast for Past<C> {
     fn write(&mut self, at: &Moment) -> Result<Written, TimelineError> {
         let epoch = self.epoch();
         let Resolved { point, room, failed } = on_copy::run(|| self.resolve(at))?;
-        let document = Document::new(text_of(&*point.container, &point.state, room.as_ref()));
+        let document = Document::new(self.text(&point, room.as_ref())?);
         Ok(Written {
             at: Moment { index: Some(point.index), ..at.clone() },
             index: point.index,

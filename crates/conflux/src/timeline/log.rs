@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::base::json::json;
-use crate::disk::history::segment::BatchKey;
+use crate::disk::history::segment::{BatchKey, Place};
 use crate::node::handle::OWN_SESSION;
 use crate::timeline::answer::{CallOutcome, CallResult, CallSource, LogPage, LoggedCall, TimelineError};
 use crate::timeline::outline::escaped;
 use crate::timeline::past::{Past, key_of};
-use crate::timeline::query::{LogQuery, check_limit, check_room};
+use crate::timeline::query::{LogQuery, check_limit, check_room, invalid};
 
 /// One page ends after this time or size, so that a rare filter or large actions cannot occupy the node.
 const TIME_MAX: Duration = Duration::from_millis(250);
@@ -190,6 +190,9 @@ impl Selection<'_> {
 impl<C: Container> Past<C> {
     pub(super) fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError> {
         let (container, limit) = (self.local.container(), check_limit(query.limit, 10_000)?);
+        if limit == 0 {
+            return Err(invalid("limit is 0: ask for at least one call"));
+        }
         check_room(&*container, query.room.as_deref())?;
         let (after, before) =
             (CallId::parse("after", query.after.as_ref())?, CallId::parse("before", query.before.as_ref())?);
@@ -251,12 +254,9 @@ impl<C: Container> Past<C> {
         if !query.oldest {
             calls.reverse();
         }
-        let held = segments.iter().map(|segment| (segment.head.start.key, segment.end.key));
-        let held = held.map(|(start, end)| (CallId::after(start), CallId::after(end)));
-        let held: Vec<_> = held.chain([(CallId::after(self.local.recent_calls().start.key), end)]).collect();
-        let oldest = held.iter().map(|(start, _)| *start).min().unwrap_or_default();
-        // Without `after`, the query starts wherever the history does.
-        let missed = has_hole(held, (if after.is_some() { searched.0 } else { searched.0.max(oldest) }, searched.1));
+        let in_memory = self.local.recent_calls().places();
+        let held = segments.iter().map(|segment| (segment.head.start, segment.end)).chain([in_memory]).collect();
+        let missed = has_hole(held, searched, after.is_some(), index_max);
         let (next, end) = (next.map(|id| id.to_string()), end.max(whole.0).to_string());
         Ok(LogPage { calls, more, next, end, missed, unrecorded, history: self.reach() })
     }
@@ -274,12 +274,24 @@ fn is_candidate<C: Container>(container: &C, query: &LogQuery, verdict: &Verdict
     }
 }
 
-/// Returns whether a part of the range from `low` to `high` is in none of the `held` ranges.
-fn has_hole(mut held: Vec<(CallId, CallId)>, (mut low, high): (CallId, CallId)) -> bool {
-    held.sort_unstable();
+/// Returns whether calls between `low` and `high`, up to `index_max`, may be outside all `held` ranges. Without
+/// `has_start`, the search begins where the oldest range does.
+fn has_hole(
+    mut held: Vec<(Place, Place)>,
+    (mut low, high): (CallId, CallId),
+    has_start: bool,
+    index_max: Index,
+) -> bool {
+    held.sort_unstable_by_key(|(start, _)| start.key);
+    if !has_start {
+        low = low.max(CallId::after(held[0].0.key));
+    }
     for (start, end) in held {
-        if start <= low {
-            low = low.max(end);
+        if CallId::after(start.key) <= low {
+            if end.index > index_max {
+                return false;
+            }
+            low = low.max(CallId::after(end.key));
         }
     }
     low < high

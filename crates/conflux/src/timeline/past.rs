@@ -1,5 +1,6 @@
 //! Finds the retained batches and states, in memory or on disk.
 
+use std::io;
 use std::sync::Arc;
 
 use conflux_core::{Changes, Committed, Container, Digest, Halt, History, Index, Owed, Stamps, panics};
@@ -55,7 +56,7 @@ impl<C: Container> Past<C> {
         self.local.resets()
     }
 
-    /// Returns the segments of the current generation that this program can read, oldest first.
+    /// Returns the segments of the current generation, oldest first.
     pub(super) fn segments(&self) -> Vec<Segment> {
         let Some(recorder) = &self.local.recorder else { return Vec::new() };
         let lineage = recorder.lineage(self.local.published.news_now().generation);
@@ -64,22 +65,27 @@ impl<C: Container> Past<C> {
         if list().next_back().is_none_or(|newest| newest.end.index < in_memory || newest.end.key < calls) {
             recorder.files.flush();
         }
-        list().skip_while(|segment| !self.has_code(recorder, segment)).collect()
+        list().collect()
     }
 
-    fn has_code(&self, recorder: &Recorder, segment: &Segment) -> bool {
-        recorder.has_code(&segment.head, || self.load_code(recorder, segment).is_ok())
+    /// Returns whether this program can rebuild the states of a segment. An unreadable file counts, so that reading a
+    /// state reports it.
+    fn has_code(&self, segment: &Segment) -> bool {
+        let try_load = || self.load_code(segment).ok().map(|loaded| loaded.is_ok());
+        self.recorder().has_code(&segment.head, try_load).unwrap_or(true)
     }
 
-    fn load_code(&self, recorder: &Recorder, segment: &Segment) -> Result<Arc<C>, String> {
+    fn load_code(&self, segment: &Segment) -> io::Result<Result<Arc<C>, String>> {
         let running = self.local.container();
-        let load =
-            || C::of_edition(&running, &recorder.files.read(segment).map_err(|error| error.to_string())?.edition);
-        match Halt::maker(&*running, segment.head.version, segment.head.code) {
+        Ok(match Halt::maker(&*running, segment.head.version, segment.head.code) {
             Ok(None) => Ok(running),
             Ok(Some(other)) => Ok(Arc::new(other)),
-            Err(_) => load().map(Arc::new),
-        }
+            Err(_) => C::of_edition(&running, &self.recorder().files.read(segment)?.edition).map(Arc::new),
+        })
+    }
+
+    fn recorder(&self) -> &Recorder {
+        self.local.recorder.as_ref().expect("only a recorder has segments")
     }
 
     pub(super) fn reach(&self) -> Reach {
@@ -92,7 +98,8 @@ impl<C: Container> Past<C> {
             let recent = self.local.recent_calls();
             (recent.start, recent.around(|_| false)[1].map(|oldest| oldest.batch().header.stamps.time_ms))
         };
-        let on_disk = segments.iter().map(|segment| (segment.head.start.index, segment.end.index));
+        let (runnable, without_code): (Vec<&Segment>, Vec<_>) = segments.iter().partition(|it| self.has_code(it));
+        let on_disk = runnable.iter().map(|segment| (segment.head.start.index, segment.end.index));
         let mut ranges: Vec<_> = on_disk.chain([(in_memory, last)]).collect();
         ranges.sort_unstable();
         let (first, mut end) = ranges[0];
@@ -112,7 +119,13 @@ impl<C: Container> Past<C> {
             first_time_ms: oldest.map(|head| head.first_time_ms).or(time_ms),
             on_disk: recorder.is_some(),
             audit: self.core.node.options.audit,
-            notice: recorder.and_then(|recorder| recorder.files.problem()),
+            notice: recorder.and_then(|recorder| recorder.files.problem()).or_else(|| {
+                let Segment { head, end, .. } = without_code.last()?;
+                Some(format!(
+                    "states up to index {} need version {} of the code, which this program no longer has",
+                    end.index, head.version
+                ))
+            }),
         }
     }
 
@@ -125,7 +138,8 @@ impl<C: Container> Past<C> {
             None if on_disk => format!("this node's history reaches from {first} to {last}"),
             None => format!("this node's history reaches from {first} to {last}; `--history` keeps more, on disk"),
         };
-        let message = format!("the state at index {index} is not retained: {why}");
+        let notice = history.notice.as_ref().map(|notice| format!("; {notice}")).unwrap_or_default();
+        let message = format!("the state at index {index} is not retained: {why}{notice}");
         TimelineError::NotHeld { message, history: Box::new(history) }
     }
 
@@ -174,6 +188,10 @@ impl<C: Container> Past<C> {
         self.rebuilt = Some(point).filter(|_| self.cached_in == self.epoch());
     }
 
+    pub(super) fn forget(&mut self) {
+        self.rebuilt = None;
+    }
+
     fn take_rebuilt(&mut self, from: Index, to: Index) -> Option<Point<C>> {
         self.rebuilt.take().filter(|point| (from..=to).contains(&point.index))
     }
@@ -195,11 +213,13 @@ impl<C: Container> Past<C> {
     }
 
     fn segment_with(&self, index: Index) -> Option<Segment> {
-        self.segments().into_iter().rfind(|segment| (segment.head.start.index..=segment.end.index).contains(&index))
+        self.segments()
+            .into_iter()
+            .rfind(|it| (it.head.start.index..=it.end.index).contains(&index) && self.has_code(it))
     }
 
     fn unreadable(&self, segment: &Segment, why: impl ToString) -> TimelineError {
-        let file = self.local.recorder.as_ref().map(|recorder| recorder.files.path(segment)).unwrap_or_default();
+        let file = self.recorder().files.path(segment);
         let (from, to, why) = (segment.head.start.index, segment.end.index, why.to_string());
         TimelineError::Failed(format!("the history from {from} to {to} cannot be read from {}: {why}", file.display()))
     }
@@ -209,14 +229,17 @@ impl<C: Container> Past<C> {
         if let Some((_, point)) = &self.restored {
             return Ok(point.clone());
         }
-        let (local, code) = (self.local.clone(), (segment.head.version, segment.head.code));
-        let recorder = local.recorder.as_ref().expect("only a recorder has segments");
+        let code = (segment.head.version, segment.head.code);
         let container = match self.container.take().filter(|(loaded, _)| *loaded == code) {
             Some((_, container)) => container,
-            None => self.load_code(recorder, segment).map_err(|why| self.unreadable(segment, why))?,
+            None => self
+                .load_code(segment)
+                .map_err(|it| it.to_string())
+                .flatten()
+                .map_err(|why| self.unreadable(segment, why))?,
         };
         self.container = Some((code, container.clone()));
-        let saved = recorder.files.read(segment).and_then(|reader| reader.state());
+        let saved = self.recorder().files.read(segment).and_then(|reader| reader.state());
         let saved = saved.map_err(|error| self.unreadable(segment, error))?;
         let state = panics::caught("reading the state", || container.restore(&mut &*saved));
         let state = state.map_err(|failure| self.unreadable(segment, failure))?;
@@ -229,8 +252,8 @@ impl<C: Container> Past<C> {
         match &self.read {
             Some((read, batches)) if (read.number, read.end) == (segment.number, segment.end) => Ok(batches.clone()),
             _ => {
-                let recorder = self.local.recorder.as_ref().expect("only a recorder has segments");
-                let batches = recorder.files.batches(segment).map_err(|error| self.unreadable(segment, error))?;
+                let batches =
+                    self.recorder().files.batches(segment).map_err(|error| self.unreadable(segment, error))?;
                 Ok(self.read.insert((*segment, batches.into())).1.clone())
             }
         }
@@ -239,6 +262,13 @@ impl<C: Container> Past<C> {
     fn decode(&self, segment: &Segment, batch: &StoredBatch) -> Result<Changes<C>, TimelineError> {
         let decoded = panics::caught("reading a batch", || Changes::decode(&batch.bytes));
         decoded.map_err(|failure| self.unreadable(segment, failure))?.map_err(|error| self.unreadable(segment, error))
+    }
+
+    /// Like `decode`, but returns `None` if the batch has the types of code that this program no longer has.
+    fn decode_for_log(&self, segment: &Segment, batch: &StoredBatch) -> Result<Option<Changes<C>>, TimelineError> {
+        self.decode(segment, batch)
+            .map(Some)
+            .or_else(|error| if self.has_code(segment) { Err(error) } else { Ok(None) })
     }
 
     /// Returns some of the actions that follow the state at `after`, up to `to`. The result is empty if an upgrade is
@@ -276,7 +306,7 @@ impl<C: Container> Past<C> {
         for segment in segments.iter().skip_while(|it| it.end.key < key).take_while(|_| key <= start) {
             let batches = self.batches(segment)?;
             for batch in &batches[batches.partition_point(|batch| batch.place.key < key)..] {
-                let changes = self.decode(segment, batch)?;
+                let Some(changes) = self.decode_for_log(segment, batch)? else { break };
                 if has_entries(&changes) {
                     return Ok(Some(changes));
                 }
@@ -300,7 +330,7 @@ impl<C: Container> Past<C> {
             // The first batch that ends after `index` starts at or before it.
             let end = batches.partition_point(|batch| batch.place.key <= key && batch.place.index <= index);
             for batch in batches.iter().take(end + 1).rev() {
-                let changes = self.decode(segment, batch)?;
+                let Some(changes) = self.decode_for_log(segment, batch)? else { break };
                 if fits(&changes) && has_entries(&changes) {
                     return Ok(Some(changes));
                 }

@@ -10,8 +10,7 @@ use conflux_core::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::base::json::write_json;
-use crate::replica::rooms::{self, method_in, room_text};
+use crate::replica::rooms::{self, method_in, room_too_large, too_many_rooms};
 use crate::timeline::answer::{
     CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
 };
@@ -21,6 +20,7 @@ use crate::timeline::query::{DryRunQuery, Edit, Moment, ViewQuery, WatchQuery, c
 
 /// The time limit for replaying the actions after an edit.
 const WHAT_IF_TIME_MAX: Duration = Duration::from_secs(10);
+const SLOW_FAILURE: Duration = Duration::from_millis(400);
 const FAILED_MAX: usize = 100;
 
 /// The search for changes to a watched value returns after this time, or this many changes.
@@ -35,12 +35,14 @@ pub(super) struct Resolved<C: Container> {
 }
 
 /// Returns the JSON text of a state, or of one room.
-pub(super) fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> String {
-    room_text(container, state, room).unwrap_or_else(|| {
-        let mut text = Vec::new();
-        write_json(state, &mut text);
-        String::from_utf8(text).expect("JSON is UTF-8")
-    })
+fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Result<String, TimelineError> {
+    let mut text = Vec::new();
+    let written = match container.rooms().zip(room) {
+        Some((rooms, room)) => rooms.write_room(state, room, &mut text),
+        None => state.write_json(&mut text),
+    };
+    written.map_err(|error| TimelineError::Failed(format!("the state cannot be written as JSON: {error}")))?;
+    Ok(String::from_utf8(text).expect("JSON is UTF-8"))
 }
 
 /// Runs a method on a copy of `state`, as the leader would. Returns the result and that copy.
@@ -86,6 +88,11 @@ impl<C: Container> Past<C> {
         Ok(Resolved { point, room, failed })
     }
 
+    pub(super) fn text(&mut self, point: &Point<C>, room: Option<&RoomName>) -> Result<String, TimelineError> {
+        // Inside Node, a failed replay shows only when its result is read.
+        text_of(&*point.container, &point.state, room).inspect_err(|_| self.forget())
+    }
+
     /// Replays the actions from the first edit up to `to`.
     fn edited(&mut self, edits: &[&Edit], to: Index) -> Result<(Point<C>, Vec<FailedAction>), TimelineError> {
         let start = edits[0].index.0.checked_sub(1).ok_or_else(|| invalid("there is no action at index 0"))?;
@@ -116,9 +123,16 @@ impl<C: Container> Past<C> {
                     Err(_) => {}
                 }
                 // A reducer that fails may leave its copy half changed.
-                let mut next = C::State::clone(&point.state);
+                let (mut next, started) = (C::State::clone(&point.state), Instant::now());
                 match action.try_reduce(&point.container, &mut next) {
                     Ok(()) => point.state = Arc::new(next),
+                    // The reducer has hit its time limit, and real calls have waited for it.
+                    Err(failure) if started.elapsed() > SLOW_FAILURE => {
+                        return Err(invalid(format!(
+                            "after the edit, the action at {} fails: {failure}",
+                            action.index
+                        )));
+                    }
                     Err(failure) if failed.len() < FAILED_MAX => {
                         failed.push(FailedAction { index: action.index, reason: failure.to_string() });
                     }
@@ -148,13 +162,13 @@ impl<C: Container> Past<C> {
         let value_of = |Point { container, state, .. }: &Point<C>| {
             let exists = container.rooms().zip(room.as_ref()).is_none_or(|(rooms, room)| rooms.contains(state, room));
             if let Some(value) = state.json_at(&full_path).filter(|_| exists) {
-                return value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+                return Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()));
             }
-            let mut document = Document::new(text_of(&**container, state, room.as_ref()));
-            document.find(&query.path).map(|range| document.text[range].to_owned())
+            let mut document = Document::new(text_of(&**container, state, room.as_ref())?);
+            Ok(document.find(&query.path).map(|range| document.text[range].to_owned()))
         };
         let mut point = self.point(query.from)?;
-        let (mut value, mut changes, begun) = (value_of(&point), Vec::new(), Instant::now());
+        let (mut value, mut changes, begun) = (value_of(&point)?, Vec::new(), Instant::now());
         let mut actions = Vec::new().into_iter();
         while point.index < to
             && changes.len() < WATCH_CHANGES_MAX
@@ -170,9 +184,14 @@ impl<C: Container> Past<C> {
                         continue;
                     }
                 }
-                None => point = self.point(point.index.next())?,
+                None => match self.point(point.index.next()) {
+                    Ok(upgraded) => point = upgraded,
+                    // The next question starts at the gap, and gets the error.
+                    Err(_) if point.index > query.from => break,
+                    Err(error) => return Err(error),
+                },
             }
-            let after = value_of(&point);
+            let after = value_of(&point)?;
             if after != value {
                 let (before, index) = (std::mem::replace(&mut value, after), point.index);
                 changes.push(WatchedChange {
@@ -213,11 +232,24 @@ impl<C: Container> Past<C> {
         let node = &self.core.node;
         let session = SessionId { node: node.me().name.clone(), incarnation: node.me().incarnation, number: 0 };
         let call = Call { method, origin: Origin { session, number: CallNumber(1) } };
-        // The key is new, so that the result reveals nothing about the random numbers of real calls.
-        let context = BatchContext { base: index, stamps, seed: 0 };
-        let (result, after) = node.next_key().scope(0, || decide((&*container, &state), &context, call, caller.into()));
+        let context = BatchContext { base: index, stamps, seed: stamps.elapsed.as_nanos() as u64 };
         let text = |state| text_of(&*container, state, room.as_ref());
-        let differences = after.as_ref().map(|after| differences(&text(&state), &text(after))).unwrap_or_default();
+        let (rooms_max, bytes_max) = (node.options.rooms_max, node.options.room_bytes_max);
+        let refusal = match container.rooms().zip(room.as_ref()).filter(|_| caller.is_some()) {
+            Some((rooms, room)) if rooms.contains(&state, room) => {
+                (text(&state)?.len() > bytes_max).then(|| room_too_large(room, bytes_max))
+            }
+            Some((rooms, _)) => (rooms.count(&state) >= rooms_max).then(|| too_many_rooms(rooms_max)),
+            None => None,
+        };
+        let (result, after) = match refusal {
+            Some(_) => (CallResult::new(CallOutcome::Failed, refusal), None),
+            None => decide((&*container, &state), &context, call, caller.into()),
+        };
+        let differences = match &after {
+            Some(after) => differences(&text(&state)?, &text(after)?),
+            None => Vec::new(),
+        };
         Ok(DryRun { index, result, differences, history: self.reach() })
     }
 }

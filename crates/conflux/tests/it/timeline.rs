@@ -8,8 +8,8 @@ use conflux::timeline::{
     SearchQuery, Timeline, TimelineError, TreeQuery, ViewQuery, WatchQuery,
 };
 use conflux::{
-    Caller, Container, Context, FileDisk, InRoom, Index, MemoryChannel, Node, NodeBuilder, Reject, RoomName, Rooms,
-    Users, Wake,
+    After, Caller, Container, Context, FileDisk, InRoom, Index, MemoryChannel, Node, NodeBuilder, Reject, RoomName,
+    Rooms, Users, Wake,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -180,7 +180,11 @@ async fn the_history_outlives_restarts_a_torn_tail_and_a_gap() {
     let node = on_disk(data.path(), 80_000).await;
     seen.perform(&node, 5).await;
     assert_eq!(node.timeline().reach().gaps.len(), 1);
-    assert!(node.timeline().log(&query(json!({"after": end, "limit": 1000}))).unwrap().missed);
+    let missed = |json| node.timeline().log(&query(json)).unwrap().missed;
+    assert!(missed(json!({"after": end, "limit": 1000})) && !missed(json!({"index": 5})));
+    let before_gap = Index(node.timeline().reach().gaps[0].0.0 - 1);
+    let watched = node.timeline().watch(&query(json!({"path": ["sum"], "from": before_gap.0 - 1}))).unwrap();
+    assert_eq!((watched.changes.len(), watched.until), (1, before_gap));
     seen.check(&mut node.timeline());
     node.close().await;
 }
@@ -206,6 +210,61 @@ async fn a_limited_history_drops_its_oldest_part_and_reports_damage() {
     node.close().await;
 }
 
+/// The next version of `Adder`, whose reducer adds twice as much.
+struct Doubler;
+
+impl Container for Doubler {
+    type State = Tally;
+    type Method = Method;
+    type Action = u64;
+    type Rejection = Reject;
+
+    fn initial(&self) -> Tally {
+        Adder.initial()
+    }
+
+    fn decide(&self, tally: &Tally, method: Method, context: &Context<'_>) -> Result<Option<u64>, Reject> {
+        Adder.decide(tally, method, context)
+    }
+
+    fn reduce(&self, tally: &mut Tally, n: &u64, _: &Context<'_>) {
+        tally.sum += 2 * n;
+    }
+
+    fn version(&self) -> u32 {
+        2
+    }
+}
+
+#[tokio::test]
+async fn states_before_an_upgrade_need_the_earlier_version() {
+    async fn open<C: Container>(container: C, data: &Path) -> Node<C> {
+        let builder = builder(container).disk(FileDisk::new(data));
+        builder.keep_history(data.join("history"), HistoryLimit::bytes(1 << 20)).open().await.unwrap()
+    }
+    let data = tempfile::tempdir().unwrap();
+    let sum = |mut timeline: Timeline, index: u64| {
+        timeline.tree(&query(json!({"at": {"index": index}, "path": ["sum"]}))).map(|it| it.value.unwrap().text)
+    };
+    let node = open(Adder, data.path()).await;
+    node.perform(Method::Add(1)).await.unwrap();
+    node.close().await;
+
+    let node = open(After::new(Adder, Doubler, |tally| tally).unwrap(), data.path()).await;
+    node.watch_status().find(|status| (status.index == Index(2)).then_some(())).await.unwrap();
+    node.perform(Method::Add(10)).await.unwrap();
+    assert_eq!([1, 2, 3].map(|index| sum(node.timeline(), index).unwrap()), ["1", "1", "21"]);
+    node.compact().await.unwrap();
+    node.close().await;
+
+    let node = open(Doubler, data.path()).await;
+    assert_eq!(sum(node.timeline(), 2).unwrap(), "1");
+    assert!(sum(node.timeline(), 1).unwrap_err().to_string().contains("need version 1"));
+    let outcomes: Vec<_> = whole_log(&mut node.timeline(), true).iter().map(|call| call.result.outcome).collect();
+    assert_eq!(outcomes, [CallOutcome::Action, CallOutcome::Upgrade, CallOutcome::Action]);
+    node.close().await;
+}
+
 #[tokio::test]
 async fn the_history_of_another_cluster_is_never_shown() {
     let directory = tempfile::tempdir().unwrap();
@@ -225,7 +284,7 @@ async fn the_history_of_another_cluster_is_never_shown() {
 async fn the_log_names_methods_callers_and_rooms_only_with_audit() {
     let room = RoomName::new("r").unwrap();
     for audit in [true, false] {
-        let node = builder(Rooms::new(Adder)).audit(audit).open().await.unwrap();
+        let node = builder(Rooms::new(Adder)).audit(audit).rooms_max(1).open().await.unwrap();
         let user = Caller::new("ann").unwrap().with_claims(json!({"role": "boss"}).as_object().unwrap()).unwrap();
         let notes = |count| Method::Notes(vec!["x".into(); count]);
         for method in [Method::Add(1), Method::Add(7)] {
@@ -235,6 +294,8 @@ async fn the_log_names_methods_callers_and_rooms_only_with_audit() {
             node.perform(InRoom::new(&room, method)).await.unwrap();
         }
         let mut timeline = node.timeline();
+        let too_many = query(json!({"at": {"room": "other"}, "method": "add", "args": [1], "caller": "ann"}));
+        assert_eq!(timeline.dry_run(&too_many).unwrap().result.outcome, CallOutcome::Failed);
         let mut log = |json| timeline.log(&query(json)).unwrap();
         let [action, rejected, pair, short, long] = &log(json!({})).calls[..] else { panic!("there are five calls") };
         assert_eq!((&action.result.action, action.room.as_deref()), (&Some(json!(1)), Some("r")));

@@ -1,7 +1,7 @@
 //! The history on disk: a directory of numbered segments, each with a state and the batches after it.
 //!
 //! Raft never reads it. A background thread writes it and syncs only between segments, because a restarted node applies
-//! its log again, which supplies a lost tail. A failure leaves a gap, and never stops the node.
+//! its log again, which supplies a lost tail. Once the directory is open, a failure only leaves a gap.
 
 pub(crate) mod limit;
 pub(crate) mod segment;
@@ -21,7 +21,7 @@ use self::limit::HistoryLimit;
 use self::segment::{Head, Place, SegmentReader, StoredBatch, write_frame, write_start};
 use super::DiskError;
 use super::directory::TEMPORARY;
-use super::files::{Exclusive, Files, RealFiles};
+use super::files::{Exclusive, Files, Open, RealFiles};
 use crate::base::clock::WallClock;
 
 const PREFIX: &str = "segment-";
@@ -36,6 +36,9 @@ const FLUSH_WAIT: Duration = Duration::from_secs(5);
 /// While the queue holds this many bytes of batches, or this many states, further ones are left out.
 const QUEUED_BYTES_MAX: usize = 128 << 20;
 const QUEUED_STATES_MAX: usize = 16;
+
+/// The history leaves this much space free, plus twice the state's size, for the Raft log and its snapshots.
+const RESERVE_BYTES: u64 = 256 << 20;
 
 /// Serializes a state or a batch on the writer's thread.
 type Save = Box<dyn FnOnce(&mut dyn Write) -> Result<(), PayloadError> + Send>;
@@ -103,7 +106,7 @@ pub(crate) struct HistoryFiles {
 impl HistoryFiles {
     /// Opens or creates the directory, and starts the writer. Also returns the size of the newest segment's batches.
     pub(crate) fn open(directory: &Path, limit: HistoryLimit, clock: WallClock) -> Result<(Self, u64), DiskError> {
-        fs::create_dir_all(directory).map_err(DiskError::io("create", directory))?;
+        RealFiles.create_directory(directory).map_err(DiskError::io("create", directory))?;
         let locked = RealFiles.lock(&directory.join("lock")).map_err(DiskError::io("lock", directory))?;
         let locked = locked.ok_or_else(|| DiskError::InUse { disk: directory.into(), by: String::new() })?;
         let shared = Arc::new(Shared {
@@ -301,6 +304,7 @@ impl Writer {
             }
             self.attempt(|writer| writer.publish(false));
             self.trim();
+            self.attempt(|writer| writer.check_space());
             thread::park_timeout(PAUSE);
         }
     }
@@ -320,11 +324,14 @@ impl Writer {
         // The new head states where the previous segment ends, so that must be durable first.
         self.publish(true)?;
         self.newest = None;
+        self.check_space()?;
         let previous = lock(&self.shared.segments).last().copied().unwrap_or_default();
         head.previous_end = previous.end;
         let (number, file) = (previous.number + 1, self.shared.file(previous.number + 1));
         let temporary = file.with_extension(&TEMPORARY[1..]);
         let write = || {
+            // Creating it this way sets the permissions of a node's data.
+            RealFiles.open(&temporary, Open::Create)?;
             let mut output = BufWriter::new(File::create(&temporary)?);
             write_start(&mut output, (&head, edition), |output| save(output).map_err(io::Error::other))?;
             let bytes = output.stream_position()?;
@@ -357,20 +364,39 @@ impl Writer {
         if sync { output.get_ref().sync_data() } else { Ok(()) }
     }
 
-    /// Removes the oldest segments while the history exceeds its limit. The newest one always stays.
+    /// Returns how many bytes the file system lacks for the reserve.
+    fn shortage(&self) -> u64 {
+        let free = RealFiles.room(&self.shared.directory).ok().flatten().unwrap_or(u64::MAX);
+        (RESERVE_BYTES + 2 * self.shared.state_bytes.load(Ordering::Relaxed)).saturating_sub(free)
+    }
+
+    /// Fails if the history has used up half of the reserve, because a full disk would stop the node.
+    fn check_space(&self) -> io::Result<()> {
+        match self.shortage() > RESERVE_BYTES / 2 {
+            true => Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full")),
+            false => Ok(()),
+        }
+    }
+
+    /// Removes the oldest segments while the history exceeds its limit, or the disk is short of space. The newest one always stays.
     fn trim(&self) {
         let (shared, HistoryLimit { age_s, bytes }) = (&self.shared, self.shared.limit);
         let oldest_ms = age_s.map_or(0, |age_s| self.clock.now_ms().saturating_sub(age_s.saturating_mul(1000)));
+        let shortage = self.shortage();
         let mut segments = lock(&shared.segments);
         let mut total: u64 = segments.iter().map(|segment| segment.bytes).sum();
+        let bytes_max = bytes.unwrap_or(u64::MAX).min(total.saturating_sub(shortage));
         let is_excess = |segment: &&Segment| {
-            let is_too_large = bytes.is_some_and(|bytes| total > bytes);
+            let is_too_large = total > bytes_max;
             total -= segment.bytes;
             is_too_large || segment.end.time_ms < oldest_ms
         };
         let count = segments.iter().take(segments.len().saturating_sub(1)).take_while(is_excess).count();
         let removed: Vec<Segment> = segments.drain(..count).collect();
         drop(segments);
+        if shortage > 0 && count > 0 {
+            shared.report("the history is shorter than its limit, because the disk is nearly full".into());
+        }
         for file in removed.iter().map(|segment| shared.file(segment.number)) {
             if let Err(error) = fs::remove_file(&file) {
                 shared.report(format!("the history exceeds its limit: cannot remove {}: {error}", file.display()));

@@ -9,6 +9,7 @@ use conflux_core::{Batch, Container, Failure, Record, Refusal, Request, RoomName
 use tokio::time::Instant;
 
 use crate::node::handle::Options;
+use crate::replica::rooms::{room_too_large, too_many_rooms};
 
 /// A batch that takes this long has a call that nearly reached, or hit, its time limit.
 const SLOW_BATCH: Duration = Duration::from_millis(250);
@@ -73,12 +74,12 @@ impl Screen {
                 if !self.too_large.contains(room) {
                     continue;
                 }
-                self.too_large_message(room)
+                room_too_large(room, self.room_bytes_max)
             } else if rooms.count(store.state()) + created.len() < self.rooms_max {
                 created.insert(room);
                 continue;
             } else {
-                format!("users may create at most {} rooms: let rooms end, or raise `--rooms-max`", self.rooms_max)
+                too_many_rooms(self.rooms_max)
             };
             user.refusal = Some(if user.oldest_open.is_some() && now < self.fail_at {
                 Refusal::Later
@@ -89,13 +90,8 @@ impl Screen {
         }
     }
 
-    fn too_large_message(&self, room: &RoomName) -> String {
-        let most = self.room_bytes_max;
-        format!("room {room:?} has more than {most} bytes and refuses users: shrink it, or raise `--room-bytes-max`")
-    }
-
     pub(super) fn problem(&self) -> Option<String> {
-        self.too_large.first().map(|room| self.too_large_message(room))
+        self.too_large.first().map(|room| room_too_large(room, self.room_bytes_max))
     }
 
     /// Penalizes the address of the call that made a batch slow. A container with a time limit ends a batch after such a
