@@ -71,6 +71,13 @@ pub trait RoomAccess<S, M, A>: Send + Sync {
         None
     }
 
+    /// Returns the nesting depth of one room, capped at `levels_max + 1`, or 0 if it does not exist. Returns `None` if only
+    /// all rooms together can be measured.
+    fn levels_in(&self, state: &S, room: &RoomName, levels_max: usize) -> Option<usize> {
+        let _ = (state, room, levels_max);
+        None
+    }
+
     /// Appends the JSON of a room's state, which is the initial state if the room does not exist.
     ///
     /// # Errors

@@ -7,8 +7,11 @@
 //! Only states whose types can nest without bound are checked. A small state is measured after each batch. Measuring a
 //! large one takes milliseconds, so it is done only when the actions since the last check may have exceeded the limit.
 
+use std::collections::BTreeSet;
+
 use crate::api::container::{Container, Decision};
 use crate::base::panics;
+use crate::base::room::RoomName;
 use crate::value::payload::Payload;
 
 /// The depth that any thread can clone and drop. JSON objects need the most stack: 0.5 KB per level, or 1.6 KB without
@@ -31,6 +34,8 @@ pub(crate) struct Nesting {
     values: usize,
     /// The estimated maximum number of levels added since then.
     added: usize,
+    /// The rooms that have changed since then.
+    changed: BTreeSet<RoomName>,
     /// The maximum number of calls in the next batch.
     calls_max: usize,
 }
@@ -42,7 +47,15 @@ impl Nesting {
         let (levels, values) = extent.unwrap_or_default();
         let is_endless = extent.is_some();
         let are_actions_endless = is_endless && C::Action::shape().is_endless();
-        Nesting { is_endless, are_actions_endless, levels, values, added: 0, calls_max: usize::MAX }
+        Nesting {
+            is_endless,
+            are_actions_endless,
+            levels,
+            values,
+            added: 0,
+            changed: BTreeSet::new(),
+            calls_max: usize::MAX,
+        }
     }
 
     /// Limits the next batch to one call, to isolate a call that nests the state too deeply. The limit then doubles
@@ -59,24 +72,38 @@ impl Nesting {
     /// Returns whether a batch has nested the state too deeply, in which case it must not be committed.
     pub(crate) fn is_too_deep<C: Container>(
         &mut self,
+        container: &C,
         state: &C::State,
         decisions: &[Decision<C::Action, C::Rejection>],
     ) -> bool {
-        self.is_endless && self.look::<C>(state, decisions)
+        self.is_endless && self.look(container, state, decisions)
     }
 
     #[inline(never)]
-    fn look<C: Container>(&mut self, state: &C::State, decisions: &[Decision<C::Action, C::Rejection>]) -> bool {
+    fn look<C: Container>(
+        &mut self,
+        container: &C,
+        state: &C::State,
+        decisions: &[Decision<C::Action, C::Rejection>],
+    ) -> bool {
         for decision in decisions {
             let Decision::Action(action) = decision else { continue };
             let own = if self.are_actions_endless { extent(action, usize::MAX) } else { None };
+            self.changed.extend(container.rooms().and_then(|rooms| rooms.room_of_action(action)).cloned());
             self.added += LEVELS_AN_ACTION + own.map_or(0, |(levels, _)| levels);
         }
         let is_due = self.levels + self.added > LEVELS_MAX || self.values <= VALUES_ALWAYS;
         if self.added > 0 && is_due {
             // A state that already exceeded the limit stays usable, but may not grow deeper.
             let most = self.levels.max(LEVELS_MAX);
-            let (levels, values) = extent(state, most).unwrap_or_default();
+            let changed = std::mem::take(&mut self.changed);
+            // Walking all rooms would make the cost of an action depend on their number.
+            let of_changed = container.rooms().filter(|_| self.values > VALUES_ALWAYS).and_then(|rooms| {
+                let deepest = |levels: usize, room| Some(levels.max(rooms.levels_in(state, room, most)?));
+                panics::caught("writing it", || changed.iter().try_fold(self.levels, deepest)).ok().flatten()
+            });
+            let of_changed = of_changed.map(|levels| (levels, self.values));
+            let (levels, values) = of_changed.or_else(|| extent(state, most)).unwrap_or_default();
             if levels > most {
                 return true;
             }

@@ -352,7 +352,7 @@ impl<C: Container> Fork<C> {
             Some(requesters) => C::decide_for(&self.store.container, state, context, calls, requesters),
             None => C::decide_batch(&self.store.container, state, context, calls),
         };
-        if !decided.damaged && self.nesting.is_too_deep::<C>(state, &decided.decisions) {
+        if !decided.damaged && self.nesting.is_too_deep(&*self.store.container, state, &decided.decisions) {
             decided = self.give_up_state(is_one);
         }
         self.damaged = decided.damaged;

@@ -92,6 +92,10 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
         Some(result.map_err(|why| format!("room {room:?}: {why}")))
     }
 
+    fn levels_in(&self, state: &RoomStates<C::State>, room: &RoomName, levels_max: usize) -> Option<usize> {
+        state.get(room).map_or(Some(0), |state| Some(state.extent(levels_max)?.0))
+    }
+
     fn write_room(
         &self,
         state: &RoomStates<C::State>,

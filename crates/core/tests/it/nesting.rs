@@ -163,3 +163,17 @@ fn a_state_of_the_deepest_kind_is_copied_and_dropped_by_any_thread() {
     }
     assert_eq!(Nested::read(&mut &*[0x81, 0xa2, b'I', b'n'].repeat(1_000_000)).map(drop), refused);
 }
+
+/// With many values, only the rooms that have changed are measured.
+#[test]
+fn a_room_that_nests_too_deeply_fails_among_large_rooms() {
+    let mut leader = fork(&opened(Rooms::new(grows(9000))));
+    let mut outcomes =
+        (1..).zip([("a", 1), ("b", 1)].into_iter().chain([("a", 4); 300])).map(|(number, (room, levels))| {
+            let request = call(number, number, None, InRoom::new(&RoomName::new(room).expect("a name"), levels));
+            let batch = leader.batch(number + 1, Stamps::default(), 0, vec![request], false).expect("sound");
+            matches!(batch.expect("a batch").records[0], Record::Call { verdict: Verdict::Failed(_), .. })
+        });
+    // The forest and the first action are two levels.
+    assert_eq!(outcomes.position(|has_failed| has_failed), Some(2 + (LEVELS_MAX as usize - 2) / 4));
+}
