@@ -1,4 +1,4 @@
-/** Three synced conflux nodes, and users who connect to them with the real client. */
+/** Synced conflux nodes, and users who connect to them with the real client. */
 import { randomBytes } from 'node:crypto'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
@@ -17,19 +17,20 @@ class SpreadWebSocket extends WebSocket {
 }
 
 /**
- * @param {import('./options.js').Job} job
+ * @param {Pick<import('./options.js').Job, 'subject' | 'conflux' | 'server'>} job
  * @param {string} script the file in containers/, if the subject is a script
  * @param {string[]} [flags]
+ * @param {string[]} [ids] the ids of the nodes, which also name their data directories
  */
-export async function startCluster({ subject, conflux, server }, script, flags = []) {
-  const addresses = (await freePorts(9)).map((port) => `127.0.0.1:${port}`)
-  const peers = [0, 1, 2].map((nth) => `n${nth}=${addresses[nth]}`).join()
+export async function startCluster({ subject, conflux, server }, script, flags = [], ids = ['n0', 'n1', 'n2']) {
+  const addresses = (await freePorts(3 * ids.length)).map((port) => `127.0.0.1:${port}`)
+  const peers = ids.map((id, nth) => `${id}=${addresses[3 * nth]}`).join()
   const container = subject === 'rust' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
   const variables = { BENCH_CONTAINER: 'table', ...flags.includes('--effect') && { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` } }
   /** @type {{ id: string, pid: number, http: string, users: string }[]} */
   const nodes = []
-  for (const nth of [0, 1, 2]) {
-    const [id, http, users] = [`n${nth}`, addresses[3 + nth], addresses[6 + nth]]
+  for (const [nth, id] of ids.entries()) {
+    const [http, users] = addresses.slice(3 * nth + 1)
     const own = `--id ${id} --data ${id} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
     const pid = await start(subject === 'rust' ? server : conflux, ['node', ...container, ...own.split(' '), ...flags], variables)
     nodes.push({ id, pid, http, users })
@@ -46,13 +47,13 @@ export async function startCluster({ subject, conflux, server }, script, flags =
   async function roles() {
     const { leader: id } = await ask('/status')
     const leader = nodes.find((node) => node.id === id) ?? fail('the cluster has no leader')
-    return { leader, follower: nodes[(nodes.indexOf(leader) + 1) % 3] }
+    return { leader, follower: nodes[(nodes.indexOf(leader) + 1) % nodes.length] }
   }
 
   let users = 0
 
   /** Signs in a new guest. By default, guests are spread evenly over the nodes. */
-  async function signIn(node = nodes[users++ % 3]) {
+  async function signIn(node = nodes[users++ % nodes.length]) {
     const client = connect(`http://${node.users}`, { WebSocket: SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError: fail })
     await client.ready()
     return client

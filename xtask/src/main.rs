@@ -44,7 +44,7 @@ Commands:
           see `cargo xtask chaos --help`
   soak [--minutes N] [--from SEED]
           everything that is too slow for CI: many seeds, earlier releases, feature sets, long chaos
-  bench [compare|transfer|users|tables|npm|alone]
+  bench [compare|transfer|users|tables|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]
           count the instructions of the core's hot paths, and compare them with the baseline
