@@ -2,9 +2,10 @@
 
 import { poll } from './api.js'
 import { app, editAction, may, subscribe, travel } from './app.js'
+import { button, code, facts, failure, field, fill, form, h, icon, iconButton, link, muted, notice, render } from './dom.js'
 import { advances, callerOf, outcomeBadge } from './log-entry.js'
-import { button, clip, code, dateTime, differences, facts, failure, field, fill, form, h, icon, iconButton, json, jsonBlock, notice, parseField, pretty, render } from './dom.js'
 import { createTree } from './tree.js'
+import { claimsText, clip, dateTime, differences, json, jsonBlock, parseAction, pretty } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -29,7 +30,7 @@ function argumentsOf(call) {
   if (call.outcome === 'upgrade') return null
   const reason = call.method === null ? ['Methods and arguments are recorded only with ', code('--audit'), '.']
     : may('admin') ? 'The arguments were too large to record.' : ['Only the role ', code('admin'), ' sees arguments and claims.']
-  return part('Arguments', h('p', { class: 'muted' }, reason))
+  return part('Arguments', muted(reason))
 }
 
 /** Returns the buttons and the editor of the what-if, and a function that updates them. @param {Call} call */
@@ -48,7 +49,7 @@ function editor(call) {
   }
   function apply() {
     try {
-      editAction(index, parseField('Action', text.value, 'any'))
+      editAction(index, parseAction(text.value))
       setOpen(false)
     } catch (error) {
       fill(problem, failure(error))
@@ -95,7 +96,6 @@ export function mountDetails(root, close) {
   function describe(call) {
     controls = advances(call) ? editor(call) : null
     controls?.show()
-    const hasClaims = Object.keys(call.claims ?? {}).length > 0
     fill(title, advances(call) && h('span', { class: 'muted' }, call.index), call.method !== null && code(clip(call.method, 60)), outcomeBadge(call))
     fill(top,
       controls?.elements,
@@ -104,15 +104,15 @@ export function mountDetails(root, close) {
         ['Room', call.room],
         ['Caller', callerOf(call) || null],
         [call.outcome === 'upgrade' ? 'By' : 'Node', call.node],
-        ['Ran on', !advances(call) && button(`the state at index ${call.index}`, () => travel(call.index), { class: 'link' })],
+        ['Ran on', !advances(call) && link(`the state at index ${call.index}`, () => travel(call.index))],
       ]),
       call.reason ? notice(call.outcome === 'failed' ? 'bad' : call.outcome === 'rejected' ? 'warn' : 'info', clip(call.reason, 20_000)) : null,
-      call.outcome === 'nothing' && h('p', { class: 'muted' }, 'The method accepted the call, and returned no action. The state did not change.'))
+      call.outcome === 'nothing' && muted('The method accepted the call, and returned no action. The state did not change.'))
     fill(rest,
       call.outcome === 'action' && part('Action', jsonBlock(call.action)),
       typeof call.rejection === 'object' && call.rejection !== null && part('Rejection', jsonBlock(call.rejection)),
       argumentsOf(call),
-      hasClaims && part('Claims', jsonBlock(call.claims)))
+      claimsText(call.claims) !== '' && part('Claims', jsonBlock(call.claims)))
   }
 
   const refresh = poll(root, async (api) => {
@@ -126,6 +126,9 @@ export function mountDetails(root, close) {
     const [from, to] = [call.index - 1, call.index].map((index) => ({ index, room: call.room ?? app.room, what_if: [] }))
     const stamp = JSON.stringify([app.node, app.epoch, to])
     if (compared !== stamp) {
+      fill(diff)
+      states.hidden = true
+      compared = ''
       const answer = await api.post('/inspect/diff', { from, to })
       if (shown !== call) return
       fill(diff, part('Difference', differences(answer.differences, answer.more)))

@@ -3,8 +3,9 @@
 import { mountDetails } from './action-details.js'
 import { poll } from './api.js'
 import { app, hasRooms, subscribe, update } from './app.js'
+import { arrange, button, code, debounce, empty, fill, h, icon, input, movedTo, render } from './dom.js'
 import { advances, callerOf, result, signature } from './log-entry.js'
-import { arrange, button, clock, code, count, dateTime, debounce, empty, fill, h, icon, input, plural, render } from './dom.js'
+import { clock, count, dateTime, plural } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -48,7 +49,7 @@ export function mount(root) {
   let [version, unrecorded, rate] = [0, 0, 0]
   /** Positive for a few refreshes after one that skipped calls, so that the note does not flicker. */
   let sampling = 0
-  let [isPaused, isLoaded] = [false, false]
+  let [isPaused, isLoaded, missed] = [false, false, false]
   let counted = { index: 0, ms: 0 }
 
   const typed = debounce(reload, 200)
@@ -111,13 +112,12 @@ export function mount(root) {
   function onkeydown(event) {
     const call = callAt(event.target)
     if (!call || event.altKey) return
-    const at = calls.indexOf(call)
-    const to = { ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + 10, PageUp: at - 10, Home: 0, End: Infinity, Enter: at, ' ': at }[event.key]
-    if (to === undefined) return
+    const opens = event.key === 'Enter' || event.key === ' '
+    const next = opens ? call : movedTo(calls, calls.indexOf(call), event.key)
+    if (!next) return
     event.preventDefault()
-    const next = calls[Math.max(0, Math.min(calls.length - 1, to))]
     rows.get(next.id)?.focus()
-    if (event.key === 'Enter' || event.key === ' ' || !pane.hidden) choose(next)
+    if (opens || !pane.hidden) choose(next)
   }
 
   /** @param {boolean} paused */
@@ -152,18 +152,19 @@ export function mount(root) {
     let page = await api.get('/inspect/log', { query })
     const newEnd = page.end
     const found = page.calls.toReversed()
-    let skipped = page.unrecorded
+    let [skipped, hasHole] = [page.unrecorded, page.missed]
     // A search ends early at the node's time limit. The user has just asked for it, so continue a few times.
     for (let rounds = after === null ? 8 : 0; rounds > 0 && page.more && found.length < PAGE; rounds -= 1) {
       if (started !== version) return
       page = await api.get('/inspect/log', { query: { ...query, before: page.next, limit: PAGE - found.length } })
       found.push(...page.calls.toReversed())
       skipped += page.unrecorded
+      hasHole ||= page.missed
     }
     if (started !== version || (after !== null && isPaused)) return
     // The list never has a hole: if calls lie between the new ones and the old ones, the old ones go.
     const replaces = after === null || page.more || page.missed
-    if (replaces) older = page.more ? page.next : null
+    if (replaces) [older, missed] = [page.more ? page.next : null, hasHole]
     sampling = after === null ? 0 : replaces ? 3 : sampling - 1
     unrecorded = skipped + (replaces ? 0 : unrecorded)
     calls = [...found, ...(replaces ? [] : calls)]
@@ -216,22 +217,34 @@ export function mount(root) {
     const summary = isSampling() ? `Sampling: only the newest ${PAGE} calls of each refresh` : `${isPaused ? 'Paused · ' : ''}${amount}${ceiling !== null && ceiling < (app.reach?.last ?? 0) ? ` up to index ${ceiling}` : ''}`
     const audit = unrecorded > 0 ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
       : app.reach?.audit === false || calls.some((call) => call.method === null && call.outcome !== 'upgrade') ? 'Methods, arguments and callers are recorded only with ' : null
-    render(status, [summary, speed, audit], () => [
+    const lost = missed ? 'Some calls in this range are not retained'
+      : isLoaded && older === null && app.reach?.calls_first ? `Calls up to index ${app.reach.calls_first} are not retained` : null
+    render(status, [summary, speed, lost, audit], () => [
       h('span', { class: isSampling() ? 'warn toned' : null }, summary, speed && ` · ${speed}`),
+      lost && h('span', { class: missed ? 'warn toned' : null }, ` · ${lost}`),
       audit && h('span', { class: unrecorded > 0 ? 'warn toned' : null }, ' · ', audit, code('--audit')),
     ])
   }
 
-  const refresh = poll(root, load, { every: 400, errors })
+  function clear() {
+    calls = []
+    isLoaded = missed = false
+    show()
+  }
+
+  const refresh = poll(root, (api) => load(api).catch((error) => {
+    // The previous list must not pass for the requested one.
+    if (end === null && !app.offline) clear()
+    throw error
+  }), { every: 400, errors })
   setPaused(false)
   subscribe(['node', 'epoch', 'room', 'role'], () => {
-    calls = []
-    isLoaded = false
     counted = { index: 0, ms: 0 }
     reload()
-    show()
+    clear()
   })
-  subscribe(['epoch'], () => showDetails(null))
+  // A call that one role has loaded may contain arguments that the next may not see.
+  subscribe(['epoch', 'role'], () => showDetails(app.selected))
   subscribe(['edits'], show)
   subscribe(['index'], () => {
     if (turned.length > 0 && !calls.some(({ index }) => index === app.index)) reload()

@@ -1,7 +1,8 @@
 // Requests to the chosen node, and polling that limits the page's cost to that node.
 
 import { app, subscribe, update } from './app.js'
-import { failure, parseJson, render } from './dom.js'
+import { failure, render } from './dom.js'
+import { parseJson } from './values.js'
 
 const ROOT = new URL('../', import.meta.url)
 const TOKEN_KEY = `conflux token ${ROOT.pathname}`
@@ -84,8 +85,21 @@ export async function get(path, options) {
 /** Like {@link get}, with a body. @param {string} path @param {unknown} body @param {Options} [options] */
 export const post = (path, body, options) => get(path, { ...options, body })
 
+let controls = 0
+
 /** Applies a fault in `conflux dev`, such as `{op: 'kill', node: 'a'}`. @param {{op: string, node?: string, ms?: number}} command */
-export const control = async (command) => update({ cluster: await post('/dev/control', command, { node: null }) })
+export async function control(command) {
+  const cluster = await post('/dev/control', command, { node: null })
+  controls += 1
+  update({ cluster })
+}
+
+/** Loads the cluster of `conflux dev`, unless a fault overtakes the response. */
+export async function loadCluster(ask = get) {
+  const before = controls
+  const cluster = await ask('/dev/cluster', { node: null, timeout: 10_000 })
+  if (before === controls) update({ cluster })
+}
 
 /** @typedef {{get: typeof get, post: typeof post}} Api */
 
@@ -101,6 +115,7 @@ export const control = async (command) => update({ cluster: await post('/dev/con
  * @param {number} [options.every] The shortest pause in milliseconds; 1,000 by default. May be `Infinity`.
  * @param {(keyof import('./app.js').App)[]} [options.on] Keys of `app` whose change starts a run at once.
  * @param {HTMLElement} [options.errors] Shows the error of the last run, unless the page already says that the node is offline.
+ *   With it, `root` is also marked as loading while it waits for a requested run, or for the first after a pause.
  * @returns {() => void} a function that starts a run as soon as possible
  */
 export function poll(root, task, { every = 1000, on = [], errors } = {}) {
@@ -108,6 +123,11 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
   let running = null
   let due = 0
   let timer = 0
+  let slow = 0
+
+  function markStale() {
+    if (errors) slow ||= window.setTimeout(() => (root.ariaBusy = 'true'), 300)
+  }
 
   function schedule() {
     clearTimeout(timer)
@@ -115,7 +135,7 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
   }
 
   async function run() {
-    if (document.hidden || app.role === null || !isShown(root)) return
+    if (document.hidden || app.role === null || !isShown(root)) return markStale()
     const { signal } = (running = new AbortController())
     let work = 0
     const own = { signal, onWork: (/** @type {number} */ ms) => void (work += ms) }
@@ -134,6 +154,11 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
     const shown = transient && app.offline ? null : problem
     if (errors) render(errors, String(shown), () => shown !== null && failure(shown))
     running = null
+    if (errors && due !== 0) {
+      clearTimeout(slow)
+      slow = 0
+      root.ariaBusy = null
+    }
     if (work > 0) working.set(task, root)
     else working.delete(task)
     due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, Math.min(restMax, restFactor() * work)))
@@ -142,6 +167,7 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
 
   function refresh() {
     due = 0
+    markStale()
     schedule()
   }
 

@@ -1,12 +1,7 @@
 // The state that all panels share.
 //
-// A panel is a module that exports `mount(root: HTMLElement): void`. main.js calls it once, when the panel is first
-// shown, and later only hides and shows `root`. A panel reads `app`, changes it with `update`, and loads its data with
-// `poll` of api.js. Its headings start at h2. The root of a tab scrolls, and has padding.
-//
-// - perform.js is mounted in a drawer, which can stay open beside any tab. The drawer has its own h2 and close button.
-// - nodes.js also exports `mountStrip(root)`, for a compact picture of the nodes in the header.
-// - tour.js exports `startTour(): void`. It may fill the element `#tour`, which lies between the time bar and the panels.
+// A panel exports `mount(root)`. main.js calls it once, when the panel is first shown, and later only hides and shows
+// `root`. A panel reads `app`, changes it with `update`, and loads its data with `poll` of api.js.
 
 /** @typedef {'read' | 'perform' | 'admin'} Role */
 /** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'nodes' | 'editions'} Tab */
@@ -39,10 +34,12 @@
  * @property {string | null} offline Why the chosen node does not answer.
  * @property {Vitals | null} vitals Those of the chosen node, refreshed twice a second.
  * @property {Reach | null} reach That of the chosen node, refreshed with the vitals.
+ * @property {string | null} history Names the cluster and generation to which the page's indexes belong.
  * @property {number} epoch Increases when the history starts again. Panels then drop what they have loaded.
  * @property {number | null} index The index that the page shows; `null` for the live state.
  * @property {string | null} room The room that the page shows; `null` for all rooms.
  * @property {Edit[]} edits The what-if edits, sorted by index.
+ * @property {Edit[]} offered The replacements of a link, which run only after an `admin` accepts them.
  * @property {number | null} selected The index of the action whose details are open.
  * @property {Tab} tab
  * @property {boolean} drawer Whether the Perform drawer is open.
@@ -50,12 +47,15 @@
 
 /** @type {Readonly<App>} */
 export const app = {
-  node: null, cluster: null, role: null, tokens: false, offline: null, vitals: null, reach: null, epoch: 0,
-  index: null, room: null, edits: [], selected: null, tab: 'actions', drawer: false,
+  node: null, cluster: null, role: null, tokens: false, offline: null, vitals: null, reach: null, history: null, epoch: 0,
+  index: null, room: null, edits: [], offered: [], selected: null, tab: 'actions', drawer: false,
 }
 
 /** The keys that determine {@link moment}. @type {(keyof App)[]} */
 export const MOMENT = ['index', 'room', 'edits']
+
+/** Resets all that refers to an index. @type {Partial<App>} */
+export const NO_INDEXES = { index: null, edits: [], offered: [], selected: null }
 
 /** @type {Set<{keys: (keyof App)[], listener: () => void}>} */
 const subscribers = new Set()
@@ -68,16 +68,10 @@ export function update(changes) {
   for (const { keys, listener } of Array.from(subscribers)) if (keys.some((key) => changed.has(key))) listener()
 }
 
-/**
- * Calls `listener` now, and after each change of one of `keys`.
- *
- * @param {(keyof App)[]} keys @param {() => void} listener @returns {() => void} a function that unsubscribes
- */
+/** Calls `listener` now, and after each change of one of `keys`. @param {(keyof App)[]} keys @param {() => void} listener */
 export function subscribe(keys, listener) {
-  const subscriber = { keys, listener }
-  subscribers.add(subscriber)
+  subscribers.add({ keys, listener })
   listener()
-  return () => void subscribers.delete(subscriber)
 }
 
 /** Returns the moment that the page shows, as the `at` of a query. Edits after it do not apply. @param {Partial<Moment>} [changes] @returns {Moment} */
@@ -91,6 +85,15 @@ export const isLive = () => app.index === null && app.edits.length === 0
 
 /** Whether the container has rooms. */
 export const hasRooms = () => typeof app.vitals?.status.rooms === 'number'
+
+/** Returns the gap of the history that contains `index`. @param {number} index */
+export const gapAt = (index) => app.reach?.gaps.find(([from, to]) => from <= index && index <= to)
+
+/** Returns `index`, or the nearest index in `direction` if it lies in a gap. @param {number} index @param {number} direction */
+export function outsideGaps(index, direction) {
+  const gap = gapAt(index)
+  return !gap ? index : direction < 0 ? gap[0] - 1 : gap[1] + 1
+}
 
 /** Whether the token's role includes `role`. @param {Role} role */
 export function may(role) {

@@ -34,7 +34,7 @@ const syncTimes = new Map()
 /** @type {Set<() => void>} */
 const listeners = new Set()
 
-/** Calls `listener` now, and whenever there is news of the nodes. @param {() => void} listener */
+/** Calls `listener` now, and after each change of the nodes. @param {() => void} listener */
 export function watchCluster(listener) {
   if (listeners.size === 0) start()
   listeners.add(listener)
@@ -46,10 +46,9 @@ function notify() {
 }
 
 function start() {
-  subscribe(['vitals', 'offline'], () => app.cluster || accept(app.vitals && !app.offline ? [app.vitals] : []))
+  if (!app.cluster) return subscribe(['vitals', 'offline'], () => accept(app.vitals && !app.offline ? [app.vitals] : []))
   const refresh = poll(document.body, async ({ get }) => {
-    if (!app.cluster) return
-    const asked = app.cluster.nodes.filter((node) => node.up).map(({ name }) =>
+    const asked = (app.cluster?.nodes ?? []).filter((node) => node.up).map(({ name }) =>
       get('/inspect/vitals', { node: name, timeout: 3000 }).catch((error) => {
         if (!(error instanceof ApiError)) throw error
       }))

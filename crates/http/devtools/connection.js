@@ -1,8 +1,8 @@
 // Gains access to a node, and keeps the cluster, the vitals and the reach in the store current.
 
-import { ApiError, get, poll, request, setToken } from './api.js'
-import { app, subscribe, update } from './app.js'
-import { announce, card, code, failure, field, fill, form, h, input } from './dom.js'
+import { ApiError, get, loadCluster, poll, request, setToken } from './api.js'
+import { NO_INDEXES, app, subscribe, update } from './app.js'
+import { announce, card, code, failure, field, fill, form, h, input, muted } from './dom.js'
 
 /** @param {unknown} error */
 const messageOf = (error) => (error instanceof Error ? error.message : String(error)).replace(/\.?$/, '.')
@@ -21,20 +21,16 @@ function livingNode({ nodes }) {
   return ((chosen?.up ? chosen : nodes.find(({ up }) => up)) ?? chosen ?? nodes[0])?.name ?? null
 }
 
-/** The cluster and generation to which the page's indexes belong. @type {string | undefined} */
-let history
-
 /** @param {import('./api.js').Api} api */
 async function refresh(api) {
   const options = { timeout: 10_000 }
   try {
-    if (app.cluster) update({ cluster: await api.get('/dev/cluster', { ...options, node: null }) })
+    if (app.cluster) await loadCluster(api.get)
     if (app.cluster?.nodes.every(({ up }) => !up)) return update({ offline: 'All nodes are down. Restart one under Nodes.' })
     const [vitals, reach] = await Promise.all([api.get('/inspect/vitals', options), api.get('/inspect/history', options)])
-    const current = vitals.status.cluster === null ? history : JSON.stringify([vitals.status.cluster, reach.generation])
-    const isNew = history !== undefined && history !== current
-    history = current
-    update({ vitals, reach, offline: null, ...(isNew && { epoch: app.epoch + 1, index: null, edits: [], selected: null }) })
+    const history = vitals.status.cluster === null ? app.history : `${vitals.status.cluster}-${reach.generation}`
+    const isNew = app.history !== null && app.history !== history
+    update({ vitals, reach, history, offline: null, ...(isNew && { epoch: app.epoch + 1, ...NO_INDEXES }) })
     if (isNew) announce('The history has started again.')
   } catch (error) {
     if (!(error instanceof ApiError)) throw error
@@ -86,7 +82,7 @@ export function mountSignIn(root) {
     }
   }
   root.append(card('This node needs a token', form({ class: 'stack' }, submit,
-    h('p', { class: 'muted' }, 'Use one from its ', code('--token-file'), '. The role ', code('read'), ' is enough to look around.'),
+    muted('Use one from its ', code('--token-file'), '. The role ', code('read'), ' is enough to inspect the node.'),
     field('Token', token, 'The browser keeps it until this tab closes.'),
     problem,
     h('button', { class: 'primary' }, 'Sign in'))))

@@ -1,4 +1,4 @@
-// Builds elements and formats values. A string always becomes a text node, never markup.
+// Builds and updates elements. A string always becomes a text node, never markup.
 
 /** @typedef {Node | string | number | null | undefined | false} Leaf */
 /** @typedef {Leaf | (Leaf | Leaf[])[]} Child `null`, `undefined` and `false` are skipped. */
@@ -32,17 +32,40 @@ export const h = (tag, attributes, ...children) => build(document.createElement(
 /** @template {keyof SVGElementTagNameMap} K @param {K} tag @param {Attributes | null} [attributes] @param {Child[]} children */
 export const svg = (tag, attributes, ...children) => build(document.createElementNS('http://www.w3.org/2000/svg', tag), attributes, children)
 
+/** If `change` removes the focused element, focuses the new one with its `data-key`. @param {Element} parent @param {() => void} change */
+function keepingFocus(parent, change) {
+  const active = document.activeElement
+  const key = parent.contains(active) && active?.getAttribute('data-key')
+  change()
+  if (key && !active?.isConnected) /** @type {HTMLElement | null} */ (parent.querySelector(`[data-key="${CSS.escape(key)}"]`))?.focus({ preventScroll: true })
+}
+
+/** Replaces the children. @param {Element} parent @param {Child[]} children */
+export const fill = (parent, ...children) => keepingFocus(parent, () => parent.replaceChildren(...nodes(children)))
+
 /**
- * Replaces the children. If the focus was in an element with `data-key`, it moves to the new one with that key.
+ * Like {@link fill}, but keeps each node whose position, tag and `data-key` match, so that a refresh interrupts no click.
+ * A kept element keeps its old listeners, so its `data-key` must determine everything that they captured.
  *
  * @param {Element} parent @param {Child[]} children
  */
-export function fill(parent, ...children) {
-  const active = document.activeElement
-  const key = active && parent.contains(active) ? active.getAttribute('data-key') : null
-  parent.replaceChildren(...nodes(children))
-  const next = key === null ? null : parent.querySelector(`[data-key="${CSS.escape(key)}"]`)
-  if (next instanceof HTMLElement || next instanceof SVGElement) next.focus({ preventScroll: true })
+export const patch = (parent, ...children) => keepingFocus(parent, () => merge(parent, h('div', null, ...children)))
+
+/** @param {Node} parent @param {Node} model */
+function merge(parent, model) {
+  const wanted = Array.from(model.childNodes)
+  wanted.forEach((next, position) => {
+    const old = parent.childNodes[position]
+    if (!old) parent.appendChild(next)
+    else if (old instanceof Text && next instanceof Text) {
+      if (old.data !== next.data) old.data = next.data
+    } else if (old instanceof Element && next instanceof Element && old.tagName === next.tagName && old.getAttribute('data-key') === next.getAttribute('data-key')) {
+      for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name)
+      for (const { name, value } of Array.from(next.attributes)) if (old.getAttribute(name) !== value) old.setAttribute(name, value)
+      merge(old, next)
+    } else old.replaceWith(next)
+  })
+  while (parent.childNodes.length > wanted.length) parent.lastChild?.remove()
 }
 
 /** @type {WeakMap<Element, string>} */
@@ -69,6 +92,18 @@ export function arrange(parent, elements) {
     if (element === next) next = element.nextElementSibling
     else parent.insertBefore(element, next)
   }
+}
+
+/** Replaces the options, and keeps the choice if it remains. @param {HTMLSelectElement} select @param {string[]} names */
+export function offer(select, names) {
+  const chosen = select.value
+  render(select, names, () => names.map((value) => h('option', { value, selected: value === chosen }, value)))
+}
+
+/** Returns the item of a list to which a key moves, if it is such a key. @template T @param {T[]} items @param {number} at @param {string} key */
+export function movedTo(items, at, key) {
+  const to = { ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + 10, PageUp: at - 10, Home: 0, End: Infinity }[key]
+  return to === undefined ? to : items[Math.max(0, Math.min(items.length - 1, to))]
 }
 
 /** Returns a function that calls `action` once it has not been called for `ms`. @param {() => void} action @param {number} ms */
@@ -107,6 +142,9 @@ export const button = (label, onclick, attributes) => h('button', { type: 'butto
 /** @param {keyof typeof ICONS} name @param {string} label @param {(event: MouseEvent) => unknown} onclick @param {Attributes} [attributes] */
 export const iconButton = (name, label, onclick, attributes) => button(icon(name), onclick, { class: 'quiet square', 'aria-label': label, title: label, ...attributes })
 
+/** @param {Child} label @param {() => unknown} onclick @param {string} [key] its `data-key` */
+export const link = (label, onclick, key) => button(label, onclick, { class: 'link', 'data-key': key })
+
 /** @param {Child} text @param {Tone} [tone] */
 export const badge = (text, tone = 'plain') => h('span', { class: `badge ${tone}` }, text)
 
@@ -131,16 +169,12 @@ export const input = (attributes) => h('input', { autocomplete: 'off', autocapit
 /** @param {Child} text */
 export const code = (text) => h('code', null, text)
 
+/** @param {Child[]} text */
+export const muted = (...text) => h('p', { class: 'muted' }, ...text)
+
 /** Lists labelled values, without those that are `null` or `false`. @param {[string, Child][]} pairs */
 export const facts = (pairs) =>
   h('dl', { class: 'facts' }, pairs.map(([name, value]) => value !== null && value !== false && h('div', null, h('dt', null, name), h('dd', null, value))))
-
-/** Returns a table that scrolls sideways on a narrow screen. @param {string} label @param {string[]} columns @param {Child[][]} rows */
-export const table = (label, columns, rows) =>
-  h('div', { class: 'scroll', role: 'group', 'aria-label': label, tabindex: 0, 'data-key': `table ${label}` },
-    h('table', null,
-      h('thead', null, h('tr', null, columns.map((name) => h('th', { scope: 'col' }, name)))),
-      h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell) => h('td', null, cell)))))))
 
 /** Reports a result to screen readers, and shows it briefly. @param {string} text */
 export function announce(text) {
@@ -148,134 +182,3 @@ export function announce(text) {
   document.getElementById('announcer')?.replaceChildren(toast)
   setTimeout(() => toast.remove(), 4000)
 }
-
-/** @param {number} value */
-export const count = (value) => value.toLocaleString('en-US', { maximumFractionDigits: 0 })
-
-/** @param {number} value @param {string} noun */
-export const plural = (value, noun) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`
-
-/** @param {number} value @param {[number, string][]} units */
-function scaled(value, units) {
-  const [size, unit] = units.findLast(([least]) => Math.abs(value) >= least) ?? units[0]
-  return `${Number((value / size).toFixed(Math.abs(value / size) < 10 ? 1 : 0))} ${unit}`
-}
-
-/** @param {number} value */
-export const bytes = (value) => scaled(value, [[1, 'B'], [1e3, 'kB'], [1e6, 'MB'], [1e9, 'GB']])
-
-/** @param {number} ms */
-export const duration = (ms) => (ms === 0 ? '0 ms' : scaled(ms, [[0.001, 'µs'], [1, 'ms'], [1e3, 's'], [6e4, 'min'], [36e5, 'h'], [864e5, 'd']]))
-
-const CLOCK = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit', fractionalSecondDigits: 3 })
-
-/** Formats the local time of day. @param {number} ms since 1970 */
-export const clock = (ms) => CLOCK.format(ms)
-
-/** Formats the local date and time. @param {number} ms since 1970 */
-export const dateTime = (ms) => `${new Date(ms).toLocaleDateString('sv-SE')} ${clock(ms)}`
-
-/** @param {string} text @param {number} length */
-export const clip = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text)
-
-/**
- * Parses JSON. An integer above 2^53 becomes a raw value, which `JSON.stringify` and {@link json} write exactly.
- *
- * @param {string} text @returns {any}
- */
-export function parseJson(text) {
-  if (!/\d{16}/.test(text)) return JSON.parse(text)
-  return JSON.parse(text, (_, value, /** @type {{source?: string} | undefined} */ context = undefined) => {
-    if (!Number.isInteger(value) || Number.isSafeInteger(value)) return value
-    if (!context?.source) throw new Error(`This browser rounds integers such as ${value}. Use a current browser.`)
-    return /** @type {any} */ (JSON).rawJSON(context.source)
-  })
-}
-
-/**
- * Parses a form field. An empty list or object is the default, and `array` also accepts `1, "a"` for `[1, "a"]`.
- *
- * @param {string} label @param {string} text @param {'array' | 'object' | 'any'} kind
- * @throws an error that names the field
- */
-export function parseField(label, text, kind) {
-  let source = text.trim()
-  if (kind === 'array' && !source.startsWith('[')) source = `[${source}]`
-  if (kind === 'object') source ||= '{}'
-  const example = { array: '["text", 1]', object: '{"role": "admin"}', any: '{"type": "add"}' }[kind]
-  try {
-    if (kind !== 'object' || source.startsWith('{')) return parseJson(source)
-  } catch {
-    // The parser's positions refer to `source`, which may differ from the user's text.
-  }
-  throw new Error(`${label}: ${clip(text.trim(), 60) || 'an empty text'} is not ${kind === 'any' ? 'JSON' : `a JSON ${kind}`}. Write it like ${example}.`)
-}
-
-const TOKEN = /("(?:[^"\\]|\\.)*"?)(\s*:)?|(-?\d[\d.eE+-]*)|true|false|null/g
-
-/** Text beyond this length is not coloured, which bounds the number of elements. */
-const COLOURED_MAX = 20_000
-
-/** Colours JSON text, which may be cut. @param {string} text */
-export function jsonText(text) {
-  const element = h('code', { class: 'json' })
-  let end = 0
-  for (const match of text.slice(0, COLOURED_MAX).matchAll(TOKEN)) {
-    const kind = match[2] ? 'key' : match[1] ? 'string' : match[3] ? 'number' : 'word'
-    const token = match[1] ?? match[0]
-    element.append(text.slice(end, match.index), h('span', { class: `j-${kind}` }, token))
-    end = match.index + token.length
-  }
-  element.append(text.slice(end))
-  return element
-}
-
-/** Writes a value on one line, with a space after each separator. @param {unknown} value */
-export const oneLine = (value) => spaced(JSON.stringify(value) ?? '')
-
-/** Adds a space after each separator of compact JSON text. @param {string} text */
-export const spaced = (text) => text.replace(/"(?:[^"\\]|\\.)*"?|[,:]/g, (token) => (token[0] === '"' ? token : `${token} `))
-
-/** Shows a value on one line, cut at `length`. @param {unknown} value */
-export const json = (value, length = 200) => jsonText(clip(oneLine(value), length))
-
-/** Indents a value, and keeps short parts on one line. @param {any} value @returns {string} */
-export function pretty(value, indent = '') {
-  const line = JSON.stringify(value) ?? ''
-  const isFlat = Array.isArray(value) && value.every((item) => typeof item !== 'object' && String(item).length < 12)
-  if (isFlat || line.length + indent.length <= 48 || !'[{'.includes(line[0])) return spaced(line)
-  const inner = `${indent}  `
-  const parts = Object.entries(value).map(([key, part]) => inner + (line[0] === '{' ? `${JSON.stringify(key)}: ` : '') + pretty(part, inner))
-  return `${line[0]}\n${parts.join(',\n')}\n${indent}${line.at(-1)}`
-}
-
-/** Shows a value on several lines, cut at 200,000 characters. @param {unknown} value */
-export const jsonBlock = (value) => h('pre', { class: 'block' }, jsonText(clip(pretty(value), 200_000)))
-
-/** @typedef {{path: string, before: string | null, after: string | null}} PathChange */
-
-/** Replaces the long start and end that two texts share with an ellipsis. @param {string} a @param {string} b */
-function abridged(a, b) {
-  const shortest = Math.min(a.length, b.length)
-  let [head, tail] = [0, 0]
-  while (head < shortest && a[head] === b[head]) head += 1
-  while (head + tail < shortest && a.at(-1 - tail) === b.at(-1 - tail)) tail += 1
-  if (a === b) return [a, b]
-  return [a, b].map((text) => `${head > 40 ? '…' : ''}${text.slice(head > 40 ? head - 24 : 0, tail > 40 ? 16 - tail : undefined)}${tail > 40 ? '…' : ''}`)
-}
-
-/** Shows the old and the new value of one change. @param {{before: string | null, after: string | null}} change */
-export function beforeAfter({ before, after }) {
-  const [old, now] = abridged(spaced(before ?? ''), spaced(after ?? ''))
-  return h('div', { class: 'values' },
-    before !== null && h('div', { class: 'removed' }, h('span', { class: 'sr-only' }, 'before: '), code(old)),
-    after !== null && h('div', { class: 'added' }, h('span', { class: 'sr-only' }, 'after: '), code(now)))
-}
-
-/** @param {PathChange[]} changes @param {boolean} [more] whether the list is incomplete */
-export const differences = (changes, more = false) =>
-  changes.length === 0
-    ? h('p', { class: 'muted' }, more ? 'The comparison ended early, before it found a difference.' : 'No difference.')
-    : h('ul', { class: 'diff' },
-        changes.map((change) => h('li', null, h('code', { class: 'path' }, `state${change.path}`), beforeAfter(change))),
-        more && h('li', { class: 'muted' }, 'There may be more differences.'))

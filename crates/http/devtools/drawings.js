@@ -2,7 +2,8 @@
 
 import { app } from './app.js'
 import { SAMPLES_MS, connected, isSilent, leader, roleText, samples, shortName } from './cluster.js'
-import { count, duration, h, svg } from './dom.js'
+import { h, muted, svg } from './dom.js'
+import { count, duration } from './values.js'
 
 /** @typedef {import('./cluster.js').Peer} Peer */
 
@@ -80,7 +81,7 @@ function plot(title, key, format, meaning, missing) {
   const latest = values.at(-1)
 
   return h('figure', { class: 'card plot' },
-    h('figcaption', null, h('span', null, title), h('strong', null, latest === undefined ? '–' : format(latest))),
+    h('figcaption', null, h('span', null, title), h('strong', null, latest === undefined ? '–' : `${samples.at(-1)?.[key] === null ? 'last ' : ''}${format(latest)}`)),
     h('div', { class: 'plot-area' },
       svg('svg', { viewBox: '0 0 1000 100', preserveAspectRatio: 'none', 'aria-hidden': true },
         svg('path', { class: 'rule', d: 'M0 8H1000M0 52H1000M0 96H1000' }),
@@ -89,7 +90,7 @@ function plot(title, key, format, meaning, missing) {
         svg('path', { class: 'points', d: d((run) => (run.length === 1 ? `M${run[0]}h.01` : '')) })),
       latest === undefined && h('p', null, h('span', null, missing))),
     h('p', { class: 'axis' }, h('span', null, `${duration(span)} ago`), latest !== undefined && h('span', null, `peak ${format(peak)}`), h('span', null, 'now')),
-    h('p', { class: 'muted' }, meaning))
+    muted(meaning))
 }
 
 /** @param {Peer[]} peers */
@@ -97,7 +98,7 @@ export function plots(peers) {
   const diskless = peers.every((peer) => (peer.vitals?.counters.syncs ?? null) === null)
   const where = app.cluster ? '' : ' on this node'
   return [
-    plot('Actions a second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, from all callers.', 'Measuring…'),
+    plot('Actions per second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, from all callers.', 'Measuring…'),
     plot('Commit time', 'commit', duration, 'The leader’s mean wait for a majority.', app.cluster || leader() === app.vitals?.node ? 'No commit measured yet' : 'Only the leader knows'),
     plot('Sync time', 'sync', duration, `The mean wait for the disk${where}.`, diskless ? 'No disk: the log is in memory' : 'No sync measured yet'),
     plot('Lag', 'lag', count, 'Entries that the slowest node lacks.', 'Only the leader knows'),

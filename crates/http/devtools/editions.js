@@ -1,19 +1,16 @@
-// The tab Editions: which code ran at which indexes.
+// The Editions tab: which code ran at which indexes.
 
 import { poll } from './api.js'
-import { app, showAction, subscribe, travel } from './app.js'
-import { badge, button, code, count, dateTime, empty, facts, h } from './dom.js'
-import { patch } from './patch.js'
+import { app, outsideGaps, showAction, subscribe, travel } from './app.js'
+import { badge, code, empty, facts, h, link, patch } from './dom.js'
+import { count, dateTime } from './values.js'
 
 /** @typedef {{code: string, version: number, index: number, time_ms: number, by: string, note: string, converted: boolean}} Edition */
 
 /** Returns the first and last retained index from `from` to `to`, if there is one. @param {number} from @param {number} to */
 function retained(from, to) {
   if (!app.reach) return null
-  const { first, last, gaps } = app.reach
-  let [low, high] = [Math.max(from, first), Math.min(to, last)]
-  for (const [start, end] of gaps) if (start <= low && low <= end) low = end + 1
-  for (const [start, end] of gaps.toReversed()) if (start <= high && high <= end) high = start - 1
+  const [low, high] = [outsideGaps(Math.max(from, app.reach.first), 1), outsideGaps(Math.min(to, app.reach.last), -1)]
   return low <= high ? [low, high] : null
 }
 
@@ -24,7 +21,7 @@ function entry({ code: digest, version, index, time_ms: time, by, note, converte
   const shown = app.index === null ? runs : index <= app.index && app.index <= end
   const range = retained(index, end)
   /** @param {string} slot @param {string} label @param {number | null} to */
-  const link = (slot, label, to) => button(label, () => travel(to), { class: 'link', 'data-key': `${slot} ${index} ${to}` })
+  const jump = (slot, label, to) => link(label, () => travel(to), `${slot} ${index} ${to}`)
 
   return h('li', { class: shown ? 'info' : 'plain', 'aria-current': shown },
     h('div', { class: 'card' },
@@ -40,9 +37,9 @@ function entry({ code: digest, version, index, time_ms: time, by, note, converte
         ['By', by || null],
       ]),
       h('div', { class: 'row links' },
-        range ? link('first', `Travel to its first ${range[0] > index ? 'retained ' : ''}state`, range[0]) : h('span', { class: 'muted' }, 'This node retains none of its states.'),
-        range && (runs ? app.index !== null && link('live', 'Return to the live state', null) : link('last', `Travel to its last ${range[1] < end ? 'retained ' : ''}state`, range[1])),
-        index > (app.reach?.calls_first ?? Infinity) && button('Show the upgrade', () => showAction(index), { class: 'link', 'data-key': `upgrade ${index}` }))))
+        range ? jump('first', `Travel to its first ${range[0] > index ? 'retained ' : ''}state`, range[0]) : h('span', { class: 'muted' }, 'This node retains none of its states.'),
+        range && (runs ? app.index !== null && jump('live', 'Return to the live state', null) : jump('last', `Travel to its last ${range[1] < end ? 'retained ' : ''}state`, range[1])),
+        index > (app.reach?.calls_first ?? Infinity) && link('Show the upgrade', () => showAction(index), `upgrade ${index}`))))
 }
 
 /** @param {HTMLElement} root */

@@ -1,7 +1,8 @@
 // Keeps the state of the page in the URL's fragment, so that a reload or a link shows the same.
 
-import { app, subscribe, update } from './app.js'
-import { announce, debounce, parseJson } from './dom.js'
+import { NO_INDEXES, app, may, subscribe, update } from './app.js'
+import { announce, debounce } from './dom.js'
+import { parseJson } from './values.js'
 
 /** @param {string | null} text */
 const indexOf = (text) => (text !== null && /^\d{1,15}$/.test(text) ? Number(text) : null)
@@ -20,51 +21,61 @@ function editsOf(text) {
 
 /** @param {import('./app.js').Tab[]} tabs */
 export function syncFragment(tabs) {
-  /** The generation of the link's indexes, until it is compared with the node's. @type {string | null} */
+  /** The history of the link's indexes, until it is compared with the node's. @type {string | null} */
   let linked = null
 
-  function checkGeneration() {
-    if (linked === null || !app.reach) return
-    const isOther = linked !== JSON.stringify(app.reach.generation)
+  function checkHistory() {
+    if (linked === null || app.history === null) return
+    const isOther = linked !== app.history
     linked = null
     if (!isOther) return
-    update({ index: null, edits: [], selected: null })
-    announce('The link belongs to another generation of the history. The page shows the live state.')
+    update(NO_INDEXES)
+    announce('The link belongs to another cluster or generation. The page shows the live state.')
   }
 
-  function read() {
-    const given = new URLSearchParams(location.hash.slice(1))
+  /** @param {string} url */
+  function read(url) {
+    const given = new URLSearchParams(new URL(url).hash.slice(1))
     const node = given.get('node')
-    linked = given.get('generation')
+    const edits = editsOf(given.get('edits'))
+    // A replacement runs the reducer on arbitrary input. The entry's state survives a reload, and no link can set it.
+    const offered = history.state === JSON.stringify(edits) ? [] : edits.filter(({ action }) => action !== null)
+    linked = given.get('history')
     update({
       tab: tabs.find((tab) => tab === given.get('tab')) ?? tabs[0],
       node: app.role === null || app.cluster?.nodes.some(({ name, up }) => up && name === node) ? node : app.node,
       index: indexOf(given.get('index')),
       room: given.get('room') || null,
       selected: indexOf(given.get('action')),
-      edits: editsOf(given.get('edits')),
+      edits: edits.filter((edit) => !offered.includes(edit)),
+      offered,
       drawer: given.has('perform'),
     })
-    checkGeneration()
+    checkHistory()
   }
 
   function write() {
-    const { tab, node, index, room, selected, edits, drawer, reach } = app
+    const { tab, node, index, room, selected, drawer } = app
+    const edits = [...app.edits, ...app.offered]
     const hasIndexes = index !== null || selected !== null || edits.length > 0
     const values = {
       tab, node, room, index,
       action: selected,
       edits: edits.length > 0 ? JSON.stringify(edits) : null,
-      generation: hasIndexes ? linked ?? JSON.stringify(reach?.generation) : null,
+      history: hasIndexes ? linked ?? app.history : null,
       perform: drawer ? 'open' : null,
     }
-    const pairs = Object.entries(values).flatMap(([name, value]) => (value === null || value === undefined ? [] : [[name, String(value)]]))
-    history.replaceState(null, '', `#${new URLSearchParams(pairs)}`)
+    const pairs = Object.entries(values).flatMap(([name, value]) => (value === null ? [] : [[name, String(value)]]))
+    history.replaceState(JSON.stringify(app.edits), '', `#${new URLSearchParams(pairs)}`)
   }
 
-  read()
-  addEventListener('hashchange', read)
-  subscribe(['reach'], checkGeneration)
+  read(location.href)
+  addEventListener('hashchange', (event) => read(event.newURL))
+  subscribe(['history'], checkHistory)
+  subscribe(['role'], () => {
+    if (app.role === null || may('admin')) return
+    update({ edits: app.edits.filter(({ action }) => action === null), offered: [...app.offered, ...app.edits.filter(({ action }) => action !== null)] })
+  })
   // Browsers limit the rate of `replaceState`, which a drag of the slider would exceed.
-  subscribe(['tab', 'node', 'index', 'room', 'selected', 'edits', 'drawer'], debounce(write, 150))
+  subscribe(['tab', 'node', 'index', 'room', 'selected', 'edits', 'offered', 'drawer', 'history'], debounce(write, 150))
 }

@@ -11,7 +11,7 @@ const DESTRUCTIVE = /clear|reset|delete|remove|drop|wipe|purge|destroy/i
 
 const DRY_RUNS_MAX = 120
 
-/** Whether a change looks like the result of a wrong argument, such as `0 + "text"`. @param {import('./dom.js').PathChange} change */
+/** Whether a change looks like the result of a wrong argument, such as `0 + "text"`. @param {import('./values.js').PathChange} change */
 const isGarbled = ({ before, after }) =>
   after !== null && ((/^-?\d/.test(before ?? '') && !/^-?\d/.test(after)) || /undefined|NaN|\[object Object]/.test(after))
 

@@ -1,6 +1,7 @@
 // Shows the parts of a logged call.
 
-import { badge, clip, h, json, jsonText, oneLine } from './dom.js'
+import { badge, h } from './dom.js'
+import { callCode, clip, json } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -10,12 +11,8 @@ export const advances = (call) => call.outcome === 'action' || call.outcome === 
 /** @param {Call} call */
 export const callerOf = (call) => call.caller ?? call.source ?? ''
 
-/** Shows the method with its arguments. @param {Call} call */
-export function signature(call) {
-  if (call.method === null) return h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded')
-  const args = call.args ? jsonText(clip(oneLine(call.args).slice(1, -1), 120)) : '…'
-  return h('code', null, h('strong', null, call.method), '(', args, ')')
-}
+/** @param {Call} call */
+export const signature = (call) => (call.method === null ? h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded') : callCode(call, 120))
 
 /** @type {Record<string, [string, import('./dom.js').Tone]>} */
 const OUTCOMES = { action: ['committed', 'ok'], nothing: ['no action', 'plain'], rejected: ['rejected', 'warn'], failed: ['failed', 'bad'], upgrade: ['upgrade', 'info'] }

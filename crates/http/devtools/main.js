@@ -111,8 +111,9 @@ function mountWorkspace() {
   mountTabs()
   timeBar.mount(byId('time'))
   whatIf.mount(byId('what-if'))
+  whatIf.mountOffer(byId('offered'))
   nodes.mountStrip(byId('strip'))
-  const own = app.cluster ? [nodeChooser(), button('Tour', () => startTour(), { id: 'start-tour' })] : [identity()]
+  const own = app.cluster ? [nodeChooser(), button('Tour', () => startTour(byId('tour')), { id: 'start-tour' })] : [identity()]
   byId('controls').append(...own, mountDrawer())
 }
 
@@ -120,7 +121,7 @@ subscribe(['offline', 'vitals', 'reach'], () => {
   const status = app.offline ? undefined : app.vitals?.status
   const problems = [
     status?.stopped && `This node has stopped: ${status.stopped}`,
-    status?.mending && 'This node’s state differs from that of the others, and is being replaced. Do not rely on it.',
+    status?.mending && 'This node’s state diverged from that of the majority, and is being replaced. Do not rely on it.',
     status?.quorum === false && `Node ${status.id} does not reach a majority, so its state may be out of date.`,
     app.reach?.notice,
   ].filter(Boolean)

@@ -1,11 +1,11 @@
-// The tab Nodes, with the faults of `conflux dev`, and its summary in the header.
+// The Nodes tab, with the faults of `conflux dev`, and its summary in the header.
 
 import { control } from './api.js'
 import { app, subscribe, update } from './app.js'
 import { isSilent, leader, peers, roleText, shortName, watchCluster } from './cluster.js'
-import { announce, badge, button, count, duration, facts, failure, fill, h, input, notice, plural } from './dom.js'
+import { announce, badge, button, facts, failure, fill, h, input, muted, notice, patch } from './dom.js'
 import { crown, plots, topology } from './drawings.js'
-import { patch } from './patch.js'
+import { count, duration, plural } from './values.js'
 
 /** @typedef {import('./cluster.js').Peer} Peer */
 
@@ -16,7 +16,7 @@ const known = (value, format) => (typeof value === 'number' ? format(value) : 'â
 function summary(all) {
   const leading = leader()
   const statuses = all.flatMap((peer) => peer.vitals?.status ?? [])
-  if (statuses.length === 0) return { tone: 'bad', title: 'No node answers', text: 'The page keeps asking.' }
+  if (statuses.length === 0) return { tone: 'bad', title: 'No node answers', text: 'The page keeps trying.' }
   if (leading === null) {
     return { tone: 'bad', title: app.cluster ? 'No leader with a majority' : 'This node reaches no leader with a majority', text: 'A call commits only once most voters are connected and have elected a leader.' }
   }
@@ -133,7 +133,7 @@ export function mount(root) {
     const { tone, title, text } = summary(all)
     const leading = leader()
     patch(past, (app.index !== null || app.edits.length > 0) && notice('info', h('strong', null, 'This tab is always live. '), 'The past and the what-if apply only to the other tabs.'))
-    patch(headline, h('h2', { class: `headline ${tone}` }, h('span', { class: 'dot' }), title), h('p', { class: 'muted' }, text))
+    patch(headline, h('h2', { class: `headline ${tone}` }, h('span', { class: 'dot' }), title), muted(text))
     patch(picture, all.length > 0 && topology(all, all.map((peer) => `Node ${peer.name}: ${roleText(peer)}.`).join(' ')))
     patch(list, all.map(entry))
     patch(limits, h('p', { class: 'muted footnote' },

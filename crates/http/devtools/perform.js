@@ -1,41 +1,13 @@
-// The drawer Perform: a form for dry runs and real calls, and the recent calls of this page.
+// The Perform drawer: a form for dry runs and real calls, and the recent calls of this page.
 // main.js shows it only if the role may perform.
 
 import { poll, post } from './api.js'
 import { MOMENT, app, hasRooms, isLive, moment, subscribe } from './app.js'
+import { badge, button, code, failure, field, fill, form, h, input, muted, notice, offer, patch } from './dom.js'
 import { TONES, askAgain, draftLine, isOpen, perform, performs, sendAgain, stageList, stageOf, watchPerforms } from './performs.js'
-import { badge, button, code, count, differences, failure, field, fill, h, input, jsonBlock, notice, oneLine, parseField, parseJson, render } from './dom.js'
-import { patch } from './patch.js'
+import { claimsText, count, differences, jsonBlock, oneLine, parseArguments, parseClaims } from './values.js'
 
 /** @typedef {import('./performs.js').Draft} Draft */
-
-/** Matches a string in either kind of quotes, a key without quotes, or a trailing comma. */
-const LOOSE = /"(?:[^"\\]|\\.)*"|'((?:[^'\\]|\\.)*)'|([A-Za-z_$][\w$]*)(?=\s*:)|,(?=\s*(?:[\]}]|$))/g
-
-/** Rewrites a JavaScript literal as JSON. @param {string} text */
-const strict = (text) =>
-  text.replace(LOOSE, (token, single, key) =>
-    single !== undefined ? `"${single.replace(/\\.|"/g, (/** @type {string} */ part) => (part === "\\'" ? "'" : part === '"' ? '\\"' : part))}"` : key ? `"${key}"` : token === ',' ? '' : token)
-
-/** Returns the first result that is not an error, or throws the first error. @param {(() => any)[]} parsers */
-function firstOf(...parsers) {
-  const errors = []
-  for (const parse of parsers) {
-    try {
-      return parse()
-    } catch (error) {
-      errors.push(error)
-    }
-  }
-  throw errors[0]
-}
-
-/** Accepts JSON, JavaScript literals, and plain words between commas. @param {string} text @returns {unknown[]} */
-function parseArguments(text) {
-  const words = () => text.split(',').map((word) => firstOf(() => parseJson(word), () => word.trim()))
-  const isPlain = !/["[\]{}]|(^|,)\s*'/.test(text)
-  return firstOf(() => parseField('Arguments', text, 'array'), () => parseField('', strict(text), 'array'), () => parseJson(`[${strict(text)}]`), ...(isPlain ? [words] : []))
-}
 
 /** Marks an error of `parse` as caused by a field. @template T @param {HTMLElement} control @param {() => T} parse */
 function checked(control, parse) {
@@ -59,14 +31,7 @@ function dryResult(draft, { index, outcome, action, reason, rejection, differenc
     tone !== 'ok' && notice(tone, reason),
     typeof rejection === 'object' && rejection !== null && jsonBlock(rejection),
     outcome === 'action' && [jsonBlock(action), differences(changes, changes.length >= 100)],
-    h('p', { class: 'muted' }, `On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`))
-}
-
-/** Replaces the options, and keeps the choice if it remains. @param {HTMLSelectElement} select @param {string[]} names */
-function offer(select, names) {
-  const { value } = select
-  render(select, names, () => names.map((name) => h('option', { value: name }, name)))
-  if (names.includes(value)) select.value = value
+    muted(`On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`))
 }
 
 /** @param {HTMLElement} root */
@@ -92,7 +57,7 @@ export function mount(root) {
       args: checked(args, () => parseArguments(args.value)),
       room: hasRooms() && room.value !== '' ? room.value : null,
       caller: caller.value.trim() || null,
-      claims: checked(claims, () => firstOf(() => parseField('Claims', claims.value, 'object'), () => parseField('', strict(claims.value), 'object'))),
+      claims: checked(claims, () => parseClaims(claims.value)),
     }
   }
 
@@ -119,7 +84,7 @@ export function mount(root) {
       }
       const { room: name, ...call } = draft
       const at = moment({ room: name })
-      fill(result, h('p', { class: 'muted' }, 'Running…'))
+      fill(result, muted('Running…'))
       const answer = await post('/inspect/dry-run', { ...call, at }, { node: target() })
       if (own === turn) fill(result, dryResult(draft, answer, at.what_if.length > 0))
       result.scrollIntoView({ block: 'nearest' })
@@ -138,7 +103,7 @@ export function mount(root) {
     args.value = Array.isArray(draft.args[0]) ? oneLine(draft.args) : oneLine(draft.args).slice(1, -1)
     room.value = draft.room ?? ''
     caller.value = draft.caller ?? ''
-    claims.value = Object.keys(draft.claims).length > 0 ? oneLine(draft.claims) : ''
+    claims.value = claimsText(draft.claims)
     showPreview()
     args.focus()
   }
@@ -154,7 +119,7 @@ export function mount(root) {
       h('div', { class: 'row' },
         wasOpen && [tool('Ask again', () => askAgain(call, target()), isIdle), tool('Send again', () => sendAgain(call, target()), isIdle)],
         tool('Copy to the form', () => load(call.draft))),
-      h('p', { class: 'muted' }, 'Request id ', code(call.id), isOpen(call) && '. The cluster performs a call with this id at most once, so it is safe to send again.'),
+      muted('Request id ', code(call.id), isOpen(call) && '. The cluster performs a call with this id at most once, so it is safe to send again.'),
     ]
   }
 
@@ -173,20 +138,16 @@ export function mount(root) {
   }
 
   const real = button('Perform', () => submit(true), { class: 'primary', title: 'Ctrl+Enter', 'aria-keyshortcuts': 'Control+Enter' })
-  const form = h('form', {
+  const fields = form({
     class: 'stack',
     'aria-label': 'Call',
     oninput: showPreview,
-    onsubmit: (event) => {
-      event.preventDefault()
-      submit(false)
-    },
     onkeydown: (event) => {
       if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return
       event.preventDefault()
       submit(true)
     },
-  },
+  }, () => submit(false),
     h('div', { class: 'pair' }, field('Method', method), nodeField),
     field('Arguments', args, 'Between commas. Quotes are optional.'),
     roomField,
@@ -194,7 +155,7 @@ export function mount(root) {
     preview,
     when,
     h('div', { class: 'pair' }, h('button', { type: 'submit' }, 'Dry run'), real))
-  root.append(h('div', { class: 'stack perform' }, errors, form, result, latest, recent))
+  root.append(h('div', { class: 'stack perform' }, errors, fields, result, latest, recent))
 
   subscribe(['cluster'], () => {
     nodeField.hidden = !app.cluster
@@ -212,7 +173,11 @@ export function mount(root) {
     fill(when, !isLive() && notice(app.edits.length > 0 ? 'what-if' : 'warn', `A dry run uses ${shown}. `, h('strong', null, 'A real perform acts on the present.')))
   })
   watchPerforms(showPerforms)
-  subscribe(['epoch'], showPerforms)
+  subscribe(['epoch'], () => {
+    turn += 1
+    fill(result)
+    showPerforms()
+  })
   poll(root, async (api) => {
     /** @type {string[]} */
     const present = (await api.get('/methods')).methods

@@ -1,8 +1,9 @@
 // Performs calls, and records and shows each stage that they pass.
 
-import { get, request } from './api.js'
+import { request } from './api.js'
 import { app, showAction } from './app.js'
-import { button, clip, code, count, duration, h, json, jsonText, oneLine } from './dom.js'
+import { h, link } from './dom.js'
+import { callCode, count, duration, json, oneLine } from './values.js'
 
 /** @typedef {{method: string, args: unknown[], room: string | null, caller: string | null, claims: object}} Draft */
 /** @typedef {'sent' | 'provisional' | 'committed' | 'rejected' | 'failed' | 'unknown' | 'undecided' | 'forgotten' | 'not performed'} Kind */
@@ -76,7 +77,10 @@ export async function perform(draft, node, timeout = 5000) {
   performs.unshift(call)
   performs.splice(20)
   advance(call, true, { kind: 'sent', text: `To ${named(node)}.` })
-  call.firstTry = (await get('/time', { node, timeout }).catch(() => null))?.time
+  const { time, error } = (await send('/time', { node, timeout })).body
+  // Without the time of the first try, a late retry could take effect twice.
+  if (error) return advance(call, false, { kind: 'not performed', text: error.message })
+  call.firstTry = time
 
   const start = performance.now()
   const elapsed = () => performance.now() - start
@@ -115,10 +119,6 @@ export async function sendAgain(call, node) {
   advance(call, false, decided(body) ?? { kind: 'unknown', text: `This try has no outcome either: ${body.error.message}` })
 }
 
-/** Shows a call as in source code. @param {{method: string, args: unknown[]}} call */
-export const callCode = ({ method, args }, length = 200) =>
-  code([h('strong', null, method), '(', jsonText(clip(oneLine(args).slice(1, -1), length)), ')'])
-
 /** Shows a call with its room and caller. @param {Draft} draft */
 export const draftLine = (draft, length = 200) =>
   h('span', { class: 'draft' }, callCode(draft, length), h('span', { class: 'muted' }, draft.room !== null && ` in ${draft.room}`, draft.caller !== null && ` as ${draft.caller}`))
@@ -136,6 +136,6 @@ export const stageList = (call) =>
       h('li', { class: TONES[kind] },
         h('strong', null, kind[0].toUpperCase() + kind.slice(1)), ' ',
         h('span', null, text, ' ', value !== undefined && !isPredicted(call, kind, value) && json(withoutRoom(call, value), 120), ' ',
-          index !== undefined && call.epoch === app.epoch && button(`Index ${count(index)}`, () => showAction(index), { class: 'link', 'data-key': `show ${index}` })),
+          index !== undefined && call.epoch === app.epoch && link(`Index ${count(index)}`, () => showAction(index), `show ${index}`)),
         ms !== undefined && h('small', null, duration(ms)))),
     call.busy && h('li', { class: 'plain is-waiting' }, h('strong', null, 'Waiting…')))

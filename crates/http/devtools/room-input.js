@@ -8,9 +8,10 @@ import { debounce, fill, h, input } from './dom.js'
 export function roomInput(id, placeholder) {
   const list = h('datalist', { id })
   const suggest = debounce(async () => {
+    const prefix = control.value
     // The field works without suggestions.
-    const { rooms = [] } = await get('/rooms', { query: { prefix: control.value, limit: 50 } }).catch(() => ({}))
-    fill(list, rooms.map((/** @type {string} */ value) => h('option', { value })))
+    const { rooms = [] } = await get('/rooms', { query: { prefix, limit: 50 } }).catch(() => ({}))
+    if (prefix === control.value) fill(list, rooms.map((/** @type {string} */ value) => h('option', { value })))
   }, 150)
   const control = input({
     type: 'search',

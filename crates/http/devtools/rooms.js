@@ -1,11 +1,10 @@
-// The tab Rooms: the present users, timers and open effects at the page's moment.
+// The Rooms tab: the present users, timers and open effects at the page's moment.
 
 import { poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
-import { callCode } from './performs.js'
 import { leader, watchCluster } from './cluster.js'
-import { badge, button, card, clip, code, count, duration, empty, h, icon, input, json, notice, plural, table } from './dom.js'
-import { patch } from './patch.js'
+import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch } from './dom.js'
+import { callCode, clip, count, duration, json, plural } from './values.js'
 
 /**
  * @typedef {{id: string, kind: string, args: unknown, attempts: number | null, problem: string | null}} Effect
@@ -17,29 +16,29 @@ import { patch } from './patch.js'
 
 const PAGE_ROOMS = 50
 
-/** @param {import('./dom.js').Child[]} text */
-const muted = (...text) => h('p', { class: 'muted' }, ...text)
-
 const none = () => h('span', { class: 'muted' }, '–')
 
-/** @param {number} ms */
-const due = (ms) => (ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`overdue by ${duration(-ms)}`, 'warn'))
+/** @param {unknown} exact may be a raw value of `parseJson` */
+function due(exact) {
+  const ms = Number(JSON.stringify(exact))
+  return ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`overdue by ${duration(-ms)}`, 'warn')
+}
 
 /** @param {string[]} names @param {number} all */
 const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(name, 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
 
-/** Returns a table whose cells know their column, so that a narrow screen can stack them. @type {typeof table} */
-function stackable(label, columns, rows) {
-  const element = table(label, columns, rows.map((cells) => cells.map((cell) => h('div', null, cell))))
-  for (const cell of element.querySelectorAll('td')) cell.dataset.column = columns[cell.cellIndex]
-  return element
-}
+/** Each cell knows its column, so that a narrow screen can stack them. @param {string} label @param {string[]} columns @param {import('./dom.js').Child[][]} rows */
+const table = (label, columns, rows) =>
+  h('div', { class: 'scroll', role: 'group', 'aria-label': label, tabindex: 0, 'data-key': `table ${label}` },
+    h('table', null,
+      h('thead', null, h('tr', null, columns.map((name) => h('th', { scope: 'col' }, name)))),
+      h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell, at) => h('td', { 'data-column': columns[at] }, h('div', null, cell))))))))
 
 /** @param {Agenda} agenda */
 function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, failure }) {
   const stuck = effects.filter((effect) => effect.problem !== null)
   return [
-    [button(room, () => update({ room }), { class: 'link', 'data-key': `room ${room}` }), ' ', ended && badge('ended'), failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160))],
+    [link(room, () => update({ room }), `room ${room}`), ' ', ended && badge('ended'), failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160))],
     present?.length ? users(present.slice(0, 3), here) : none(),
     timer ? [callCode(timer, 40), ' ', due(timer.due_in_ms)] : none(),
     open === 0 ? none() : [
@@ -61,7 +60,7 @@ const details = ({ timer, effects, effect_count: open, present, present_count: h
   card(['Open effects', badge(count(open))],
     open === 0
       ? muted('No effect is open. A container lists work such as mail by exporting ', code('effects'), '.')
-      : stackable('Open effects', ['Kind', 'Arguments', 'Attempts', 'Status'], effects.map(({ id, kind, args, attempts, problem }) => [
+      : table('Open effects', ['Kind', 'Arguments', 'Attempts', 'Status'], effects.map(({ id, kind, args, attempts, problem }) => [
           [h('strong', null, kind), h('p', { class: 'muted effect-id' }, code(id))],
           json(args),
           attempts === null ? '–' : count(attempts),
@@ -73,7 +72,7 @@ const details = ({ timer, effects, effect_count: open, present, present_count: h
 /** The leader's counters reveal a stuck effect in a room that is not on this page of the list. @param {Kind[]} kinds */
 const totals = (kinds) =>
   kinds.length > 0 && card('Effects of all rooms, under this leader',
-    stackable('Effects by kind', ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'], kinds.map((kind) => [
+    table('Effects by kind', ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'], kinds.map((kind) => [
       h('strong', null, kind.kind), count(kind.open), count(kind.running), count(kind.succeeded), count(kind.given_up),
       kind.stuck > 0 ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', kind.problem] : '0',
     ])))
@@ -127,14 +126,14 @@ export function mount(root) {
       h('h2', { class: 'headline' }, room !== null ? `Room ${room}` : lists ? plural(rooms, 'room') : 'Timer, effects and presence'),
       h('span', { class: 'muted' },
         lists && !previous.hidden && `page ${count(trail.length + 1)}, `,
-        `at index ${count(index)}`, asked.at.what_if.length > 0 && ' of the what-if', rooms === null && '. This container has no rooms.'))
+        `at index ${count(index)}`, asked.at.what_if.length > 0 && ' of the what-if', node !== app.node && ` on the leader, node ${node}`, rooms === null && '. This container has no rooms.'))
     patch(content,
       lists && leads && totals(status.effects.filter((/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0)),
       agendas.length === 0
         ? room !== null
           ? empty('This room does not exist at this index', 'Its first action creates it.')
           : empty(asked.prefix || asked.after ? 'No room matches' : 'No rooms at this index', asked.prefix ? `No further name starts with “${asked.prefix}”.` : 'The first action in a room creates it.')
-        : lists ? h('div', { class: 'card room-list' }, stackable('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row))) : details(agendas[0]),
+        : lists ? h('div', { class: 'card room-list' }, table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row))) : details(agendas[0]),
       !leads && agendas.some((agenda) => agenda.effect_count > 0) && muted(live
         ? `Only the leader knows which effects are stuck${status?.leader && !app.cluster ? `: open the page of node ${status.leader}` : ''}.`
         : 'Attempts and failures of effects are not part of the state, so only the live page shows them.'),

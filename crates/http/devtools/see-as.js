@@ -2,15 +2,16 @@
 
 import { poll } from './api.js'
 import { MOMENT, app, hasRooms, moment, subscribe } from './app.js'
-import { badge, button, card, clip, code, debounce, empty, field, form, h, input, jsonBlock, notice, oneLine, parseField, render } from './dom.js'
+import { badge, button, card, code, debounce, empty, field, form, h, input, notice, offer, render } from './dom.js'
 import { roomInput } from './room-input.js'
+import { callCode, claimsText, clip, jsonBlock, parseArguments, parseClaims } from './values.js'
 
 /** @param {HTMLElement} root */
 export function mount(root) {
   const typed = debounce(() => refresh(), 250)
   const view = h('select', { onchange: () => refresh() })
   const caller = input({ placeholder: 'anna', oninput: typed })
-  const args = input({ class: 'mono', placeholder: '[]', oninput: typed })
+  const args = input({ class: 'mono', oninput: typed })
   const claims = h('textarea', { rows: 2, placeholder: '{}', spellcheck: 'false', oninput: typed })
   const room = roomInput('see-as-rooms', 'choose a room')
   const roomField = field('Room', room.control)
@@ -18,7 +19,7 @@ export function mount(root) {
   const layout = h('div', { class: 'see-as', hidden: true },
     card('See as a user', form({ class: 'stack' }, () => refresh(),
       field('View', view), roomField, room.list, field('Caller', caller), recent,
-      field('Arguments', args, 'A JSON array.'), field('Claims', claims, 'A JSON object: the payload of the user’s token.'),
+      field('Arguments', args, 'Between commas. Quotes are optional.'), field('Claims', claims, 'A JSON object: the payload of the user’s token.'),
       h('button', { class: 'primary' }, 'Show'))),
     h('section', { class: 'card', id: 'viewed', 'aria-label': 'Result of the view' }, result))
   root.append(h('div', { class: 'stack' }, errors, none, layout))
@@ -34,7 +35,7 @@ export function mount(root) {
       h('span', { class: 'muted' }, 'Recent:'),
       listed.map(([name, theirs]) => button(clip(name, 24), () => {
         caller.value = name
-        claims.value = Object.keys(theirs ?? {}).length > 0 ? oneLine(theirs) : ''
+        claims.value = claimsText(theirs)
         refresh()
       }, { class: 'small', 'data-key': name })),
     ])
@@ -45,8 +46,7 @@ export function mount(root) {
     const at = moment()
     /** @type {{views: string[], room_count: number | null}} */
     const { views, room_count: rooms } = await api.post('/inspect/agendas', { at: { ...at, what_if: [] }, limit: 0 })
-    const chosen = view.value
-    render(view, views, () => views.map((name) => h('option', { value: name, selected: name === chosen }, name)))
+    offer(view, views)
     layout.hidden = views.length === 0
     render(none, layout.hidden, () => layout.hidden && empty('This container has no views',
       'A view is the part of the state that one user may see. Export ', code('views'), ' to add one.'))
@@ -54,10 +54,10 @@ export function mount(root) {
     await suggestCallers(api)
     const missing = rooms !== null && at.room === null ? 'a room' : caller.value === '' ? 'a caller' : null
     if (missing) return render(result, missing, () => empty(`Choose ${missing}`, 'The view runs on this node, and shows exactly what that user’s page would get.'))
-    const query = { view: view.value, caller: caller.value, args: parseField('Arguments', args.value, 'array'), claims: parseField('Claims', claims.value, 'object') }
+    const query = { view: view.value, caller: caller.value, args: parseArguments(args.value), claims: parseClaims(claims.value) }
     const { index, outcome, value, reason } = await api.post('/inspect/view', { at, ...query })
     render(result, [query, at, index, outcome, value, reason], () => [
-      h('h2', { class: 'row' }, h('span', null, `${query.caller} sees `, code(`${query.view}(${clip(oneLine(query.args).slice(1, -1), 60)})`)),
+      h('h2', { class: 'row' }, h('span', null, `${query.caller} sees `, callCode({ method: query.view, args: query.args }, 60), at.room !== null && ` in ${at.room}`),
         badge(`${at.what_if.length > 0 ? 'what-if at ' : ''}index ${index}`, at.what_if.length > 0 ? 'what-if' : at.index === null ? 'plain' : 'warn')),
       outcome === 'value' ? jsonBlock(value)
         : notice(outcome === 'rejected' ? 'warn' : 'bad', h('strong', null, outcome === 'rejected' ? 'The view rejects this user. ' : 'The view failed. '), reason),
@@ -66,7 +66,7 @@ export function mount(root) {
 
   const refresh = poll(root, (api) => showView(api).catch((error) => {
     // The previous result must not pass for the requested one.
-    if (!app.offline && error.name !== 'AbortError') render(result, null, () => empty('No result'))
+    if (!app.offline) render(result, null, () => empty('No result'))
     throw error
   }), { on: MOMENT, errors })
 }

@@ -2,8 +2,9 @@
 
 import { poll } from './api.js'
 import { MOMENT, app, moment } from './app.js'
-import { announce, badge, button, bytes, clip, code, count, debounce, empty, form, h, icon, input, jsonText, plural, render, spaced } from './dom.js'
+import { announce, badge, button, code, debounce, empty, form, h, icon, input, muted, render } from './dom.js'
 import { PAGE, createTree, pathText, preview } from './tree.js'
+import { bytes, clip, count, jsonText, plural, spaced } from './values.js'
 import { mountWatches } from './watch.js'
 
 /** @typedef {import('./tree.js').Outline} Outline */
@@ -72,17 +73,17 @@ export function mount(root) {
     ])
     paging.hidden = children <= PAGE
     start.max = String(children - 1)
-    render(value, [outline, children], () => !outline ? h('p', { class: 'muted' }, 'This state has no value at this path.') : [
+    render(value, [outline, children], () => !outline ? muted('This state has no value at this path.') : [
       h('div', { class: 'row muted' }, badge(outline.kind), isCollection && `${plural(children, outline.kind === 'array' ? 'item' : 'key')} · `, bytes(outline.bytes)),
       h('pre', { class: 'block scroll value-text', tabindex: 0, role: 'group', 'aria-label': 'Value', 'data-key': 'text' }, jsonText(clip(indented(outline.text), 8000))),
-      !outline.whole && h('p', { class: 'muted' }, 'The value is too large to copy here. Open its parts in the tree, or use ', code('conflux state'), '.'),
+      !outline.whole && muted('The value is too large to copy here. Open its parts in the tree, or use ', code('conflux state'), '.'),
     ])
   }
 
   /** @param {string} text @param {{matches: {path: string[], value: Outline}[], more: boolean}} answer */
   function showMatches(text, answer) {
-    render(matches, [text, answer.matches], () => answer.matches.length === 0 ? empty('No match', `No key or value contains “${text}”.`) : [
-      h('p', { class: 'muted' }, answer.more ? `The first ${count(answer.matches.length)} matches` : `${count(answer.matches.length)} found`),
+    render(matches, [text, answer.matches, answer.more], () => answer.matches.length === 0 ? empty('No match', `No key or value contains “${text}”.`) : [
+      muted(answer.more ? `The first ${count(answer.matches.length)} matches` : `${count(answer.matches.length)} found`),
       answer.matches.map(({ path, value: outline }) => button([code(pathText(path)), ' ', preview(outline)], () => {
         search.value = ''
         tree.reveal(path)
@@ -109,7 +110,8 @@ export function mount(root) {
     try {
       if (text) showMatches(text, await ask('/inspect/search', { text }))
       else {
-        tree.element.hidden = false
+        // A revealed match takes the focus, which a hidden tree cannot.
+        if (!matches.hidden) tree.element.hidden = false
         at.index = await tree.load(api, at)
       }
       showValue(path, await ask('/inspect/tree', { path, limit: 1 }))

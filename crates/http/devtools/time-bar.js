@@ -1,23 +1,24 @@
 // The time-travel bar, which chooses the index and the room for the whole page.
 
 import { poll } from './api.js'
-import { app, hasRooms, subscribe, travel } from './app.js'
-import { announce, button, code, dateTime, duration, form, h, iconButton, input, plural, render } from './dom.js'
+import { app, gapAt, hasRooms, outsideGaps, subscribe, travel } from './app.js'
+import { announce, button, code, form, h, iconButton, input, render } from './dom.js'
+import { advances } from './log-entry.js'
 import { roomInput } from './room-input.js'
+import { dateTime, duration, plural } from './values.js'
 
 /** Travels to the nearest retained index, and skips a gap in `direction`. @param {number} index @param {number} direction */
 function seek(index, direction) {
   if (!app.reach) return
-  const { first, last, gaps } = app.reach
-  const gap = gaps.find(([from, to]) => from <= index && index <= to)
-  const held = Math.max(first, gap ? (direction < 0 ? gap[0] - 1 : gap[1] + 1) : index)
+  const { first, last } = app.reach
+  const held = Math.max(first, outsideGaps(index, direction))
   travel(held >= last ? null : held)
 }
 
 const shownIndex = () => app.index ?? app.reach?.last ?? 0
 
 /** @param {number} index */
-const isHeld = (index) => !!app.reach && index >= app.reach.first && index <= app.reach.last && !app.reach.gaps.some(([from, to]) => from <= index && index <= to)
+const isHeld = (index) => !!app.reach && index >= app.reach.first && index <= app.reach.last && !gapAt(index)
 
 /** @param {import('./app.js').Reach} reach */
 function describe({ first, last, gaps, first_time_ms: since, calls_first: callsFirst, on_disk: onDisk }) {
@@ -37,7 +38,7 @@ export function mount(root) {
   const mode = h('span', { class: 'mode' })
   const back = iconButton('back', 'One action back', () => seek(Math.min(shownIndex(), app.reach?.last ?? 0) - 1, -1))
   const forward = iconButton('forward', 'One action forward', () => seek(shownIndex() + 1, 1))
-  const live = button('Back to live', () => travel(null), { id: 'back-to-live' })
+  const toLive = button('Back to live', () => travel(null))
   /** @type {HTMLInputElement} */
   const slider = h('input', {
     type: 'range',
@@ -73,7 +74,7 @@ export function mount(root) {
     const [tone, name] = edits.length > 0 ? ['what-if', 'What if'] : index !== null ? ['warn', 'Past'] : app.offline ? ['plain', 'Offline'] : ['ok', 'Live']
     root.className = tone
     render(mode, name, () => [h('span', { class: 'dot' }), name])
-    live.ariaDisabled = forward.ariaDisabled = String(index === null)
+    toLive.ariaDisabled = forward.ariaDisabled = String(index === null)
     back.ariaDisabled = String(!reach || shownIndex() <= reach.first)
     roomLabel.hidden = !hasRooms() && app.room === null
     if (!reach) return
@@ -103,7 +104,7 @@ export function mount(root) {
     h('div', { class: 'steps' }, back, forward),
     h('div', { class: 'track' }, h('div', { class: 'slider' }, slider, marks), h('div', { class: 'caption' }, h('span', null, extent, hint), position)),
     form({ class: 'jump' }, jumpTo, h('label', { class: 'row muted' }, 'Index', jump)),
-    live, roomLabel, room.list)
+    toLive, roomLabel, room.list)
   subscribe(['reach', 'vitals', 'index', 'edits', 'room', 'offline'], show)
 
   poll(root, async (api) => {
@@ -115,8 +116,8 @@ export function mount(root) {
     if (index === null || !isHeld(index)) return
     /** @type {{calls: import('./app.js').Call[]}} */
     const { calls } = await api.get('/inspect/log', { query: { index, limit: 10 } })
-    const call = calls.find((one) => one.index === index && ['action', 'upgrade'].includes(one.outcome))
+    const call = calls.find((one) => one.index === index && advances(one))
     time = call ? { index, ms: call.time_ms } : null
     show()
-  }, { every: Infinity, on: ['index'] })
+  }, { every: Infinity, on: ['index', 'history'] })
 }

@@ -2,9 +2,9 @@
 
 import { control } from './api.js'
 import { app, travel } from './app.js'
-import { askAgain, isOpen, perform, performs, sendAgain, stageOf } from './performs.js'
 import { leader, peers } from './cluster.js'
 import { code, h } from './dom.js'
+import { askAgain, isOpen, perform, performs, sendAgain, stageOf } from './performs.js'
 
 /** @typedef {import('./performs.js').Perform} Perform */
 
@@ -79,7 +79,7 @@ export const STEPS = [
     lesson: () => 'Committed is final. The action has the same index on every node, so all nodes reach the same state.',
   },
   {
-    title: 'Rejected: the method says no',
+    title: 'Rejected: the method refuses the call',
     tab: 'actions',
     wants: ['rejected'],
     text: () => [
@@ -95,7 +95,7 @@ export const STEPS = [
     wants: ['action', 'rejected'],
     text: () => [
       'The leader knows the result before any other node has stored it. That result is ', term('provisional'),
-      ': like an optimistic update, it is good for a quick screen, and it can still be lost. On one machine the gap is too short to see, so delay every message by 100 ms.',
+      ': like an optimistic update, it lets a page respond at once, but it can still be lost. On one machine the gap is too short to see, so delay every message by 100 ms.',
     ],
     tasks: [
       { label: 'Slow the network', run: () => control({ op: 'delay', ms: 100 }), isDone: () => (app.cluster?.delay_ms ?? 0) >= 50 },
@@ -104,7 +104,7 @@ export const STEPS = [
     lesson: () => 'Compare the two times. The leader decided at once, but the final answer had to wait for messages to a follower and back.',
   },
   {
-    title: 'Unknown: no answer is not a no',
+    title: 'Unknown: the call may have taken effect',
     tab: 'nodes',
     wants: ['action', 'rejected'],
     obstacle: needsThree,
@@ -184,7 +184,7 @@ export const STEPS = [
     lesson: ({ node }) => `Node ${node} has caught up, and no call was lost. Without a majority, the cluster would wait rather than disagree.`,
   },
   {
-    title: 'The log is the way back',
+    title: 'Time travel: the log holds the past',
     tab: 'state',
     wants: [],
     obstacle: () => app.reach?.first === app.reach?.last && 'There is no earlier state yet. Perform a call that returns an action first.',

@@ -1,12 +1,11 @@
 // Runs the tour above the panels. The rest of the page stays usable, and the tour notices what the user does there.
 
-import { control, get } from './api.js'
+import { control, loadCluster } from './api.js'
 import { app, subscribe, update } from './app.js'
-import { draftLine, performs, stageList, watchPerforms } from './performs.js'
 import { leader, watchCluster } from './cluster.js'
-import { announce, button, code, failure, fill, h, iconButton, notice } from './dom.js'
+import { announce, button, code, failure, fill, h, iconButton, muted, notice, patch } from './dom.js'
 import { guess } from './guess.js'
-import { patch } from './patch.js'
+import { draftLine, performs, stageList, watchPerforms } from './performs.js'
 import { STEPS } from './tour-steps.js'
 
 /**
@@ -32,19 +31,17 @@ function repairs() {
 
 function repair() {
   const repaired = pending.catch(() => {}).then(async () => {
-    update({ cluster: await get('/dev/cluster', { node: null }) })
+    await loadCluster()
     for (const command of repairs()) await control(command)
   })
   return (pending = repaired)
 }
 
-export function startTour() {
-  const root = document.getElementById('tour')
-  if (!app.cluster || !root) return announce('The tour kills nodes, so it runs only in conflux dev.')
+/** Needs `conflux dev`. @param {HTMLElement} root */
+export function startTour(root) {
   if (!visit) {
     opener = document.activeElement
     finished.clear()
-    root.hidden = false
     fill(root, panel)
     enter(0)
   }
@@ -63,12 +60,11 @@ const focusButton = () => /** @type {HTMLElement | null} */ (panel.querySelector
 
 async function close() {
   visit = null
-  panel.parentElement?.setAttribute('hidden', '')
   panel.remove()
   if (opener instanceof HTMLElement) opener.focus()
   await repair().then(
     () => announce('The tour has ended. All nodes are up and connected.'),
-    (error) => announce(`The cluster still has a fault: ${error.message} Repair it in the tab Nodes.`))
+    (error) => announce(`The cluster still has a fault: ${error.message} Repair it in the Nodes tab.`))
 }
 
 /** Runs `work` with the button disabled, and shows its error. @param {Progress} own @param {() => unknown} work */
@@ -160,8 +156,8 @@ function evidence(own) {
   if (blocked) return notice('warn', blocked)
   if (own.call) return [h('p', null, draftLine(own.call.draft, 60), keepsFaults && h('span', { class: 'muted' }, ' with the id ', code(own.call.id))), stageList(own.call)]
   if (!tasks.some((task) => task.performs)) return null
-  if (own.draft) return [draftLine(own.draft, 60), h('p', { class: 'muted' }, 'The tour found this call by dry runs of your methods. The button really performs it. You can also use the form Perform.')]
-  if (own.busy) return h('p', { class: 'muted' }, 'Looking for a suitable call, by dry runs…')
+  if (own.draft) return [draftLine(own.draft, 60), muted('The tour found this call by dry runs of your methods. The button really performs it. You can also use the Perform form.')]
+  if (own.busy) return muted('Looking for a suitable call, by dry runs…')
   return wants.includes('action')
     ? notice('warn', 'The tour cannot guess arguments that your methods accept. Perform a call in the form: the tour notices it, and uses it in later steps.')
     : notice('warn', 'Your methods rejected none of the calls that the tour tried. Perform one that they reject, or skip this step. A method rejects like this: ', code("if (!text) reject('a text is required')"))

@@ -1,7 +1,8 @@
 // A tree of one state. It loads only its open nodes, and one page of the children of each.
 
 import { app } from './app.js'
-import { arrange, bytes, count, fill, h, icon, jsonText, spaced } from './dom.js'
+import { arrange, fill, h, icon, movedTo } from './dom.js'
+import { bytes, count, jsonText, spaced } from './values.js'
 
 /** @typedef {{key: string, kind: string, bytes: number, text: string, whole: boolean}} Outline */
 /** @typedef {{value: Outline | null, count: number, children: Outline[], offset: number}} Branch */
@@ -105,13 +106,13 @@ export function createTree(label, reload, onSelect) {
       found.push({ id, path, level, value, position, branch })
       const { offset, children, count: total } = branch
       /** @param {string} kind @param {number} to @param {string} text */
-      const link = (kind, to, text) => found.push({ id: `${id} ${kind}`, path, level: level + 1, page: { offset: to, label: text } })
+      const pager = (kind, to, text) => found.push({ id: `${id} ${kind}`, path, level: level + 1, page: { offset: to, label: text } })
       const extra = idOf(revealed.slice(0, path.length)) === id ? revealed[path.length] : undefined
       if (extra !== undefined && !children.some(({ key }) => key === extra)) await visit([...path, extra])
-      if (offset > 0) link('previous', Math.max(0, offset - PAGE), `Previous ${Math.min(PAGE, offset)} (${count(offset)} before)`)
+      if (offset > 0) pager('previous', Math.max(0, offset - PAGE), `Previous ${Math.min(PAGE, offset)} (${count(offset)} before)`)
       for (const [nth, child] of children.entries()) await visit([...path, child.key], child, [offset + nth + 1, total])
       const left = total - offset - children.length
-      if (left > 0) link('next', offset + children.length, `Next ${Math.min(PAGE, left)} (${count(left)} more)`)
+      if (left > 0) pager('next', offset + children.length, `Next ${Math.min(PAGE, left)} (${count(left)} more)`)
     }
 
     await visit([])
@@ -185,8 +186,8 @@ export function createTree(label, reload, onSelect) {
     const item = items[at]
     if (!item || event.altKey || event.ctrlKey || event.metaKey) return
     const { key } = event
-    const to = { ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + 10, PageUp: at - 10, Home: 0, End: Infinity }[key]
-    if (to !== undefined) activate(items[Math.max(0, Math.min(items.length - 1, to))])
+    const next = movedTo(items, at, key)
+    if (next) activate(next)
     else if (key === 'ArrowRight' && item.branch) activate(items[at + 1])
     else if (key === 'ArrowLeft' && !item.branch) activate(items.slice(0, at).findLast(({ level }) => level < item.level))
     else if (['ArrowRight', 'ArrowLeft', 'Enter', ' '].includes(key)) toggle(item)

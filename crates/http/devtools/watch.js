@@ -2,8 +2,9 @@
 
 import { ApiError } from './api.js'
 import { app, showAction, subscribe, travel } from './app.js'
-import { badge, beforeAfter, button, code, failure, h, iconButton, plural, render } from './dom.js'
+import { badge, code, failure, h, iconButton, link, muted, render } from './dom.js'
 import { pathText } from './tree.js'
+import { beforeAfter, plural } from './values.js'
 
 /**
  * @typedef {object} Watch
@@ -72,12 +73,12 @@ export function mountWatches(root, reload) {
         watch.isNew ? 'Searching…' : `${plural(total, 'change')} between index ${from} and ${until}${total > changes.length ? `; these are the last ${changes.length}` : ''}. `,
         watch.skipped && 'Some actions in that range were no longer retained. ',
         app.edits.length > 0 && 'A watch ignores the what-if. ',
-        !watch.skipped && from > (app.reach?.first ?? 0) && button('Search the whole history', () => {
+        !watch.skipped && from > (app.reach?.first ?? 0) && link('Search the whole history', () => {
           set(watches.map((one) => (one === watch ? watchOf(path, room, Infinity) : one)))
-        }, { class: 'link', 'data-key': `${name} all` })),
+        }, `${name} all`)),
       watch.error !== null && failure(watch.error),
       changes.length > 0 && h('ul', { class: 'diff' }, changes.map((change) => h('li', null,
-        button(`Action ${change.index}`, () => showAction(change.index), { class: 'link', 'data-key': `${name} ${change.index}` }),
+        link(`Action ${change.index}`, () => showAction(change.index), `${name} ${change.index}`),
         app.index !== null && change.index > app.index && badge('later'),
         beforeAfter(change),
         iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), { 'data-key': `${name} to ${change.index}` })))))
@@ -85,7 +86,7 @@ export function mountWatches(root, reload) {
 
   const show = () => render(root, [watches, app.index, app.edits.length], () => [
     h('h2', { class: 'ruled' }, 'Watches'),
-    watches.length === 0 && h('p', { class: 'muted' }, 'Select a value and choose Watch to see which actions changed it.'),
+    watches.length === 0 && muted('Select a value and choose Watch to see which actions changed it.'),
     watches.map(view),
   ])
   subscribe(['index', 'edits'], show)

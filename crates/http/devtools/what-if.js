@@ -1,13 +1,35 @@
 // The what-if bar: the edits, and how their result differs from the real state.
 
 import { poll } from './api.js'
-import { MOMENT, app, editAction, moment, showAction, subscribe, update } from './app.js'
-import { button, differences, fill, h, iconButton, notice, plural, render } from './dom.js'
+import { MOMENT, app, editAction, may, moment, showAction, subscribe, update } from './app.js'
+import { button, code, fill, h, iconButton, link, notice, render } from './dom.js'
+import { differences, json, plural } from './values.js'
+
+const focusTab = () => document.getElementById(`tab-${app.tab}`)?.focus()
 
 /** @param {{index: number, reason: string}[]} failed */
 const failures = (failed) => failed.length > 0 && notice('warn',
   h('strong', null, `${failed.length >= 100 ? 'At least ' : ''}${plural(failed.length, 'later action')} failed on the copy, and ${failed.length === 1 ? 'is' : 'are'} left out.`),
-  failed.map(({ index, reason }) => h('p', null, button(`Action ${index}`, () => showAction(index), { class: 'link' }), ` ${reason}`)))
+  failed.map(({ index, reason }) => h('p', null, link(`Action ${index}`, () => showAction(index)), ` ${reason}`)))
+
+/** @param {import('./app.js').Edit[]} accepted */
+function answer(accepted) {
+  update({ offered: [] })
+  for (const { index, action } of accepted) editAction(index, action)
+  focusTab()
+}
+
+/** Shows the replacements of a link, and asks before they run. @param {HTMLElement} root */
+export function mountOffer(root) {
+  subscribe(['offered', 'role'], () => fill(root, app.offered.length > 0 && notice('warn',
+    h('div', { class: 'row' },
+      h('p', { class: 'grow' }, h('strong', null, `The link replaces ${plural(app.offered.length, 'action')}, which the page has not applied. `),
+        may('admin') ? 'The node would run its reducer on this input, on a copy.' : ['That needs the role ', code('admin'), '.']),
+      may('admin') && button('Apply the link’s edits', () => answer(app.offered)),
+      button('Discard', () => answer([]))),
+    h('div', { class: 'scroll', tabindex: 0, role: 'group', 'aria-label': 'Edits of the link' },
+      app.offered.map(({ index, action }) => h('p', null, `Action ${index}: `, json(action, Infinity)))))))
+}
 
 /** @param {HTMLElement} root */
 export function mount(root) {
@@ -20,15 +42,18 @@ export function mount(root) {
   /** The focused button disappears with its edit. @param {() => void} change */
   function remove(change) {
     change()
-    ;(root.hidden ? document.getElementById(`tab-${app.tab}`) : summary)?.focus()
+    if (root.hidden) focusTab()
+    else summary.focus()
   }
 
   root.append(
     h('div', { class: 'row' }, edits, button('Clear what-if', () => remove(() => update({ edits: [] })), { class: 'small' })),
     errors, details)
 
+  let loaded = ''
   subscribe(['edits', 'index'], () => {
     root.hidden = app.edits.length === 0
+    if (root.hidden) [details.hidden, loaded] = [true, '']
     fill(edits,
       app.edits.map(({ index, action }) => h('span', { class: 'chip' },
         button(`Action ${index} ${action === null ? 'left out' : 'edited'}${app.index !== null && index > app.index ? ' (later)' : ''}`,
@@ -37,18 +62,16 @@ export function mount(root) {
       h('span', { class: 'muted' }, 'Only a copy changes. Later actions are reduced again, but their methods do not run.'))
   })
 
-  let loaded = ''
   poll(root, async (api) => {
     const at = moment({ index: app.index ?? app.reach?.last ?? null })
     const stamp = JSON.stringify([app.node, app.epoch, at])
     if (stamp === loaded) return
     loaded = ''
-    details.hidden = false
     try {
       const diff = await api.post('/inspect/diff', { from: { ...at, what_if: [] }, to: at })
       const amount = diff.more ? `${diff.differences.length} or more differences` : plural(diff.differences.length, 'difference')
-      fill(summary, `${amount} from the real state at index ${diff.to}`, diff.failed.length > 0 && `, ${plural(diff.failed.length, 'failed action')}`)
-      render(result, [diff.differences, diff.failed], () => [failures(diff.failed), differences(diff.differences, diff.more)])
+      fill(summary, `${amount} from the real state at index ${diff.to}`, diff.failed.length > 0 && `, ${diff.failed.length >= 100 ? 'at least ' : ''}${plural(diff.failed.length, 'failed action')}`)
+      render(result, [diff.differences, diff.more, diff.failed], () => [failures(diff.failed), differences(diff.differences, diff.more)])
       loaded = stamp
     } finally {
       details.hidden = loaded === ''

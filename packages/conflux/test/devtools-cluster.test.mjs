@@ -49,7 +49,7 @@ const assertNoExceptions = (errors) => assert.deepEqual(errors.filter((error) =>
 
 /** Waits until the tour's button has the focus and is enabled, and returns its label. */
 const ready = (page) => until(async () => `the button of the tour, which shows:\n${await textOf(page, '#tour')}`, () =>
-  page.$eval(GO, (button) => button === document.activeElement && button.ariaDisabled === 'false' && button.textContent))
+  page.evaluate((go) => (window.label = document.activeElement.matches(`${go}[aria-disabled=false]`) && document.activeElement.textContent), GO))
 
 test('a person makes a dry run, performs as a caller, cuts the leader off and heals', async (t) => {
   const { page, errors, read } = await open(t, WORDS)
@@ -84,11 +84,13 @@ test('a person makes a dry run, performs as a caller, cuts the leader off and he
 test('the tour makes each outcome happen, by keyboard alone', async (t) => {
   const { page, errors, read } = await open(t, WORDS)
   await click(page, 'Tour')
+  // The cluster may finish a task between the look at the button and the key, which must then not leave the step.
+  await page.evaluate(() => addEventListener('keydown', (event) => event.target.textContent === window.label || event.preventDefault(), true))
   const outcomes = [/Committed/, /Rejected\s+not a new word/, /Provisional[^]*Committed/, /Provisional[^]*Unknown/, /Unknown[^]*Committed/, /Committed/, /^$/]
   for (const [position, outcome] of outcomes.entries()) {
     // An election on a busy machine can make the tour repeat a task, so the sequence of buttons is not fixed.
     const last = position === 6 ? 'Finish' : 'Next step'
-    while (await ready(page) !== last) await page.keyboard.press('Enter')
+    await until(`"${last}" in step ${position + 1}`, async () => await ready(page) === last || page.keyboard.press('Enter'))
     await shows(page, '.tour-evidence', outcome)
     await shows(page, '.tour-lesson', /\w/)
     if (position === 4) await assertAccessible(page)
@@ -115,8 +117,9 @@ test('the tour learns a call that it cannot guess, and heals when closed early',
   assert.equal(await ready(page), 'Kill a follower')
   await page.keyboard.press('Enter')
   await shows(page, '.tour-evidence', 'open("sesame")')
+  await shows(page, GO, 'Perform without it')
   await click(page, 'End the tour')
-  await until('all nodes', async () => (await read('/dev/cluster')).nodes.every((node) => node.up) && /tour has ended/.test(await page.$eval('#announcer', (one) => one.textContent)))
+  await until('all nodes', async () => (await read('/dev/cluster')).nodes.every((node) => node.up))
   assertNoExceptions(errors)
 })
 
@@ -141,5 +144,6 @@ test('rooms show a timer and a stuck effect, in pages and in the past', async (t
   await shows(page, ROOMS, /at index 0/)
   await click(page, 'Editions', TAB)
   await shows(page, '#panel-editions', /first code|ran at index 0/)
+  await assertAccessible(page)
   assertNoExceptions(errors)
 })

@@ -49,7 +49,6 @@ test('the picture shows the difference of an action', async (t) => {
   const browser = await launch()
   t.after(() => browser.close())
   const { page, errors } = await openPage(t, browser, dev.url)
-  await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: 'light' }, { name: 'prefers-reduced-motion', value: 'reduce' }])
   await page.setViewport({ width: 1280, height: 611 })
   await click(page, 'pay("B4", 36)', '.call')
   await shows(page, '#details', /state\.revenue[^]*State after/)

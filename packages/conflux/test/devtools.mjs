@@ -4,6 +4,7 @@
 
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -25,7 +26,7 @@ const PROGRAM = fileURLToPath(new URL('../bin/conflux.js', import.meta.url))
  * @template T @param {string | (() => Promise<string> | string)} what @param {() => T | Promise<T>} check
  */
 export async function until(what, check) {
-  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await sleep(20)) {
+  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await sleep(30)) {
     const result = await check()
     if (result) return result
   }
@@ -58,8 +59,8 @@ export function startProgram(t, files, args) {
 export async function startDev(t, source, args = []) {
   const program = startProgram(t, { 'app.js': source }, ['dev', 'app.js', '--devtools', '127.0.0.1:0', ...args])
   const [, url] = await program.prints(/devtools: (http:\S+\/devtools\/)/)
-  /** Performs a call over HTTP, and returns the response's body. @param {object} body */
-  const perform = (body, node = 'a') => post(new URL(`../nodes/${node}/perform`, url), body)
+  /** Performs a call once, even if an election forces a retry, and returns the response's body. @param {object} body */
+  const perform = (body, node = 'a') => post(new URL(`../nodes/${node}/perform`, url), { request_id: randomUUID(), ...body })
   return { ...program, url, perform }
 }
 
@@ -72,7 +73,7 @@ export const post = (url, body, headers) => until(`an answer from ${url}`, async
 
 export const launch = () => puppeteer.launch({
   executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
-  args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
+  args: ['--disable-background-networking', '--disable-gpu', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
 })
 
 /**
@@ -90,10 +91,13 @@ export async function openPage(t, browser, url) {
   page.on('pageerror', (error) => errors.push(String(error)))
   page.on('console', (message) => message.type() === 'error' && errors.push(`${message.text()} (${message.location().url})`))
   if (process.env.CONFLUX_DEVTOOLS_FILES) await serveFiles(page)
-  await page.setViewport({ width: 1280, height: 800 })
+  await Promise.all([page.setViewport({ width: 1280, height: 800 }), useScheme(page, 'light')])
   await page.goto(url)
   return { page, errors }
 }
+
+/** Also stops animations, which are costly without a GPU. @param {Page} page @param {string} value */
+const useScheme = (page, value) => page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value }, { name: 'prefers-reduced-motion', value: 'reduce' }])
 
 /** @param {Page} page */
 async function serveFiles(page) {
@@ -109,7 +113,7 @@ async function serveFiles(page) {
 
 /** Returns the visible text of all elements that match. @param {Page} page @param {string} selector */
 export const textOf = (page, selector) =>
-  page.$$eval(selector, (all) => all.filter((one) => one.checkVisibility()).map((one) => one.innerText ?? one.textContent).join('\n'))
+  page.evaluate((among) => [...document.querySelectorAll(among)].filter((one) => one.checkVisibility()).map((one) => one.innerText ?? one.textContent).join('\n'), selector)
 
 /** Waits until the elements show a text. @param {Page} page @param {string} selector @param {string | RegExp} text */
 export const shows = (page, selector, text) => until(async () => `${text} in ${selector}, which shows:\n${await textOf(page, selector)}`, async () => {
@@ -119,30 +123,41 @@ export const shows = (page, selector, text) => until(async () => `${text} in ${s
 
 /**
  * Waits for a visible, enabled element whose label or text contains `text`, and prefers an exact match.
+ * Makes it `window.target`, and returns its centre.
  *
- * @param {Page} page @param {string} text
+ * @param {Page} page @param {string} text @param {string} selector
  */
-export const find = (page, text, selector = 'button, a, summary') => until(`${selector} with "${text}"`, async () => {
-  const handle = await page.evaluateHandle((wanted, among) => {
-    const all = [...document.querySelectorAll(among)].filter((one) => one.checkVisibility() && !one.disabled)
-    const names = all.map((one) => (one.ariaLabel ?? one.labels?.[0]?.innerText ?? one.innerText ?? one.textContent).trim())
-    return all[names.includes(wanted) ? names.indexOf(wanted) : names.findIndex((name) => name.includes(wanted))] ?? null
-  }, text, selector)
-  return handle.asElement()
-})
+const find = (page, text, selector) => until(`${selector} with "${text}"`, () => page.evaluate((wanted, among) => {
+  const all = [...document.querySelectorAll(among)].filter((one) => one.checkVisibility() && !one.disabled && one.ariaDisabled !== 'true')
+  const names = all.map((one) => (one.ariaLabel ?? one.labels?.[0]?.innerText ?? one.innerText ?? one.textContent).trim())
+  window.target = all[names.includes(wanted) ? names.indexOf(wanted) : names.findIndex((name) => name.includes(wanted))]
+  window.target?.scrollIntoView({ block: 'nearest' })
+  const box = window.target?.getBoundingClientRect()
+  return box && [box.x + box.width / 2, box.y + box.height / 2]
+}, text, selector))
 
-/** Clicks with the mouse. @param {Page} page @param {string} text @param {string} [selector] */
-export const click = (page, text, selector) => until(`a click on "${text}"`, async () => {
-  const element = await find(page, text, selector)
-  // A refresh may replace the element before the click.
-  return element.click().then(() => true, (error) => (/detached|not clickable/.test(error.message) ? false : Promise.reject(error)))
+/** Clicks with the mouse. @param {Page} page @param {string} text */
+export const click = (page, text, selector = 'button, a, summary') => until(`a click on "${text}"`, async () => {
+  const [x, y] = await find(page, text, selector)
+  // A refresh may move or replace the element. A click that misses it has no effect, and is repeated.
+  await page.evaluate(() => {
+    window.isHit = false
+    window.guard = (event) => {
+      window.isHit = window.target.contains(event.target)
+      if (window.isHit) return
+      event.preventDefault()
+      event.stopPropagation()
+    }
+    addEventListener('click', window.guard, { capture: true, once: true })
+  })
+  await page.mouse.click(x, y)
+  return page.evaluate(() => (removeEventListener('click', window.guard, true), window.isHit))
 })
 
 /** Replaces the text of the field with this label. @param {Page} page @param {string} label @param {string} text */
 export async function type(page, label, text) {
-  const element = await find(page, label, 'input, textarea')
-  await element.focus()
-  await element.evaluate((one) => one.select())
+  await find(page, label, 'input, textarea')
+  await page.evaluate(() => (window.target.focus(), window.target.select()))
   await (text === '' ? page.keyboard.press('Backspace') : page.keyboard.sendCharacter(text))
 }
 
@@ -150,7 +165,7 @@ export async function type(page, label, text) {
 export async function assertAccessible(page) {
   if (!await page.evaluate(() => 'axe' in window)) await page.evaluate(axe.source)
   for (const scheme of ['dark', 'light']) {
-    await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: scheme }, { name: 'prefers-reduced-motion', value: 'reduce' }])
+    await useScheme(page, scheme)
     // Only the colours differ between the schemes.
     const options = { resultTypes: ['violations'], preload: false, ...(scheme === 'dark' && { runOnly: ['color-contrast'] }) }
     const violations = await page.evaluate(async (given) => (await window.axe.run(given)).violations, options)

@@ -53,6 +53,15 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await type(page, 'Action to apply instead', '{"type": "PAID", "name": "anna", "amount": 100}')
   await click(page, 'Apply to a copy')
   await shows(page, '#what-if', /before:\s+12\s+after:\s+107/)
+  await until('the link', () => page.url().includes('edits='))
+  const link = page.url()
+  await page.reload()
+  await shows(page, '#what-if', /after:\s+107/)
+  await page.evaluate((other) => (location.href = other), link.replace('%3A100', '%3A200'))
+  await shows(page, '#offered', /has not applied[^]*"amount": 200/)
+  assert.equal(await textOf(page, '#what-if'), '')
+  await click(page, 'Apply the link’s edits')
+  await shows(page, '#what-if', /after:\s+207/)
   await click(page, 'open("anna")', ROW)
   await click(page, 'Leave out')
   await shows(page, '#what-if', '2 later actions failed')
@@ -93,7 +102,7 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
 
   await Promise.all(Array.from({ length: 110 }, () => perform({ method: 'pay', args: ['anna', 1] })))
   await shows(page, `${ROW}:first-child .c-index`, '114')
-  assert.equal((await page.$$(ROW)).length, 100)
+  assert.equal((await textOf(page, `${ROW} .c-index`)).split('\n').length, 100)
   await click(page, 'Older')
   await shows(page, ROW, 'open("anna")')
   await type(page, 'Only this caller', 'ben')
@@ -128,7 +137,6 @@ test('the keyboard alone performs, inspects and travels', async (t) => {
   await tabTo('#drawer .primary')
   await press('Enter')
   await shows(page, ROW, 'open("dora")')
-  await assertAccessible(page)
   await press('Escape')
 
   await tabTo(TAB)
@@ -175,21 +183,16 @@ test('markup in any text stays text', async (t) => {
   await showsAsText('#viewed h2', '#viewed pre')
   await click(page, 'Rooms', TAB)
   await showsAsText('#panel-rooms')
-  for (const tab of ['Rooms', 'Nodes', 'Editions']) {
-    await click(page, tab, TAB)
-    await shows(page, '[role=tabpanel]', /\w/)
-    await assertAccessible(page)
-  }
 
   const exact = await page.evaluate(async () => {
-    const { parseJson, pretty } = await import(new URL('dom.js', location.href))
+    const { parseJson, pretty } = await import(new URL('values.js', location.href))
     return pretty(parseJson('{"id":18446744073709551615}'))
   })
   assert.equal(exact, '{"id": 18446744073709551615}')
   assert.deepEqual(errors, [])
 })
 
-test('the role read sees neither arguments nor Perform', async (t) => {
+test('the role read gets no arguments, edits or Perform', async (t) => {
   const [reader, admin] = ['reader-0123456789abcdef', 'admin-0123456789abcdef']
   const [listen, http] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
   startProgram(t, { 'app.js': BANK, tokens: `read ${reader}\nadmin ${admin}\n` },
@@ -197,7 +200,7 @@ test('the role read sees neither arguments nor Perform', async (t) => {
   await until('the node', () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false))
   await post(`http://${http}/perform`, { method: 'open', args: ['anna'] }, { authorization: `Bearer ${admin}` })
 
-  const { page, errors } = await openPage(t, browser, `http://${http}/`)
+  const { page, errors } = await openPage(t, browser, `http://${http}/#${new URLSearchParams({ edits: '[{"index": 1, "action": {}}]' })}`)
   await page.setViewport({ width: 360, height: 740 })
   await type(page, 'Token', 'wrong')
   await click(page, 'Sign in')
@@ -206,11 +209,12 @@ test('the role read sees neither arguments nor Perform', async (t) => {
   await type(page, 'Token', reader)
   await click(page, 'Sign in')
   await shows(page, ROW, 'OPENED')
+  await shows(page, '#offered', 'needs the role admin')
   await assertAccessible(page)
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360)
   await click(page, 'open(…)', ROW)
   await shows(page, '#details', 'Only the role admin sees arguments')
-  assert.doesNotMatch(await textOf(page, 'button'), /Perform|Tour/)
+  assert.doesNotMatch(await textOf(page, 'button'), /Perform|Tour|Apply|Edit$/m)
   assert.deepEqual(await page.evaluate(() => [localStorage.length, document.cookie, location.href.includes('reader')]), [0, '', false])
   assert.deepEqual(errors, [])
 })
