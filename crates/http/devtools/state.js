@@ -1,8 +1,8 @@
 // The State tab: the tree or the results of a search, beside the selected value and the watched paths.
 
 import { poll } from './api.js'
-import { MOMENT, app, moment } from './app.js'
-import { announce, badge, button, code, debounce, empty, form, h, icon, input, muted, render } from './dom.js'
+import { MOMENT, app, moment, subscribe } from './app.js'
+import { announce, badge, button, code, debounce, empty, form, h, icon, input, link, muted, render } from './dom.js'
 import { PAGE, createTree, pathText, preview } from './tree.js'
 import { bytes, clip, count, jsonText, plural, spaced } from './values.js'
 import { mountWatches } from './watch.js'
@@ -42,12 +42,21 @@ export function mount(root) {
   /** The last answer for each question, while the state stays the same. @type {Map<string, any>} */
   let answers = new Map()
   let answered = ''
+  /** The state on the screen. @type {{at: ReturnType<typeof moment>, since: number, isLive: boolean} | null} */
+  let shown = null
+  let keepsIndex = false
 
-  const tree = createTree('State', () => refresh(), (path) => {
-    selected = path
+  /** Loads more of the state on the screen. The node has it cached, whereas a newer one may take long to write. */
+  function loadMore() {
+    keepsIndex = true
     refresh()
+  }
+
+  const tree = createTree('State', loadMore, (path) => {
+    selected = path
+    loadMore()
   })
-  const search = input({ type: 'search', class: 'grow', placeholder: 'Search keys and values', 'aria-label': 'Search the state', oninput: debounce(() => refresh(), 250) })
+  const search = input({ type: 'search', class: 'grow', placeholder: 'Search keys and values', 'aria-label': 'Search the state', oninput: debounce(loadMore, 250) })
   const [errors, matches, where] = [h('div', { class: 'errors' }), h('div', { class: 'matches' }), h('span', { class: 'muted' })]
   const [title, tools, value, watches] = [h('h2'), h('div', { class: 'row' }), h('div', { class: 'stack' }), h('div', { class: 'stack' })]
   const start = input({ type: 'number', min: 0, required: true, class: 'mono position' })
@@ -96,7 +105,9 @@ export function mount(root) {
     const [text, path, at] = [search.value.trim(), selected, moment()]
     // The live state has no fixed index, because a busy node may forget an index before the request arrives.
     const last = answers.values().next().value?.index
-    if (at.index === null && last === app.reach?.last) at.index = last ?? null
+    const isLive = at.index === null
+    if (isLive && (last === app.reach?.last || (keepsIndex && shown?.isLive && last >= (app.reach?.first ?? 0)))) at.index = last ?? null
+    keepsIndex = false
     const stamp = () => JSON.stringify([app.node, app.epoch, at])
     const [previous, current] = [stamp() === answered ? answers : null, new Map()]
     /** @param {string} route @param {object} query */
@@ -124,9 +135,24 @@ export function mount(root) {
     tree.element.hidden = text !== ''
     matches.hidden = text === ''
     inspector.hidden = where.hidden = false
-    render(where, at, () => [at.room !== null && `Room ${at.room} · `, `${at.what_if.length > 0 ? 'What-if state' : 'State'} at index ${at.index}`])
+    shown = { at, isLive, since: shown?.at.index === at.index && at.index !== app.reach?.last ? shown.since : performance.now() }
+    showWhere()
     await watching.load(api)
   }
+
+  function showWhere() {
+    if (shown === null) return
+    const { at, isLive, since } = shown
+    if (at.index === app.reach?.last) shown.since = performance.now()
+    const behind = isLive && performance.now() - since > 3000 ? (app.reach?.last ?? 0) - (at.index ?? 0) : 0
+    render(where, [at, behind], () => [
+      at.room !== null && `Room ${at.room} · `, `${at.what_if.length > 0 ? 'What-if state' : 'State'} at index ${at.index}`,
+      behind > 0 && [`, ${plural(behind, 'action')} behind, to spare the node. `, link('Refresh', () => refresh(), 'refresh')],
+    ])
+  }
+
+  subscribe(['reach'], showWhere)
+  subscribe(['node', 'epoch'], () => (shown = null))
 
   const refresh = poll(root, load, { every: 500, on: MOMENT, errors })
 }

@@ -15,6 +15,8 @@ import { beforeAfter, plural } from './values.js'
  * @property {{index: number, before: string | null, after: string | null}[]} changes The newest ones, newest first.
  * @property {number} total
  * @property {boolean} skipped Whether part of the range was not retained.
+ * @property {boolean} sampled Whether part of the range was passed over, to keep up with the cluster.
+ * @property {number} wholeUntil Every action up to this index is examined, however long that takes.
  * @property {boolean} isNew Whether the user is waiting for the first result.
  * @property {string | null} error
  */
@@ -24,16 +26,22 @@ const CHANGES_MAX = 50
 /** A new watch first examines this many actions. */
 const LOOKBACK = 2000
 
+/** A watch that falls further behind than that examines only this many of the newest actions. */
+const SAMPLE = 200
+
 /** @param {string[]} path @param {string | null} room @returns {Watch} */
 function watchOf(path, room, lookback = LOOKBACK) {
-  const from = Math.max(app.reach?.first ?? 0, (app.reach?.last ?? 0) - lookback)
-  return { path, room, from, until: from, changes: [], total: 0, skipped: false, isNew: true, error: null }
+  const { first = 0, last = 0 } = app.reach ?? {}
+  const from = Math.max(first, last - lookback)
+  const wholeUntil = lookback === Infinity ? last : from
+  return { path, room, from, until: from, changes: [], total: 0, skipped: false, sampled: false, wholeUntil, isNew: true, error: null }
 }
 
 /** Examines the next range of retained actions. Returns false if there is none. @param {import('./api.js').Api} api @param {Watch} watch */
 async function advance(api, watch) {
   if (!app.reach) return false
   const { first, last, gaps } = app.reach
+  if (!watch.isNew && watch.until >= watch.wholeUntil && last - watch.until > LOOKBACK) Object.assign(watch, { until: last - SAMPLE, sampled: true })
   let from = Math.max(watch.until, first)
   for (const [start, end] of gaps) if (from >= start - 1 && from <= end) from = end + 1
   watch.skipped ||= from > watch.until
@@ -72,8 +80,9 @@ export function mountWatches(root, reload) {
       h('p', { class: 'muted' },
         watch.isNew ? 'Searching…' : `${plural(total, 'change')} between index ${from} and ${until}${total > changes.length ? `; these are the last ${changes.length}` : ''}. `,
         watch.skipped && 'Some actions in that range were no longer retained. ',
+        watch.sampled && 'The cluster is too busy to examine every action, so this is a sample. ',
         app.edits.length > 0 && 'A watch ignores the what-if. ',
-        !watch.skipped && from > (app.reach?.first ?? 0) && link('Search the whole history', () => {
+        (watch.sampled || (!watch.skipped && from > (app.reach?.first ?? 0))) && link('Search the whole history', () => {
           set(watches.map((one) => (one === watch ? watchOf(path, room, Infinity) : one)))
         }, `${name} all`)),
       watch.error !== null && failure(watch.error),
