@@ -112,6 +112,9 @@ pub struct UpgradeTrial {
     /// the current code. A node holds no actions from before the last upgrade, or from before the snapshot that it
     /// started from.
     pub tried: u64,
+    /// The number of recent [audited](crate::NodeBuilder::audit) calls whose methods were run with the new code. They
+    /// reach back at most to the last upgrade, or to the last gap in the node's history.
+    pub calls_tried: u64,
     /// The types and counts of recent actions that have an effect under the current code, but none under the new code.
     pub ignored: Vec<(String, u64)>,
     /// The types and counts of recent actions that could not be tried at all, because time ran out or `migrate` fails
@@ -257,11 +260,13 @@ impl<C: Container> Node<C> {
         let without = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
         };
+        let calls = on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
+        let (calls_tried, rejected_calls) = calls.unwrap_or_default();
         let warnings = [
             fit::version_mismatch(&store, &new, &taken_up),
             fit::missing_fields(&store, &new, &taken_up),
             fit::removed_views(&**running, &new),
-            on_copy::run(|| rehearsal::rejected_calls(self.local(), &store, &new)),
+            rejected_calls,
         ];
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
@@ -272,6 +277,7 @@ impl<C: Container> Node<C> {
             gone_methods: without(&before, &after),
             differences: fit::differences(&**state, &*taken_up),
             tried: ignored.tried,
+            calls_tried,
             ignored: ignored.kinds,
             untried: ignored.untried,
             broken: holds(&new, &taken_up).err(),

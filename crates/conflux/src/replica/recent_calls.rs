@@ -60,11 +60,6 @@ impl<C: Container> RecentCalls<C> {
         let at = self.batches.partition_point(|(changes, _)| is_before(changes));
         [at.checked_sub(1), Some(at)].map(|at| Some(&self.batches.get(at?)?.0))
     }
-
-    /// Iterates over the batches, newest first.
-    pub(crate) fn newest(&self) -> impl Iterator<Item = &Changes<C>> {
-        self.batches.iter().rev().map(|(changes, _)| changes)
-    }
 }
 
 /// Returns about the number of calls in a batch, in constant time.

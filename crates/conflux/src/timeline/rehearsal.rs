@@ -1,16 +1,20 @@
 //! Runs recent audited calls again with the code of an upgrade, to find those that it would not accept.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::audit::{AuditRecord, AuditedMethod};
 use conflux_core::text::one_line;
-use conflux_core::{BatchContext, Call, Changes, Container, History, Index, Origin, Store, Verdict};
+use conflux_core::{BatchContext, Call, Changes, Container, Index, Origin, Store, Verdict};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::node::core::Core;
 use crate::replica::local::Local;
+use crate::replica::recorder::place_of;
 use crate::timeline::answer::{CallOutcome, LoggedCall};
 use crate::timeline::log::describe;
+use crate::timeline::past::{Past, key_of};
 use crate::timeline::states::decide;
 
 /// About this many of the latest calls are tried, for at most this long.
@@ -21,20 +25,38 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 const NAMED_MAX: usize = 5;
 const SHOWN_CHARS: usize = 120;
 
-/// Returns a warning if `new` rejects, or fails on, recent calls that the code of `store` accepted.
+/// Returns the latest batches up to the state of `store` whose states are retained and belong to its code, oldest first.
+fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Vec<Changes<C>> {
+    let (reach, segments) = (past.reach(), past.segments());
+    let after_gap = reach.gaps.last().map_or(reach.first, |(_, end)| end.next());
+    let first = store.editions().last().map_or(after_gap, |edition| edition.index.max(after_gap));
+    let (mut batches, mut records, mut key) = (Vec::new(), 0, Some(place_of(store).key));
+    while records < CALLS_MAX
+        && let Some(Ok(Some(changes))) = key.map(|key| past.batch_up_to(&segments, (key, store.index())))
+        && changes.batch().header.base >= first
+    {
+        records += changes.calls().count();
+        key = key_of(&changes).step(false);
+        batches.push(changes);
+    }
+    batches.reverse();
+    batches
+}
+
+/// Runs the recent calls that the code of `store` accepted with `new`. Returns their number, and a warning if `new`
+/// rejects or fails on any. Returns `None` if none can be tried.
 ///
 /// Each call sees the state that the real actions before it produce under the new code.
-pub(crate) fn rejected_calls<C: Container>(local: &Local<C>, store: &Store<C>, new: &C) -> Option<String> {
-    let (first, running, mut count) = (local.history(History::first), &**store.container(), 0);
-    let is_recent = |changes: &&Changes<C>| {
-        let is_wanted = count < CALLS_MAX && changes.batch().header.base >= first;
-        count += changes.batch().records.len();
-        is_wanted
-    };
-    let mut batches: Vec<Changes<C>> = local.recent_calls().newest().take_while(is_recent).cloned().collect();
-    batches.reverse();
+pub(crate) fn try_calls<C: Container>(
+    core: Arc<Core>,
+    local: Arc<Local<C>>,
+    store: &Store<C>,
+    new: &C,
+) -> Option<(u64, Option<String>)> {
+    let (mut past, running) = (Past::new(core, local), &**store.container());
+    let batches = recent_batches(&mut past, store);
     let audited = batches.iter().position(|changes| changes.calls().any(|call| call.audit.is_some()))?;
-    let mut state = C::State::clone(&*local.state_at(batches[audited].batch().header.base)?.state);
+    let mut state = C::State::clone(&past.point(batches[audited].batch().header.base).ok()?.state);
     if !store.goes_back_to(new) {
         new.take_over(running, &mut state, true).ok()?;
     }
@@ -63,7 +85,8 @@ pub(crate) fn rejected_calls<C: Container>(local: &Local<C>, store: &Store<C>, n
     let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
     let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
     let count = refused.len();
-    (count > 0).then(|| format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; ")))
+    let warning = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
+    Some((tried, (count > 0).then(warning)))
 }
 
 fn name(LoggedCall { index, room, method, args, caller, result, .. }: &LoggedCall) -> String {
